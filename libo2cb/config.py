@@ -109,12 +109,12 @@ class Kernel(_Table):
     """Table [kernel].
 
     Attributes:
-        driver: how nodes and groups are told to the kernel: "links" (user heartbeat), "classic" (disk heartbeat),
-            "sandbox" (links on a directory tree).
+        driver: how nodes and groups are told to the kernel: "dlm" (fs/dlm of stock kernels), "links" (user heartbeat),
+            "classic" (disk heartbeat), "sandbox" (links on a directory tree).
         root: where the tree is: the mount point of configfs, or the sandbox's directory (needed there).
     """
 
-    driver: Annotated[Literal["links", "classic", "sandbox"], Word]
+    driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Word]
     root: AbsolutePath | None = None
 
     @model_validator(mode="after")
@@ -202,11 +202,13 @@ class Timeouts(_Table):
         mount: how long a MOUNT may wait before it is refused.
         grace: how long a daemon may be away before its node is fenced.
         join_delay: how long a cluster that starts without knowing waits for nodes that it has not seen.
+        join: with the driver dlm, how long a mount may wait inside the kernel, where it holds up all others.
     """
 
     mount: Seconds = 300.0
     grace: Seconds = 30.0
     join_delay: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
+    join: Seconds = 10.0
 
 
 class Status(_Table):
