@@ -228,7 +228,9 @@ class DlmKernel:
         if not all(self.has(link.number) for link in members):
             raise Broken("a lockspace starts with a node that the kernel cannot reach", None)
         stay = _numbers(tuple(link for link in links.values() if not link.new))
-        if any(m.fate is not Fate.WELL and m.known for m in space.members if m.number not in stay):
+        failed = any(m.fate is not Fate.WELL and m.known for m in space.members if m.number not in stay)
+        # While an event waits nothing is mounted here. A mount looks at all journals by itself.
+        if failed and space.waits is None:
             raise Broken("control=1 after a failure while the old comms entry stands", after)
         return after
 

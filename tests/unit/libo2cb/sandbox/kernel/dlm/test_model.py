@@ -159,11 +159,24 @@ def test_all_stop_before_one_starts() -> None:
         running.stop(1).start(1)
     with pytest.raises(Broken, match="before all survivors have stopped"):
         running.stop(1).stop(2).start(1)
-    assert running.stop(1).stop(2).leave(3).start(1).start(2) == Barrier(started=frozenset({1, 2}))
+    assert running.stop(1).stop(2).leave(3).start(1).start(2) == Barrier(running=frozenset({1, 2}))
     again = running.stop(1).stop(2).stop(3).start(1)
     with pytest.raises(Broken, match="before all survivors have stopped"):
         again.start(2).stop(1).start(1)
-    assert again.stop(3).start(2).start(3).running == frozenset(), "to stop twice is to stop"
+    assert again.stop(3).start(2).start(3) == running, "to stop twice is to stop"
+
+
+def test_a_start_may_be_made_late() -> None:
+    assert Barrier().start(1).start(2).stop(1).start(3).running == {2, 3}
+
+
+def test_nobody_waits_for_the_stop_of_who_is_no_member() -> None:
+    assert Barrier().start(1).start(2).stop(1).start(1, {1}).running == {1, 2}
+
+
+def test_a_joiner_has_no_journal_to_replay(alone: DlmKernel) -> None:
+    started = link(alone.join("F"), A, N).start("F")
+    assert started.lose(N).stop("F").fence(N).remove_link("F", "2").start("F").spaces["F"].running
 
 
 def test_equal_kernels_are_one_state(both: DlmKernel) -> None:
