@@ -11,8 +11,6 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
-    BaseModel,
-    ConfigDict,
     Field,
     ValidationError,
     ValidationInfo,
@@ -20,14 +18,15 @@ from pydantic import (
     model_validator,
 )
 
+from libo2cb.config_fencing import Fencing
 from libo2cb.config_problems import ConfigError, Problem, problems_of, syntax_problem
 from libo2cb.config_text import decode, plain, stray_byte
 from libo2cb.config_values import (
     SUN_PATH_BYTES,
     AbsolutePath,
-    Argument,
     AtKey,
     ClusterName,
+    ConfigTable,
     Name,
     Port,
     Seconds,
@@ -60,11 +59,7 @@ ENVIRONMENT: Final = "OCFS2_CONTROLD_CONFIG"
 MAX_FILE_BYTES: Final = 64 * 1024
 
 
-class _Table(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-
-class Cluster(_Table):
+class Cluster(ConfigTable):
     """Table [cluster].
 
     Attributes:
@@ -76,7 +71,7 @@ class Cluster(_Table):
     port: Port = 7777
 
 
-class Engine(_Table):
+class Engine(ConfigTable):
     """Table [engine].
 
     Attributes:
@@ -105,13 +100,14 @@ class Engine(_Table):
         return self
 
 
-class Kernel(_Table):
+class Kernel(ConfigTable):
     """Table [kernel].
 
     Attributes:
         driver: how nodes and groups are told to the kernel: "dlm" (fs/dlm of stock kernels), "links" (user heartbeat),
             "classic" (disk heartbeat), "sandbox" (links on a directory tree).
-        root: where the tree is: the mount point of configfs, or the sandbox's directory (needed there).
+        root: where the tree is: the mount point of configfs, or the sandbox's directory (needed there). With "dlm" it
+            always names a sandbox's directory.
     """
 
     driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Word]
@@ -129,7 +125,7 @@ class Kernel(_Table):
         return self.root or Path("/sys/kernel/config")
 
 
-class Sockets(_Table):
+class Sockets(ConfigTable):
     """Table [sockets]. A leading "@" is an abstract name, anything else a path.
 
     Attributes:
@@ -137,12 +133,15 @@ class Sockets(_Table):
         ordering: where o2cb_controld hears ocfs2_controld.
         run: run directory: pid files and node locks. It outlives the daemons.
         max_per_uid: connections that one uid may hold on one socket; root's are counted apart.
+        dlm_tool: with the driver dlm, whether ocfs2_controld answers `dlm_tool` on dlm_controld's two abstract sockets.
+            Unless given: yes on a real kernel, no in the sandbox, whose nodes share those names.
     """
 
     clients: SocketName = "@ocfs2_controld_sock"
     ordering: SocketName = "@o2cb_controld_sock"
     run: AbsolutePath = Path("/run/ocfs2")
     max_per_uid: Annotated[int, Field(ge=1, le=100_000)] = 1000
+    dlm_tool: bool | None = None
 
     @field_validator("ordering")
     @classmethod
@@ -152,38 +151,7 @@ class Sockets(_Table):
         return value
 
 
-class Fencing(_Table):
-    """Table [fencing].
-
-    Attributes:
-        kind: "manual" (an operator says `ocfs2_hb_ctl --fenced NODE`), "command", or "none", which loses data as soon
-            as a node that is believed dead still writes. Unless given: manual with corosync, command in the sandbox.
-        command: program and arguments, run without a shell.
-        timeout: seconds until a try counts as failed.
-        retry: seconds from a failed try to the next.
-        retry_max: the pause doubles from try to try, up to this many seconds.
-    """
-
-    kind: Annotated[Literal["none", "manual", "command"], Word] = "manual"
-    command: Annotated[tuple[Argument, ...], Field(strict=False)] = ()
-    timeout: Seconds = 60.0
-    retry: Seconds = 5.0
-    retry_max: Seconds = 60.0
-
-    @model_validator(mode="after")
-    def _fits(self) -> Self:
-        if self.kind == "command" and not self.command:
-            raise AtKey(
-                "command",
-                'fencing.kind is "command", so fencing.command must name the program that switches a node off, such as '
-                'command = ["/usr/local/sbin/fence", "--off"]',
-            )
-        if self.kind != "command" and self.command:
-            raise AtKey("kind", f'fencing.command would never be run with kind = "{self.kind}"; say kind = "command"')
-        return self
-
-
-class Log(_Table):
+class Log(ConfigTable):
     """Table [log].
 
     Attributes:
@@ -195,7 +163,7 @@ class Log(_Table):
     level: Annotated[Literal["debug", "info", "warning", "error"], Word] = "info"
 
 
-class Timeouts(_Table):
+class Timeouts(ConfigTable):
     """Table [timeouts], in seconds.
 
     Attributes:
@@ -211,7 +179,7 @@ class Timeouts(_Table):
     join: Seconds = 10.0
 
 
-class Status(_Table):
+class Status(ConfigTable):
     """Table [status].
 
     Attributes:
@@ -223,7 +191,7 @@ class Status(_Table):
     ring: Annotated[int, Field(ge=4096, le=2 << 20)] = 1 << 20
 
 
-class Config(_Table):
+class Config(ConfigTable):
     """The whole file. Frozen: a daemon reads it once, at start."""
 
     engine: Engine

@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 
 from libo2cb.config_syntax import diagnosis
 from libo2cb.config_text import Key, lines_of
-from libo2cb.config_values import AtKey
+from libo2cb.config_values import SECRET, AtKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ def _problem(lines: dict[Key, int], detail: Any, root: type[BaseModel]) -> Probl
         key = (*key, cause.key)
     above = [key[:length] for length in range(len(key), 0, -1)]
     line = next((lines[each] for each in above if each in lines), None)
-    return Problem(".".join(map(str, key)), _sentence(key, detail, root), line)
+    return Problem(".".join(map(str, key)), _masked(_sentence(key, detail, root)), line)
 
 
 def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
@@ -121,11 +121,11 @@ def _unknown(key: Key, root: type[BaseModel]) -> str:
 
 
 def _known_keys(key: tuple[str | int, ...], root: type[BaseModel]) -> set[str]:
-    fields = root.model_fields
-    if len(key) == 1:
-        return set(fields)
-    table = fields[str(key[0])].annotation
-    return set(table.model_fields) if isinstance(table, type) and issubclass(table, BaseModel) else set()
+    table = root
+    for name in (part for part in key[:-1] if isinstance(part, str)):
+        kind = table.model_fields[name].annotation
+        table = next(t for t in (*get_args(kind), kind) if isinstance(t, type) and issubclass(t, BaseModel))
+    return set(table.model_fields)
 
 
 def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
@@ -140,4 +140,9 @@ def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
 def syntax_problem(message: str, text: str) -> Problem:
     """What the TOML parser found, by its message, and what to type."""
     what, line = diagnosis(message, text)
-    return Problem("", f"is no TOML: {what}", line)
+    return Problem("", f"is no TOML: {_masked(what)}", line)
+
+
+def _masked(sentence: str) -> str:
+    """Without a password that it quotes from the file, and what follows it: errors go to the log."""
+    return re.sub(rf"""(?i)\b((?:{SECRET.pattern})["']?\s*[=:]).*""", r"\1 ...", sentence)

@@ -73,16 +73,33 @@ def lines_of(text: str) -> dict[Key, int]:
 def places(text: str) -> Iterator[tuple[Key, int]]:
     """Each key with its line, in the order of the text, also where one stands twice."""
     table: Key = ()
+    last: dict[Key, int] = {}
     for line, statement in statements(text):
         try:
             keys = [*_keys(tomllib.loads(statement))]
         except tomllib.TOMLDecodeError:
             continue
         is_head = statement.lstrip().startswith("[")
+        if is_head:
+            if keys[-1][-1] == 0:  # [[a.b]]: one more table of a list
+                keys.pop()
+                last[keys[-1]] = last.get(keys[-1], -1) + 1
+            keys = [*_numbered(keys, last)]
         for key in keys:
             yield key if is_head else (*table, *key), line
         if is_head:
             table = keys[-1]
+
+
+def _numbered(head: list[Key], last: dict[Key, int]) -> Iterator[Key]:
+    """The keys of a table's head, with the number of its last table behind each list of tables."""
+    whole: Key = ()
+    for key in head:
+        whole = (*whole, key[-1])
+        yield whole
+        if key in last:
+            whole = (*whole, last[key])
+            yield whole
 
 
 def _keys(data: Any, above: Key = ()) -> Iterator[Key]:

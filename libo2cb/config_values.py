@@ -1,17 +1,26 @@
 """What may stand behind a key of the configuration: each kind of value, with its limits."""
 
 import os
+import re
 import unicodedata
 from pathlib import Path
 from typing import Annotated, Any, Final
 
-from pydantic import AfterValidator, BeforeValidator, Field
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
 from libo2cb.kernel.limits import LAST_PORT, bad_cluster_name
 from libo2cb.wording import shown, unseen
 
 SUN_PATH_BYTES: Final = 108
 """Size of sun_path in unix(7): a path with its NUL, or an abstract name with its leading NUL."""
+SECRET: Final = re.compile(r"(?:snmp_priv_)?passw(?:or)?d|secret_key|api_?key|(?:api_?)?token|hexadecimal_kg")
+"""Names of those options of fence agents whose values are secret."""
+
+
+class ConfigTable(BaseModel):
+    """A table of the file: frozen, and without keys that nobody knows."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
 
 class AtKey(ValueError):

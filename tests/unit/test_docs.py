@@ -110,7 +110,7 @@ def test_each_choice_is_documented() -> None:
 
 def test_the_examples_of_the_configuration_load() -> None:
     examples = [parse(body) for info, body in blocks(DOCS / "configuration.md") if info == "toml"]
-    assert {(e.engine.kind, e.kernel.driver) for e in examples} == {("sandbox", "sandbox"), ("corosync", "links")}
+    assert {(e.engine.kind, e.kernel.driver) for e in examples} == {("sandbox", "sandbox"), ("corosync", "dlm")}
 
 
 def test_the_error_is_the_one_that_is_shown() -> None:
