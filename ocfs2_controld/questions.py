@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from errno import EINVAL, ENOENT
-from typing import Protocol, TypeAlias, TypeGuard
+from typing import Protocol, TypeAlias, TypeGuard, runtime_checkable
 
 from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
@@ -77,6 +77,14 @@ class _Counts(Protocol):
     violations: Counter[Violation]
 
 
+@runtime_checkable
+class Reporter(Protocol):
+    """A side that has something to say in status."""
+
+    def reported(self, report: schema.Ocfs2Report) -> schema.Ocfs2Report:
+        """The report with its facts in it. Called on the loop, up to once a second: no I/O."""
+
+
 class Sightings:
     """Since when things are seen, on the mind's clock: for status, which the mind decides nothing by.
 
@@ -127,11 +135,13 @@ class Questions:
     Attributes:
         unserved: errno and sentence while this kernel can serve no MOUNT.
         sockets: count broken rules of connections.
+        sides: what runs beside the mind; each Reporter among them adds to the report.
     """
 
     def __init__(self, driver: str, logger: Logger, state: Callable[[], State], now: Callable[[], float]) -> None:
         self.unserved: tuple[int, str] | None = None
         self.sockets: tuple[_Counts, ...] = ()
+        self.sides: Iterable[object] = ()
         self._driver = driver
         self._logger = logger
         self._state = state
@@ -175,4 +185,8 @@ class Questions:
             failures=self._sightings.failures,
             notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
         )
-        return build(self._state(), self._now(), facts)
+        report = build(self._state(), self._now(), facts)
+        for side in self.sides:
+            if isinstance(side, Reporter):
+                report = side.reported(report)
+        return report

@@ -8,6 +8,7 @@ import os
 import time
 from typing import Final, TypeVar
 
+from libo2cb.choose import in_sandbox
 from libo2cb.client.connection import Connection
 from libo2cb.config import Config
 from libo2cb.errors import IoError, O2cbError
@@ -50,7 +51,7 @@ class Unanswered(Exception):
 
 def server_uids(config: Config) -> frozenset[int]:
     """Who may hold the daemons' sockets: root; in the sandbox also whoever we are (law 14)."""
-    return frozenset({0, os.geteuid()}) if config.kernel.driver == "sandbox" else frozenset({0})
+    return frozenset({0, os.geteuid()}) if in_sandbox(config) else frozenset({0})
 
 
 def ask_report(

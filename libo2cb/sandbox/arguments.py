@@ -22,6 +22,27 @@ _OPTIONS: Final = {
 }
 
 
+def of_up(up: argparse.ArgumentParser) -> None:
+    """Add what `up` takes."""
+    up.add_argument("directory", nargs="?", help="the sandbox's directory, as with --home")
+    up.add_argument("--nodes", type=int, default=3, help="how many (default 3)")
+    text = "what the kernels have: heartbeat links (the default), or the DLM of a stock kernel"
+    up.add_argument("--driver", type=str.lower, choices=("links", "dlm"), default="links", help=text)
+    up.add_argument("--fencing", choices=("command", "manual", "none"), default="command")
+    up.add_argument("--seed", type=int, default=0, help="of the skew between the engine's streams")
+    up.add_argument(
+        "--cluster",
+        type=cluster,
+        default="demo",
+        help="the cluster's name, as its volumes carry it; demo by default",
+    )
+    up.add_argument("--two-node", action="store_true", help="with two nodes: one is a quorum once it has seen both")
+    up.add_argument("--port", type=int, default=7777)
+    up.add_argument("--mount-timeout", type=float, default=300.0, metavar="SECONDS")
+    up.add_argument("--grace", type=float, default=30.0, metavar="SECONDS")
+    up.add_argument("--join-delay", type=float, default=30.0, metavar="SECONDS")
+
+
 def default_home() -> str:
     """The sandbox's directory when none is named."""
     return os.environ.get(HOME) or str(Path.home() / ".o2cb_sandbox")
@@ -101,3 +122,15 @@ def check_written(config: Path) -> None:
     except ConfigError as error:
         said = (f"{_OPTIONS.get(problem.key, problem.key)}: {problem.text}" for problem in error.problems)
         raise SandboxError("; ".join(said)) from None
+
+
+def driver(config: Path) -> str:
+    """kernel.driver of a node.
+
+    Raises:
+        SandboxError: its configuration has a mistake.
+    """
+    try:
+        return load(config).kernel.driver
+    except ConfigError as error:
+        raise SandboxError(str(error)) from None

@@ -28,8 +28,10 @@ from libo2cb.sandbox.homes import (
     SandboxError,
     power_lock,
     read_record,
+    register_process,
     write_config,
 )
+from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.plan import Plan
 
 STREAMS: Final = tuple(f"{daemon}{stream}" for daemon in DAEMONS for stream in ("", ".membership", ".channel"))
@@ -86,21 +88,7 @@ def _parser() -> argparse.ArgumentParser:
         return made
 
     up = word("up", _up, "make a cluster, and start it")
-    up.add_argument("directory", nargs="?", help="the sandbox's directory, as with --home")
-    up.add_argument("--nodes", type=int, default=3, help="how many (default 3)")
-    up.add_argument("--fencing", choices=("command", "manual", "none"), default="command")
-    up.add_argument("--seed", type=int, default=0, help="of the skew between the engine's streams")
-    up.add_argument(
-        "--cluster",
-        type=arguments.cluster,
-        default="demo",
-        help="the cluster's name, as its volumes carry it; demo by default",
-    )
-    up.add_argument("--two-node", action="store_true", help="with two nodes: one is a quorum once it has seen both")
-    up.add_argument("--port", type=int, default=7777)
-    up.add_argument("--mount-timeout", type=float, default=300.0, metavar="SECONDS")
-    up.add_argument("--grace", type=float, default=30.0, metavar="SECONDS")
-    up.add_argument("--join-delay", type=float, default=30.0, metavar="SECONDS")
+    arguments.of_up(up)
     word("down", _down, "switch all nodes off, and end the hub")
     word("status", _status, "show the engines, and what each node says").add_argument("--json", action="store_true")
     for name, run, text in (
@@ -113,7 +101,8 @@ def _parser() -> argparse.ArgumentParser:
     start, kill = words.choices["start"], words.choices["kill"]
     start.add_argument("--address", type=arguments.address, help="its address from now on")
     for made in (up, start):  # for tests of this command: other programs in place of the daemons
-        made.add_argument("--daemon", action="append", metavar="NAME=COMMAND", help=argparse.SUPPRESS)
+        # --d meant this option before there was --driver.
+        made.add_argument("--daemon", "--d", action="append", metavar="NAME=COMMAND", help=argparse.SUPPRESS)
     cut = word("cut", _cut, "part the network: n1,n2|n3 (nodes that are not named are one more side)")
     cut.add_argument("groups")
     word("heal", _heal, "join the network again")
@@ -143,6 +132,10 @@ def _parser() -> argparse.ArgumentParser:
     mount.add_argument("device")
     for made in (mount, umount):
         made.add_argument("mount_point")
+    for name, text in (("join", "with the driver dlm: join a lockspace on a node, as LVM does"), ("leave", "leave it")):
+        made = word(name, _lockspace, text)
+        made.add_argument("node")
+        made.add_argument("lockspace")
     return parser
 
 
@@ -170,7 +163,9 @@ def _up(sandbox: Sandbox, options: argparse.Namespace) -> int:
     else:
         raise SandboxError(f"{sandbox.root} is up already; end it first with: o2cb_sandbox --home {sandbox.root} down")
     sandbox.root.mkdir(mode=0o700, parents=True, exist_ok=True)
-    settings = NodeSettings(options.fencing, options.port, options.mount_timeout, options.grace, options.join_delay)
+    settings = NodeSettings(
+        options.fencing, options.port, options.mount_timeout, options.grace, options.join_delay, options.driver
+    )
     for name in names:
         write_config(sandbox, name, settings)
         arguments.check_written(sandbox.node(name).config)
@@ -380,6 +375,15 @@ def _mount(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 def _umount(sandbox: Sandbox, options: argparse.Namespace) -> int:
     return _tool(sandbox, options.node, "umount", [options.mount_point])
+
+
+def _lockspace(sandbox: Sandbox, options: argparse.Namespace) -> int:
+    node, name = sandbox.existing(options.node), options.lockspace
+    if arguments.driver(node.config) != "dlm":
+        raise SandboxError("this sandbox has no lockspaces; make one that has with: o2cb_sandbox up --driver dlm")
+    register_process(node.root, options.word)
+    programs.by_hand(node.root, options.word, name)
+    return 0
 
 
 def _tool(sandbox: Sandbox, name: str, tool: str, arguments: Sequence[str]) -> int:

@@ -167,6 +167,8 @@ class NodeSettings:
         mount: seconds that a MOUNT may wait.
         grace: seconds that a daemon may be away.
         join_delay: seconds that a cluster that starts waits for nodes that it has not seen.
+        driver: what the directory tree stands for: links, or dlm.
+        join: with dlm, seconds that a join may wait inside the kernel.
     """
 
     fencing: str = "command"
@@ -174,6 +176,8 @@ class NodeSettings:
     mount: float = 300.0
     grace: float = 30.0
     join_delay: float = 30.0
+    driver: str = "links"
+    join: float = 10.0
 
 
 def write_config(sandbox: Sandbox, name: str, settings: NodeSettings) -> None:
@@ -190,6 +194,9 @@ def write_config(sandbox: Sandbox, name: str, settings: NodeSettings) -> None:
         "log": {"format": "json"},
         "timeouts": {"mount": settings.mount, "grace": settings.grace, "join_delay": settings.join_delay},
     }
+    if settings.driver == "dlm":
+        tables["kernel"]["driver"] = "dlm"
+        tables["timeouts"]["join"] = settings.join
     if settings.fencing == "command":
         tables["fencing"] |= {"command": command, "timeout": 20.0}
     lines = ["# Written by o2cb_sandbox up."]

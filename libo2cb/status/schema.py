@@ -17,6 +17,7 @@ from typing import Final, Literal, TypeVar
 
 from pydantic import ConfigDict, Field, ValidationError
 
+from libo2cb.status.schema_dlm import PosixLocks, RefusedJoin
 from libo2cb.status.schema_groups import (
     Change,
     Condition,
@@ -49,6 +50,8 @@ __all__ = [
     "O2cbReport",
     "Ocfs2Report",
     "PeerDaemon",
+    "PosixLocks",
+    "RefusedJoin",
     "ReportError",
     "TreeNode",
     "Wait",
@@ -240,7 +243,7 @@ class O2cbReport(_Report):
 
     Attributes:
         daemon: "o2cb_controld".
-        driver: the kernel driver: links, classic or sandbox.
+        driver: the kernel driver: dlm, links, classic or sandbox.
         nodes: all that are wanted or stand, by number.
         requests: lock requests that wait, oldest first.
         staying: why it would not end now if asked to (law 15); None when it would.
@@ -266,7 +269,9 @@ class Ocfs2Report(_Report):
         nodes: its peers on all nodes, this one included, by number.
         unfenced: lives in no group's list that block the first mount after a cluster start.
         last_death: the last recovered death.
-        live_regions: heartbeat regions standing in this node's kernel.
+        live_regions: heartbeat regions standing in this node's kernel; with the driver dlm, lockspaces.
+        refused_joins: the last joins of lockspaces that were refused here, newest first.
+        posix_locks: of each lockspace that has any.
     """
 
     daemon: Literal["ocfs2_controld"] = "ocfs2_controld"
@@ -279,6 +284,8 @@ class Ocfs2Report(_Report):
     unfenced: tuple[Lost, ...] = ()
     last_death: LastDeath | None = None
     live_regions: int = 0
+    refused_joins: tuple[RefusedJoin, ...] = ()
+    posix_locks: tuple[PosixLocks, ...] = ()
 
 
 R = TypeVar("R", bound=_Report)

@@ -30,6 +30,11 @@ class Setup:
     node: str = ""
     home: str = ""
 
+    @property
+    def real_kernel(self) -> bool:
+        """Whether the daemons drive a kernel, and not a directory of the sandbox."""
+        return self.driver != "sandbox" and (self.driver, self.engine) != ("dlm", "sandbox")
+
     def sandbox(self, *words: str) -> str:
         """A command of the sandbox."""
         home = ("--home", self.home) if self.home else ()
@@ -56,7 +61,7 @@ class Setup:
 
     def switch_off(self, name: str, *, unseen: bool) -> str:
         """What to do about a lost node, as `wording.switch_off` says it; the sandbox has commands for it."""
-        if not self.engine == self.driver == "sandbox":
+        if self.engine != "sandbox" or self.real_kernel:
             return switch_off(name, unseen=unseen)
         return switch_off(name, unseen=unseen, by=self.sandbox("kill", name), start=self.sandbox("start", name))
 
@@ -73,7 +78,7 @@ class Setup:
 
     def for_errno(self, errno: int) -> str:
         """What to do about a refusal of the kernel that means nothing particular."""
-        if self.driver == "sandbox":
+        if not self.real_kernel:
             return "see that this daemon's user may write to kernel.root, and that its disk has room"
         if errno in _FORBIDDEN:
             return "run this daemon as root"

@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn, TypeVar
 
@@ -13,6 +14,9 @@ from libo2cb import choose
 from libo2cb.client.report import TIMEOUT, Unanswered, ask_report, server_uids
 from libo2cb.config import Config, find_config, load
 from libo2cb.errors import NotThere, O2cbError
+from libo2cb.kernel.dlm.calls import CLUSTER, Calls, DlmFs
+from libo2cb.kernel.dlm.node_tree import LABELS, DlmTree
+from libo2cb.kernel.dlm.real import RealDlm
 from libo2cb.kernel.mounts import MountTable
 from libo2cb.kernel.superblock import Superblock, relabel_command, relabel_offline_command
 from libo2cb.kernel.tree import TreeKernel
@@ -155,7 +159,7 @@ def sandbox_home(config: Config) -> Path | None:
     Raises:
         Failure: kernel.root is in no home.
     """
-    if config.kernel.driver != "sandbox":
+    if not choose.in_sandbox(config):
         return None
     home = choose.sandbox_home(config)
     if not (home / "kernel").is_dir():
@@ -209,9 +213,9 @@ def facts(config: Config, timeout: float = TIMEOUT) -> Facts:
     )
 
 
-def group_facts(config: Config) -> Facts:
+def group_facts(config: Config, timeout: float = SOON) -> Facts:
     """What ocfs2_controld alone says, for a wait that shows what it waits for: soon, or not at all."""
-    report = ask_for(Ocfs2Report, config, SOON)
+    report = ask_for(Ocfs2Report, config, timeout)
     setup = choose.choose_setup(config)
     return Facts(silent=(report,), setup=setup) if isinstance(report, Silent) else Facts(ocfs2=report, setup=setup)
 
@@ -226,26 +230,55 @@ def kernel(config: Config) -> TreeKernel:
     return choose.choose_kernel(config)
 
 
+def dlm_fs(config: Config) -> DlmFs:
+    """The kernel's fs/dlm, or the sandbox's.
+
+    Raises:
+        Failure: the sandbox home is not there.
+    """
+    home = sandbox_home(config)
+    if home is None:
+        return RealDlm()
+    from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (a real mount does not wait for its import)
+
+    return SandboxDlm(home)
+
+
 def kernel_view(config: Config) -> KernelView:
     """What the kernel tree and the mount table say by themselves. Never fails: what cannot be read is told."""
     trouble: list[str] = []
-    clusters: list[str] = []
-    nodes: list[KernelNode] = []
-    regions: list[tuple[str, tuple[str, ...]]] = []
+    view = KernelView()
     mounts: tuple[tuple[str, str], ...] = ()
     try:
-        port = kernel(config)
-        clusters = _clusters(config, port)
-        for cluster in clusters:
-            nodes += [KernelNode(clean(n.name), n.number, n.address, n.port, n.local) for n in port.nodes(cluster)]
-            regions += [(fs, tuple(map(clean, port.links(cluster, fs)))) for fs in port.regions(cluster)]
+        view = _dlm_view(config) if config.kernel.driver == "dlm" else _o2cb_view(config)
     except (O2cbError, OSError, Failure) as refusal:
         trouble.append(str(refusal))
     try:
         mounts = tuple((clean(device), clean(point)) for device, point in mounted(config))
     except (O2cbError, OSError, Failure) as error:
         trouble.append(f"the mount table: {error}")
-    return KernelView(tuple(map(clean, clusters)), tuple(nodes), tuple(regions), mounts, tuple(trouble))
+    return replace(view, mounts=mounts, trouble=tuple(trouble))
+
+
+def _o2cb_view(config: Config) -> KernelView:
+    port = kernel(config)
+    clusters = _clusters(config, port)
+    nodes = (KernelNode(clean(n.name), n.number, n.address, n.port, n.local) for c in clusters for n in port.nodes(c))
+    regions = ((fs, tuple(map(clean, port.links(c, fs)))) for c in clusters for fs in port.regions(c))
+    return KernelView(tuple(map(clean, clusters)), tuple(nodes), tuple(regions))
+
+
+def _dlm_view(config: Config) -> KernelView:
+    """fs/dlm calls its nodes by their numbers, and has lockspaces for regions."""
+    if choose.in_sandbox(config):
+        _clusters(config, kernel(config))  # says so if the node is off
+    calls = Calls(dlm_fs(config))
+    try:
+        cluster, port = calls.read(*CLUSTER, "cluster_name"), int(calls.read(*CLUSTER, "tcp_port"))
+    except NotThere:
+        return KernelView()
+    nodes = (KernelNode(str(n.number), n.number, next(iter(n.addresses), "-"), port, n.local) for n in calls.nodes())
+    return KernelView((clean(cluster),), tuple(nodes), tuple(DlmTree(calls.fs, port).links(cluster).items()))
 
 
 def _clusters(config: Config, port: TreeKernel) -> list[str]:
@@ -258,7 +291,7 @@ def _clusters(config: Config, port: TreeKernel) -> list[str]:
     try:
         return port.clusters()
     except NotThere as refusal:
-        if config.kernel.driver == "sandbox":
+        if choose.in_sandbox(config):
             raise Failure(f"there is no kernel tree: node {config.engine.node} is off") from refusal
         root = config.kernel.tree
         raise Failure(
@@ -303,10 +336,16 @@ def check_driver(config: Config, program: str) -> None:
         )
 
 
+def labels(config: Config | None) -> tuple[str, ...]:
+    """The cluster stacks that a volume may be labelled for."""
+    return LABELS if config is not None and config.kernel.driver == "dlm" else (STACK,)
+
+
 def check_stack(volume: Superblock, device: str, config: Config | None = None) -> None:
     """Refuse a volume whose clients would not ask this daemon.
 
-    "cman" is the one label with which the clients of ocfs2-tools 1.8.7 always speak MOUNT.
+    "cman" is the one label with which the clients of ocfs2-tools 1.8.7 always speak MOUNT. With the driver dlm the
+    kernel asks for them, so "pcmk" is served, too.
 
     Args:
         volume: what the device says of itself.
@@ -316,9 +355,10 @@ def check_stack(volume: Superblock, device: str, config: Config | None = None) -
     Raises:
         Failure: names the line that relabels it.
     """
-    if volume.stack != STACK:
+    if volume.stack not in labels(config):
         label = volume.stack or "none"
-        why = f'is labelled for the cluster stack "{label}", and only "{STACK}" is served here'
+        served = " or ".join(f'"{each}"' for each in labels(config))
+        why = f'is labelled for the cluster stack "{label}", and only {served} is served here'
     elif not volume.cluster:
         why = "names no cluster"
     else:
@@ -329,9 +369,10 @@ def check_stack(volume: Superblock, device: str, config: Config | None = None) -
 def relabel(volume: Superblock, device: str, config: Config | None) -> str:
     """What to do about a volume that has another stack or cluster than this node, with the line to type."""
     here = cluster_here(config) if config is not None else ""
-    offline = relabel_offline_command(device, STACK, here or volume.cluster or "CLUSTER")
+    stack = volume.stack if volume.stack in labels(config) else STACK
+    offline = relabel_offline_command(device, stack, here or volume.cluster or "CLUSTER")
     # No program of ocfs2-tools sees the cluster of a sandbox.
-    if not volume.cluster or (config is not None and config.kernel.driver == "sandbox"):
+    if not volume.cluster or (config is not None and choose.in_sandbox(config)):
         return f"with no node using it, relabel it with `{offline}`"
     online = relabel_command(device)
     return f"with no node using it, relabel it with `{online}` or, with the cluster down, `{offline}`"
@@ -340,5 +381,7 @@ def relabel(volume: Superblock, device: str, config: Config | None) -> str:
 def cluster_here(config: Config) -> str:
     """The cluster that this node serves; empty when that cannot be seen."""
     with suppress(O2cbError, OSError, Failure):
+        if config.kernel.driver == "dlm":
+            return config.cluster.name or Calls(dlm_fs(config)).read(*CLUSTER, "cluster_name")
         return config.cluster.name or next(iter(kernel(config).clusters()), "")
     return ""

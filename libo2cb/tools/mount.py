@@ -10,6 +10,8 @@ daemon says reaches the user on stderr. Exit codes, of mount(8)'s:
     8   ended by a signal; nothing is left behind
     32  not mounted; the last line says why
 
+With the driver dlm the daemon's answer is an admission, and mount(2) itself joins: see mount_dlm.py.
+
 Ctrl-C, SIGTERM and SIGHUP: before the daemon's answer the connection is closed, which withdraws the mount; between the
 answer and mount(2) the daemon is told that nothing will come; once mount(2) has worked the mount is finished, and the
 user told that it stands.
@@ -29,6 +31,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
+from libo2cb.choose import in_sandbox
 from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config
@@ -37,7 +40,7 @@ from libo2cb.kernel.mounts import NoDevice, SandboxMounts, identify
 from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.kernel.verbose import Scope, told
 from libo2cb.status.human import clean
-from libo2cb.tools import common, helper, mount_options
+from libo2cb.tools import common, helper, mount_dlm, mount_options
 from libo2cb.tools.common import Failure
 from libo2cb.tools.helper import Interrupted
 from libo2cb.tools.mount_options import MountOptions
@@ -154,11 +157,15 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
         raise Failure(f"{directory} is no directory to mount on: mkdir it first")
     if options.fake:
         return 0
+    dlm = config.kernel.driver == "dlm" and not volume.local
     attach = (
-        partial(_sandbox_mount, SandboxMounts(home / "mounts"), device, directory, volume)
+        partial(_sandbox_mount, home, device, directory, volume, dlm=dlm)
         if home
         else partial(kernel_mount, device, directory, with_stack(how, volume))
     )
+    if dlm:
+        mount_dlm.set_label(config, device, volume)
+        attach = partial(mount_dlm.attach, config, device, volume, attach)
     if volume.local:
         attach()
     else:
@@ -213,7 +220,7 @@ def _mount(
     finally:
         waiting.done()
     with join:
-        if config.kernel.driver == "sandbox" and os.environ.get(PAUSE) == "after-status":
+        if in_sandbox(config) and os.environ.get(PAUSE) == "after-status":
             os.kill(os.getpid(), signal.SIGSTOP)
         if signals.came():
             _tell(join, errno.EINTR)
@@ -267,16 +274,21 @@ def kernel_mount(device: str, directory: str, how: MountOptions) -> None:
         raise KernelRefusal("mount", f"{clean(device)} on {clean(directory)}", code, do=do)
 
 
-def _sandbox_mount(table: SandboxMounts, device: str, directory: str, volume: Superblock) -> None:
+def _sandbox_mount(home: Path, device: str, directory: str, volume: Superblock, *, dlm: bool) -> None:
     """The sandbox's mount(2).
 
     Raises:
         KernelRefusal: as the kernel would.
     """
     try:
-        table.enter(device, directory, volume.uuid, clustered=not volume.local)
-    except NoDevice as error:
-        raise KernelRefusal("mount", f"{device} on {directory}", error.errno) from error
+        if dlm:
+            from libo2cb.sandbox.kernel.dlm import mounting  # noqa: PLC0415 (a real mount does not wait for its import)
+
+            mounting.mount(home, device, directory, volume)
+        else:
+            SandboxMounts(home / "mounts").enter(device, directory, volume.uuid, clustered=not volume.local)
+    except (NoDevice, OSError) as error:
+        raise KernelRefusal("mount", f"{device} on {directory}", error.errno or errno.EIO) from error
 
 
 if __name__ == "__main__":

@@ -106,7 +106,12 @@ def _find(mounts: list[Mount], place: str) -> Mount:
 
 
 def _sandbox_umount(config: Config, table: SandboxMounts, mount: Mount) -> None:
-    entry = table.leave(mount.mount_point, hold=True)
+    if config.kernel.driver == "dlm":
+        from libo2cb.sandbox.kernel.dlm import mounting  # noqa: PLC0415 (a real umount does not wait for its import)
+
+        entry = mounting.umount(table.directory.parent, mount.mount_point)
+    else:
+        entry = table.leave(mount.mount_point, hold=True)
     try:
         if all(other.device != mount.device for other in table.mounts()):
             _tell(config, entry.uuid)

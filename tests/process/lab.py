@@ -8,6 +8,8 @@
         lab.rest()                               until nothing moves, by REPORT
         assert not lab.breaches()
 
+With `NodeSettings(driver="dlm")` the kernels have fs/dlm: `Node.dlm`, `Node.begin_lockspace`.
+
 Nothing sleeps to force a race: an order is forced by the hub (`order`, `hold`), by stopping a process, or by a stop
 that is set at a kernel call (`Node.stop_at`). Whatever is waited for is asked for, with a deadline that decides
 nothing but how long a broken test takes.
@@ -84,6 +86,8 @@ _VOLUME: Final = Path(power.__file__).with_name("volume.img")
 _SUPERBLOCK: Final = 2 * 4096
 _LABEL: Final = slice(_SUPERBLOCK + 0x110, _SUPERBLOCK + 0x150)
 _UUID: Final = slice(_SUPERBLOCK + 0x150, _SUPERBLOCK + 0x160)
+_STACK: Final = slice(_SUPERBLOCK + 0x160, _SUPERBLOCK + 0x164)
+_SLOTS: Final = slice(_SUPERBLOCK + 0x100, _SUPERBLOCK + 0x102)
 _SOURCE: Final = Path(__file__).resolve().parents[2]
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
@@ -160,12 +164,14 @@ class Lab:
         """Remember a child of this process, to be reaped at the end."""
         self._started.append(process)
 
-    def volume(self, label: str) -> Volume:
+    def volume(self, label: str, *, stack: str = "cman", slots: int = 16) -> Volume:
         """A new image, of the lab's cluster, with a UUID of its own."""
         path, number = self.sandbox.root / f"{label}.img", uuid.uuid4()
         image = bytearray(_VOLUME.read_bytes())
         image[_LABEL] = label.encode().ljust(_LABEL.stop - _LABEL.start, b"\0")
         image[_UUID] = number.bytes
+        image[_STACK] = stack.encode()
+        image[_SLOTS] = slots.to_bytes(2, "little")
         path.write_bytes(image)
         return Volume(path, number.hex.upper(), label)
 

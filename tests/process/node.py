@@ -22,6 +22,8 @@ from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeHome, read_record
 from libo2cb.sandbox.kernel import journal
+from libo2cb.sandbox.kernel.dlm.home import DlmHome
+from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, clear_fault, clear_stop, set_fault, set_stop
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, TreeNode, parse
@@ -300,6 +302,11 @@ class Node:
         return TreeKernel(SandboxFs(self.home.root))
 
     @property
+    def dlm(self) -> DlmKernel:
+        """The kernel's fs/dlm, as it stands."""
+        return DlmHome(self.home.root).look()
+
+    @property
     def mounts(self) -> SandboxMounts:
         """The mount table."""
         return SandboxMounts(self.home.mounts)
@@ -365,6 +372,10 @@ class Node:
     def umount(self, point: str) -> None:
         """Unmount, and wait for it."""
         self.tool("umount", point).worked()
+
+    def begin_lockspace(self, word: Literal["join", "leave"], name: str) -> Tool:
+        """Begin to join or leave a lockspace as LVM does: without asking for admission."""
+        return self.lab.command(word, self.name, name)
 
     def fenced(self, name: str) -> None:
         """An operator's word that a lost node is off."""

@@ -4,7 +4,6 @@ import errno
 import os
 import signal
 import socket
-import sys
 import threading
 from collections.abc import Iterator
 
@@ -16,7 +15,7 @@ from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.dlm.port import Running, Waits
 from libo2cb.kernel.locks import Received, RecordReceiver
-from libo2cb.sandbox import power
+from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.journal import read
@@ -69,10 +68,7 @@ class Dlm:
         self.spaces = DlmLockspaces(self.fs)
 
     def start(self) -> None:
-        config = self.n1.home.config
-        command = (sys.executable, "-m", "tests.process.dlm_o2cb", "--config", str(config))
-        record = self.n1.home.processes / f"{O2CB}.json"
-        self.lab.keep(power.spawn(command, self.n1.log(O2CB), record, config=config))
+        self.n1.start(O2CB)
         until("o2cb_controld is ready", lambda: (report := self.n1.o2cb()) is not None and report.ready)
 
     def entries(self) -> dict[int, str]:
@@ -116,7 +112,7 @@ class Dlm:
 
 @pytest.fixture
 def dlm() -> Iterator[Dlm]:
-    with Lab.up(2, daemons=False) as lab:
+    with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
         it = Dlm(lab)
         try:
             yield it

@@ -34,6 +34,7 @@ from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from libo2cb.sandbox.kernel.dlm.state import carry_out, from_text, said, to_text
 from libo2cb.sandbox.kernel.home import SandboxHome, read_faults, read_stops
 from libo2cb.sandbox.kernel.journal import Entry, Journal
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.rules import refuse
 from protocol.frozen import replace
 
@@ -74,6 +75,11 @@ class DlmHome(SandboxHome):
         self._aside, self._lock = self.kernel / "aside", self.kernel / "lock"
         self.root, self._beside = os.fspath(self.tree), os.fspath(self._aside)
         self._known = StoredKernel("")
+        self._mounts = SandboxMounts(home / "mounts")
+
+    def mounted(self, lockspace: str) -> bool:
+        """Whether the mount table shows the volume of a lockspace."""
+        return any(entry.uuid == lockspace for entry in self._mounts.entries())
 
     def look(self) -> DlmKernel:
         """The kernel as it stands."""
@@ -104,8 +110,8 @@ class DlmHome(SandboxHome):
         """Make one call.
 
         Args:
-            call: mkdir, rmdir, write; open_monitor; join, took, leave, end.
-            path: below /sys; for the last four the lockspace.
+            call: mkdir, rmdir, write; open_monitor; join, took, unmounting, leave, end.
+            path: below /sys; for the last five the lockspace.
             first: what else belongs to it, done under the lock.
             more: what else the call is given.
 
@@ -207,7 +213,7 @@ class DlmHome(SandboxHome):
                 continue
             if space.ending:
                 return "end", name
-            if not space.stack:
+            if not space.stack or self.mounted(name):
                 return "took", name  # the lockspace outlives whoever made it
             # A mount that was killed in its join gets the lockspace, and gives it up when its turn has come.
             if not state.kernel.blocked:
@@ -258,9 +264,9 @@ def _number(journal: Journal) -> int:
 def _programs(now: tuple[tuple[str, Process], ...], entry: Entry, after: DlmKernel) -> tuple[tuple[str, Process], ...]:
     """Who waits in the kernel after this call."""
     name = entry["path"]
-    if entry["call"] not in {"join", "took", "leave", "end"}:
+    if entry["call"] not in {"join", "took", "unmounting", "leave", "end"}:
         return now
-    waits = entry["call"] in {"join", "leave"} and after.blocked == name
+    waits = entry["call"] == "unmounting" or (entry["call"] in {"join", "leave"} and after.blocked == name)
     who = Process(*entry["program"]) if "program" in entry else dict(now).get(name)
     others = tuple(each for each in now if each[0] != name)
     return (*others, (name, who)) if waits and who else others

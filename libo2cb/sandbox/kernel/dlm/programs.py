@@ -8,15 +8,18 @@ comes. That of a mount is then left again, with an event of its own; any other s
 import errno
 import os
 import select
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
+from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.inotify import DirectoryWatch
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
-from libo2cb.sandbox.kernel.dlm.model import DlmKernel
+from libo2cb.sandbox.kernel.dlm.model import NAME_BYTES, DlmKernel
 from libo2cb.sandbox.kernel.rules import refuse
+from libo2cb.wording import shown
 
 LOOK: Final = 1000
 """Milliseconds between two looks while nothing changes: a program that died does not tell."""
@@ -35,6 +38,13 @@ def join(home: Path, lockspace: str, cluster: str | None = None, stack: str = ""
     Raises:
         OSError: the daemon's refusal; or the kernel's, see DlmKernel.join.
     """
+    with joining(home, lockspace, cluster, stack, new_only=new_only):
+        pass
+
+
+@contextmanager
+def joining(home: Path, lockspace: str, cluster: str | None, stack: str, *, new_only: bool) -> Iterator[int]:
+    """Join as `join` does, and give the number of members. If what is done within fails, leave again."""
     at = DlmHome(home)
     name = lockspace.replace("/", "!")
     _call(at, "join", name, cluster=cluster, stack=stack, new_only=new_only)
@@ -45,7 +55,21 @@ def join(home: Path, lockspace: str, cluster: str | None = None, stack: str = ""
     if space.ending:
         at.change("end", name)
         raise refuse(-space.result)
+    try:
+        yield len(space.members)
+    except Exception:
+        leave(home, lockspace)
+        raise
     at.change("took", name)
+
+
+@contextmanager
+def leaving(home: Path, lockspace: str) -> Iterator[None]:
+    """Leave a mount's lockspace after the unmount that is done within, also if this process is killed in between."""
+    me = Process.current()
+    DlmHome(home).change("unmounting", lockspace, program=[me.pid, me.started])
+    yield
+    leave(home, lockspace)
 
 
 def leave(home: Path, lockspace: str) -> None:
@@ -61,6 +85,30 @@ def leave(home: Path, lockspace: str) -> None:
     space = at.look().spaces.get(name)
     if space and space.ending:
         at.change("end", name)
+
+
+def by_hand(home: Path, word: str, lockspace: str) -> None:
+    """`join` or `leave`, as a person asks for it.
+
+    Raises:
+        KernelRefusal: with the reason.
+    """
+    what = f'lockspace "{shown(lockspace)}" on {home.name}'
+    if DlmHome(home).mounted(lockspace):
+        raise KernelRefusal(word, what, errno.EBUSY, why="it is that of a mounted volume", do="unmount it")
+    try:
+        if word == "join":
+            join(home, lockspace, new_only=True)
+        else:
+            leave(home, lockspace)
+    except OSError as error:
+        code = error.errno or errno.EIO
+        why = {
+            errno.EINVAL: f"a name has 1 to {NAME_BYTES} bytes" if word == "join" else "this node is not in it",
+            errno.EEXIST: "this node is in it already",
+            errno.EUNATCH: "ocfs2_controld does not run",
+        }.get(code, "")
+        raise KernelRefusal(word, what, code, why=why, do="" if why else "o2cb_sandbox status says why") from error
 
 
 def _call(home: DlmHome, call: str, name: str, **more: Any) -> None:

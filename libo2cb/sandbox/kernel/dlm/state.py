@@ -125,13 +125,13 @@ def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> 
             return kernel.close_monitor()
         case "end":
             return kernel.end(path)
-        case _ if kernel.blocked and call != "took":
+        case _ if kernel.blocked and call not in {"took", "unmounting"}:
             raise refuse(errno.EAGAIN)
         case "join":
             return kernel.join(path, cluster=more["cluster"], stack=more["stack"], new_only=more["new_only"])
         case "leave":
             return kernel.leave(path)
-    return kernel  # "took": whoever made the lockspace goes on
+    return kernel  # "took" and "unmounting" only say which program is at work on it
 
 
 def said(before: DlmKernel, after: DlmKernel) -> Said:

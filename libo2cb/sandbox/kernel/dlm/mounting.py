@@ -1,0 +1,60 @@
+"""mount(2) and umount(2) of a sandbox node with fs/dlm.
+
+The first mount of a volume makes its lockspace, and the last umount leaves it. Wherever the caller is killed, the
+lockspace ends up standing if the mount table shows the volume, and is left if not (home.py).
+"""
+
+import errno
+import fcntl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from libo2cb.kernel.superblock import Superblock
+from libo2cb.sandbox.kernel.dlm import programs
+from libo2cb.sandbox.kernel.dlm.home import DlmHome
+from libo2cb.sandbox.kernel.mounts import SandboxMount, SandboxMounts
+from libo2cb.sandbox.kernel.rules import refuse
+
+
+def mount(home: Path, device: str, directory: str, volume: Superblock) -> None:
+    """Mount a volume of a cluster.
+
+    Raises:
+        OSError: the join was refused, see programs.join; EINVAL, other nodes have all journal slots.
+        O2cbError: the mount table refuses.
+    """
+    kernel, table = DlmHome(home), SandboxMounts(home / "mounts")
+    with _alone(kernel, volume.uuid):
+        if kernel.mounted(volume.uuid):
+            table.enter(device, directory, volume.uuid)
+            return
+        with programs.joining(home, volume.uuid, volume.cluster, volume.stack, new_only=True) as members:
+            if members > volume.slots:
+                raise refuse(errno.EINVAL)
+            table.enter(device, directory, volume.uuid)
+
+
+def umount(home: Path, directory: str) -> SandboxMount:
+    """Unmount. The caller holds the device until it releases it, as with SandboxMounts.leave.
+
+    Raises:
+        KernelRefusal: EINVAL, nothing is mounted there.
+    """
+    kernel, table = DlmHome(home), SandboxMounts(home / "mounts")
+    uuid = next((entry.uuid for entry in table.entries() if entry.mount_point == directory), "")
+    with _alone(kernel, uuid):
+        points = [entry.mount_point for entry in table.entries() if entry.uuid == uuid]
+        if points != [directory] or uuid not in kernel.look().spaces:
+            return table.leave(directory, hold=True)
+        with programs.leaving(home, uuid):
+            return table.leave(directory, hold=True)
+
+
+@contextmanager
+def _alone(kernel: DlmHome, uuid: str) -> Iterator[None]:
+    """One mount or umount of a volume at a time, as under the lock of a superblock."""
+    kernel.make()
+    with (kernel.kernel / f"volume-{uuid}.lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield

@@ -1,0 +1,148 @@
+"""What mount.ocfs2 does around mount(2) with the driver dlm: the kernel's label before it, the reason after a failure.
+
+mount(2) joins the volume's lockspace, and gives nothing but an errno. Why it failed is known to ocfs2_controld if that
+refused the join, and else stands in the kernel's log.
+"""
+
+import errno
+import os
+import re
+import shlex
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
+
+from libo2cb.config import Config
+from libo2cb.errors import KernelRefusal, NotThere
+from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.kernel.superblock import Superblock, relabel_offline_command
+from libo2cb.status.facts import Facts
+from libo2cb.status.human import counted
+from libo2cb.tools import common
+
+
+@dataclass(frozen=True, slots=True)
+class FailedMount:
+    """A mount(2) that has failed.
+
+    Attributes:
+        device: its path.
+        volume: what it says of itself.
+        errno: of the call.
+        seconds: since the call began.
+        complaints: what OCFS2 has logged of this call.
+    """
+
+    device: str
+    volume: Superblock
+    errno: int
+    seconds: float
+    complaints: Sequence[str] = ()
+
+
+def set_label(config: Config, device: str, volume: Superblock) -> None:
+    """Have the kernel serve the volume's label, as Debian's mount.ocfs2 does.
+
+    Raises:
+        KernelRefusal: it serves another one, and cannot change.
+    """
+    nodes = DlmNodes(common.dlm_fs(config))
+    try:
+        nodes.set_stack(volume.stack)
+    except NotThere as refusal:
+        why, do = "this kernel runs without OCFS2", "modprobe -a ocfs2 ocfs2_stack_user"
+        raise KernelRefusal("mount", device, errno.ENODEV, why=why, do=do) from refusal
+    except KernelRefusal as refusal:
+        if refusal.errno != errno.EBUSY:
+            raise
+        served = nodes.stack()
+        points = ", ".join(point for _, point in common.mounted(config)) or "another volume"
+        why = (
+            f'it is labelled "{volume.stack}", and the kernel serves one label at a time: now "{served}", for {points}'
+        )
+        do = "unmount that first"
+        if served in common.labels(config):
+            relabel = relabel_offline_command(device, served, volume.cluster)
+            do += f"; or, with no node using it, relabel it with `{relabel}`"
+        raise KernelRefusal("mount", device, errno.EBUSY, why=why, do=do) from refusal
+
+
+def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], None]) -> None:
+    """Make the mount(2).
+
+    Raises:
+        KernelRefusal: with the reason, where one is found.
+    """
+    set_label(config, device, volume)  # another mount may have changed it while this one waited for admission
+    began = time.monotonic()
+    with _complaints(config) as complaints:
+        try:
+            mount()
+        except KernelRefusal as refusal:
+            if refusal.errno == errno.EBUSY:
+                set_label(config, device, volume)
+            facts = common.group_facts(config, common.REPORT_TIMEOUT)
+            why, do = reason(FailedMount(device, volume, refusal.errno, time.monotonic() - began, complaints()), facts)
+            refusal.why, refusal.do = why or refusal.why, do or refusal.do
+            raise
+
+
+def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
+    """Why a mount(2) has failed, and what to do; each empty where nothing is known. Pure."""
+    volume, report = failed.volume, facts.ocfs2
+    for refused in report.refused_joins if report else ():
+        if (refused.lockspace, refused.errno) == (volume.uuid, failed.errno) and refused.ago <= failed.seconds:
+            return f"ocfs2_controld refused the join: {refused.why}", "mount again when ocfs2_hb_ctl -I says OK"
+    if failed.errno == errno.EINVAL and (full := _no_slot(failed, facts)):
+        return full
+    tools = "fsck.ocfs2, tunefs.ocfs2 or mkfs.ocfs2"
+    known = {
+        errno.EUNATCH: ("ocfs2_controld does not run", facts.setup.start(common.OCFS2)),
+        errno.ENOTCONN: ("the kernel does not know this node", facts.setup.start(common.O2CB)),
+        errno.EEXIST: (
+            f"its lockspace is taken on this node: by {tools}, or by a copy with the same UUID",
+            "mount again when ocfs2_hb_ctl -I shows it no more",
+        ),
+        errno.EPROTO: (
+            f"another node has its lockspace with another protocol, as {tools} do",
+            "mount again when that has ended; ocfs2_hb_ctl -I names the node",
+        ),
+    }
+    return known.get(failed.errno, (f'the kernel says "{failed.complaints[0]}"' if failed.complaints else "", ""))
+
+
+def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:
+    """The kernel's word decides. Where it cannot be read, the members are counted."""
+    slots, group = failed.volume.slots, facts.group(failed.volume.uuid)
+    local = facts.ocfs2.local if facts.ocfs2 else None
+    others = [member.name for member in (group.members if group else ()) if member.number != local]
+    full = any("no free slots" in text for text in failed.complaints) if failed.complaints else len(others) >= slots
+    if not full:
+        return None
+    where = f", and is mounted on {' '.join(others)}" if others else ""
+    wanted = max(slots + 1, len(facts.ocfs2.nodes) if facts.ocfs2 else 0)
+    return (
+        f"no journal slot is free: it has {counted(slots, 'slot')}{where}",
+        f"unmount it on all nodes, then add slots with `tunefs.ocfs2 -N {wanted} {shlex.quote(failed.device)}`",
+    )
+
+
+def complaints_of(pid: int, log: Sequence[str]) -> list[str]:
+    """OCFS2's errors in the calls of one process, without those that only hand an errno upwards."""
+    line = re.compile(rf"\(.*,{pid},\d+\):\w+:\d+ ERROR: (?!status = )(.*)")
+    return [found[1].strip() for text in log if (found := line.match(text))]
+
+
+@contextmanager
+def _complaints(config: Config) -> Iterator[Callable[[], list[str]]]:
+    """What reads OCFS2's errors of this process from now on. A log that cannot be read holds up no mount."""
+    log = None
+    with suppress(OSError):
+        log = common.dlm_fs(config).open_log()
+        os.lseek(log.fileno(), 0, os.SEEK_END)
+    if log is None:
+        yield list
+        return
+    with closing(log) as opened:
+        yield lambda: complaints_of(os.getpid(), opened.read()[0])
