@@ -21,6 +21,7 @@ from libo2cb.status.schema_dlm import PosixLocks, RefusedJoin
 from libo2cb.status.schema_groups import (
     Change,
     Condition,
+    FenceTest,
     Fencing,
     Group,
     Holder,
@@ -37,6 +38,7 @@ __all__ = [
     "Change",
     "Condition",
     "EngineState",
+    "FenceTest",
     "Fencing",
     "Group",
     "Holder",

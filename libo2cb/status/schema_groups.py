@@ -5,6 +5,26 @@ from typing import Literal
 from libo2cb.status.schema_parts import Part, Seconds, Text
 
 
+class FenceTest(Part):
+    """The last test of a fence device from this node.
+
+    Attributes:
+        node: name of the node that it fences.
+        agent: its agent; empty where the node has no device.
+        ok: whether it could be used.
+        text: what it answered, or what is wrong.
+        do: what to do about that.
+        at: UTC text.
+    """
+
+    node: Text
+    agent: Text
+    ok: bool
+    text: Text
+    do: Text | None = None
+    at: Text
+
+
 class Fencing(Part):
     """How a lost node is made safe.
 
@@ -12,11 +32,15 @@ class Fencing(Part):
         kind: none, manual or command.
         alone: whether the cluster will recover by itself, without an operator.
         sentence: the same in words, with what is unsafe about it.
+        agents: whether fence agents do it; kind is "command" then.
+        tests: of their devices.
     """
 
     kind: Literal["none", "manual", "command"]
     alone: bool
     sentence: Text
+    agents: bool = False
+    tests: tuple[FenceTest, ...] = ()
 
 
 class Member(Part):

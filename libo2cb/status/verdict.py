@@ -35,6 +35,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
         if finding and not (finding.verdict is Verdict.CHANGING and group.fs in explained):
             found.append(finding)
     found += of_unseen(facts)
+    found += _failed_tests(facts)
     groups = {finding.group for finding in found if finding.group} | explained
     nodes = {finding.node for finding in found if finding.node}
     nodes |= {life.number for group in facts.groups if group.fs in groups for life in group.lost}
@@ -64,6 +65,13 @@ def _silent(facts: Facts) -> Iterator[Finding]:
     for silent in facts.silent:
         lines = (("why", silent.why), ("do", f"{first}{silent.do}"))
         yield Finding(Verdict.SILENT, f"{silent.daemon} does not answer", lines=lines)
+
+
+def _failed_tests(facts: Facts) -> Iterator[Finding]:
+    for test in facts.ocfs2.fencing.tests if facts.ocfs2 else ():
+        if not test.ok:
+            lines = (("why", test.text), ("do", test.do or ""))
+            yield Finding(Verdict.ACTION, f"fencing of {test.node} has failed its test", lines=lines)
 
 
 def _wait(wait: Wait) -> Finding:
