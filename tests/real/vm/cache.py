@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Final
 
 APT: Final = ("-qq", "-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=3")
+KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
 APT_SECONDS: Final = 600
 """After so long a download counts as failed."""
 
@@ -88,11 +89,13 @@ class Package:
         name: of the binary package.
         version: as Debian writes it.
         depends: names that it depends on, first alternatives only.
+        suite: the release of Debian that has it; "" for this machine's.
     """
 
     name: str
     version: str
     depends: tuple[str, ...] = ()
+    suite: str = ""
 
     @property
     def entry(self) -> str:
@@ -101,28 +104,64 @@ class Package:
 
 
 @functools.cache
-def candidate(name: str) -> Package:
-    """What apt would install under this name.
+def candidate(name: str, suite: str = "") -> Package:
+    """What apt would install under this name, here or in another release of Debian.
 
     Raises:
         Unavailable: apt is missing, or knows no such package also after an update of its lists.
     """
-    said = _show(name)
+    said = _show(name, suite)
     if said is None:
-        _apt("apt-get", *APT, "update")
-        said = _show(name)
+        _apt("apt-get", *APT, *_lists(suite), "update")
+        said = _show(name, suite)
     if said is None:
         raise Unavailable(f"apt knows no package {name}")
     return said
 
 
-def _show(name: str) -> Package | None:
-    text = _apt("apt-cache", "show", "--no-all-versions", name, check=False)
+def _lists(suite: str) -> tuple[str, ...]:
+    """Options with which apt knows this release alone. Its lists are in the cache; the machine's own stay untouched."""
+    if not suite:
+        return ()
+
+    def make(new: Path) -> None:
+        (new / "lists" / "partial").mkdir(parents=True)
+        (new / "sources.list").write_text(f"deb [signed-by={KEYRING}] {_mirror()} {suite} main\n")
+
+    place = entry(f"apt-{suite}", make)
+    return (
+        *("-o", f"Dir::Etc::SourceList={place}/sources.list", "-o", "Dir::Etc::SourceParts=/dev/null"),
+        *("-o", f"Dir::State::Lists={place}/lists", "-o", "Dir::State::Status=/dev/null", "-o", f"Dir::Cache={place}"),
+    )
+
+
+def _mirror() -> str:
+    """Where this machine has its Debian from."""
+    mirrors = _apt("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
+    if not mirrors:
+        raise Unavailable("apt knows no mirror of Debian")
+    return mirrors[0]
+
+
+def _show(name: str, suite: str) -> Package | None:
+    text = _apt("apt-cache", *_lists(suite), "show", "--no-all-versions", name, check=False)
     fields = dict(re.findall(r"^(Package|Version|Depends): (.*)$", text, re.MULTILINE))
     if fields.get("Package") != name:
         return None
     depends = tuple(part.split()[0] for part in fields.get("Depends", "").split(", ") if part)
-    return Package(name, fields["Version"], depends)
+    return Package(name, fields["Version"], depends, suite)
+
+
+@functools.cache
+def unpacked(*names: str) -> Path:
+    """The files of these packages in one tree. What they depend on has to be named, unless this machine has it."""
+    packages = [candidate(name) for name in names]
+
+    def make(new: Path) -> None:
+        for package in packages:
+            unpack(package, new)
+
+    return entry(f"{names[0]}-{digest(package.entry for package in packages)}", make)
 
 
 def unpack(package: Package, into: Path) -> None:
@@ -131,14 +170,14 @@ def unpack(package: Package, into: Path) -> None:
     Raises:
         Unavailable: it cannot be downloaded.
     """
-    fetch = ("apt-get", *APT, "download", f"{package.name}={package.version}")
+    fetch = ("apt-get", *APT, *_lists(package.suite), "download", f"{package.name}={package.version}")
     with tempfile.TemporaryDirectory(dir=into.parent) as name:
         aside = Path(name)
         try:
             _apt(*fetch, cwd=aside)
         except Unavailable:
             # The lists may be older than what the mirror still has.
-            _apt("apt-get", *APT, "update")
+            _apt("apt-get", *APT, *_lists(package.suite), "update")
             _apt(*fetch, cwd=aside)
         files = list(aside.glob("*.deb"))
         if len(files) != 1:

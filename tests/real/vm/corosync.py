@@ -42,7 +42,7 @@ TOKEN: Final = 6000
 TREE: Final = "/sys/kernel/config/cluster"
 _STEP: Final = 0.05
 _TOLD_LINES: Final = 30
-_FENCE: Final = """#!/bin/sh
+FENCE: Final = """#!/bin/sh
 # The device is on the host, which sees files of this directory.
 ask=/out/fence/$OCFS2_FENCE_NODE.$$
 printf '%s' "$OCFS2_FENCE_LIFE" >"$ask.part"
@@ -182,7 +182,7 @@ class Cluster:
         self.lab.load(guest, self.driver.regions, *self.driver.modules)
         out = guest.out
         (out / "fence").mkdir(exist_ok=True)
-        (out / "fence.sh").write_text(_FENCE)
+        (out / "fence.sh").write_text(FENCE)
         (address,) = self.members[number].addresses
         script = f"""
             set -e

@@ -39,6 +39,21 @@ COMPLAINTS: Final = re.compile(
     r"detected buffer overflow|refcount_t:|list_(add|del) corruption|possible recursive locking|"
     r"unregister_netdevice: wait"
 )
+HARMLESS: Final = re.compile(r"WARNING: .* at fs/dlm/requestqueue\.c:\d+ dlm_add_requestqueue")
+"""Linux 6.1 says so once, when a message comes for a stopped lockspace: a false alarm of its check of memcpy."""
+
+
+def complaints(messages: Sequence[str]) -> list[str]:
+    """Those of a kernel's messages which say that something in it is wrong."""
+    found, excused = [], False
+    for line in messages:
+        if HARMLESS.search(line):
+            excused = True
+        elif excused and "Call Trace" in line:
+            excused = False
+        elif COMPLAINTS.search(line):
+            found.append(line)
+    return found
 
 
 class GuestDied(AssertionError):
@@ -254,7 +269,7 @@ class Guest:
             KernelComplained: it has.
         """
         new = self.kernel[self._judged :]
-        if bad := [line for line in new if COMPLAINTS.search(line)]:
+        if bad := complaints(new):
             raise KernelComplained("\n".join([f"{self.name}: {bad[0]}", *new[-200:]]))
 
     def messages(self, pattern: str = "") -> list[str]:

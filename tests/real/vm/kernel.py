@@ -66,21 +66,23 @@ class Kernel:
 
 
 @functools.cache
-def fetch() -> Kernel:
-    """Debian's present kernel, from the cache or from the mirror.
+def fetch(suite: str = "") -> Kernel:
+    """The present kernel of this machine's Debian, or of another release, from the cache or from the mirror.
 
     Raises:
         Unavailable: it cannot be had.
     """
-    meta = cache.candidate(META)
+    meta = cache.candidate(META, suite)
     names = [name for name in meta.depends if re.fullmatch(r"linux-image-[0-9].*", name)]
     if not names:
         raise Unavailable(f"{META} depends on no kernel: {', '.join(meta.depends)}")
-    package = cache.candidate(names[0])
+    package = cache.candidate(names[0], suite)
     release = package.name.removeprefix("linux-image-")
 
     def make(new: Path) -> None:
         cache.unpack(package, new)
+        if not (new / "lib").exists():  # Debian 13 has its modules below /usr
+            (new / "lib").symlink_to("usr/lib")
         cache.run("depmod", "-b", str(new), release)
 
     return Kernel(package, release, cache.entry(package.entry, make))
@@ -125,7 +127,10 @@ def initrd(kernel: Kernel, start: Start = OF_HOST) -> Path:
         _write(tree / "init", start.program.read_bytes())
         order = list(closure(kernel, start.modules))
         for module in order:
-            shutil.copy(module, tree / "modules")
+            content = module.read_bytes()
+            (tree / "modules" / module.name).write_bytes(
+                lzma.decompress(content) if module.suffix == ".xz" else content
+            )
         (tree / "modules" / "order").write_text("".join(f"{module.name}\n" for module in order))
         (new / "initrd.gz").write_bytes(archive(tree))
         shutil.rmtree(tree)

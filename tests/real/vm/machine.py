@@ -79,6 +79,7 @@ class Hardware:
         memory: megabytes.
         disks: images, shared with other guests: /dev/vda and so on.
         network: None for no network card.
+        suite: the release of Debian whose kernel it boots, such as "trixie"; "" for this machine's.
     """
 
     name: str
@@ -86,6 +87,7 @@ class Hardware:
     memory: int = 512
     disks: Sequence[Path] = ()
     network: Network | None = None
+    suite: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +107,7 @@ class Boot:
 
 def host(hardware: Hardware, home: Path) -> Boot:
     """The root file system of this machine; the directory is /out in the guest, which can write there."""
-    linux = kernel.fetch()
+    linux = kernel.fetch(hardware.suite)
     (home / "begin.sh").write_text(_begin(hardware, linux))
     shares = (
         *("-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"),
@@ -133,7 +135,7 @@ class Machine:
             *(QEMU, "-accel", ACCELERATION[accelerator()], "-machine", "q35", "-m", str(hardware.memory), "-smp", "1"),
             *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
             *("-serial", f"file:{self.serial}"),
-            *("-kernel", str(kernel.image(kernel.fetch())), "-initrd", str(boot.initrd)),
+            *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
             *("-append", f"{COMMAND_LINE}{CLOCK[accelerator()]} {boot.words}"),
             *boot.devices,
             *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
@@ -143,7 +145,8 @@ class Machine:
             *("-mon", "chardev=monitor,mode=control"),
         ]
         for number, disk in enumerate(hardware.disks):
-            drive = f"file={disk},format=raw,if=none,id=disk{number},cache=none,file.locking=off"
+            # What a guest has written outlives its QEMU without a flush of the host's own disk.
+            drive = f"file={disk},format=raw,if=none,id=disk{number},cache=none,cache.no-flush=on,file.locking=off"
             command += ["-drive", drive, "-device", f"virtio-blk-pci,drive=disk{number},share-rw=on"]
         if hardware.network is not None:
             mac = f"52:54:00:09:00:{hardware.number:02x}"
@@ -191,7 +194,7 @@ def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:
             f"mount --bind {shlex.quote(str(linux.modules))} {modules}",
             "hostname " + shlex.quote(hardware.name),
             "ip link set lo up",
-            *(f"modprobe {module}" for module in MODULES),
+            f"modprobe -a {' '.join(MODULES)}",
             "mount -t configfs none /sys/kernel/config",
             "mount -t debugfs none /sys/kernel/debug",
             f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))}",

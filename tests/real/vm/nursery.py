@@ -80,7 +80,7 @@ def forked(
     try:
         _become(output, environ)
         before()
-        _end(run)
+        end_with(run)
     finally:
         os._exit(70)  # a child never goes on in its parent's code
 
@@ -103,7 +103,8 @@ def _become(output: Path, environ: Mapping[str, str] | None) -> None:
         setattr(sys, name, os.fdopen(standard, mode, encoding="utf-8", errors="surrogateescape", closefd=False))
 
 
-def _end(run: Callable[[], object]) -> NoReturn:
+def end_with(run: Callable[[], object]) -> NoReturn:
+    """Run a function, and end this process with what it gives."""
     try:
         said = run()
         code = said if isinstance(said, int) else 0

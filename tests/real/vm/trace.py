@@ -62,9 +62,9 @@ class Call:
         return f"{self.name} {self.path}{f' -> {self.what}' if self.what else ''} {self.error or 'ok'}".strip()
 
 
-def read(text: str) -> list[Call]:
+def read(text: str, tree: str = TREE) -> list[Call]:
     """The calls of a trace that concern the tree, by entry. Lines that are no calls are left out."""
-    return sorted((call for line in _lines(text) if (call := _call(*line))), key=lambda call: call.entry)
+    return sorted((call for line in _lines(text) if (call := _call(*line, tree))), key=lambda call: call.entry)
 
 
 def _lines(text: str) -> Iterator[tuple[int, float, float | None, str]]:
@@ -86,7 +86,7 @@ def _lines(text: str) -> Iterator[tuple[int, float, float | None, str]]:
         yield pid, entry, entry, f"{first}) = ?"
 
 
-def _call(pid: int, entry: float, back: float | None, text: str) -> Call | None:
+def _call(pid: int, entry: float, back: float | None, text: str, tree: str) -> Call | None:
     found = _WHOLE.fullmatch(text)
     if found is None:
         return None
@@ -101,11 +101,11 @@ def _call(pid: int, entry: float, back: float | None, text: str) -> Call | None:
         path, what = arguments[1], arguments[0]
     else:
         path, what = arguments[0], arguments[1] if name == "rename" else ""
-    if not path.startswith(TREE):
+    if not path.startswith(tree):
         return None
     error = "KILLED" if found["value"] == "?" else found["errno"] or ""
     ended = entry + float(found["took"] or 0) if back is None else back
-    return Call(pid, name, path.removeprefix(TREE), what.removeprefix(TREE), error, entry, max(ended, entry))
+    return Call(pid, name, path.removeprefix(tree), what.removeprefix(tree), error, entry, max(ended, entry))
 
 
 def _plain(found: re.Match[str]) -> str:

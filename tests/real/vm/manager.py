@@ -1,0 +1,216 @@
+"""In a guest: as much of a service manager as our daemons use, and our tools without the time that their imports take.
+
+It has imported all of our programs, and forks for each. The guest's command `ours` (ours.sh) speaks to it:
+
+    ours start DAEMON [traced [OPTION...]]   with NOTIFY_SOCKET and what it has parked; under strace, with more options
+    ours replace DAEMON                      the same from its files, in a new interpreter, as after an update
+    ours stop DAEMON SIGNAL                  answers once it has ended
+    ours park yes|no                         whether descriptors are kept (FDSTORE); "no" closes those that are
+    ours parked DAEMON                       their names
+    ours mount.ocfs2|umount.ocfs2|ocfs2_hb_ctl ARGUMENT...
+
+No daemon is started again by itself. /out/DAEMON.ready stands from its READY=1 to its end.
+"""
+
+import ctypes
+import fcntl
+import gc
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import time
+import traceback
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+from tests.real.vm import trace
+from tests.real.vm.nursery import end_with
+
+PORT: Final = 7001
+SHARE: Final = Path("/out")
+DAEMONS: Final = ("o2cb_controld", "ocfs2_controld")
+PROGRAMS: Final = {
+    **{name: f"{name}.__main__" for name in DAEMONS},
+    "mount.ocfs2": "libo2cb.tools.mount",
+    "umount.ocfs2": "libo2cb.tools.umount",
+    "ocfs2_hb_ctl": "libo2cb.tools.hb_ctl",
+}
+_KCMP: Final = 312
+"""The system call that compares two descriptors."""
+_FIRST: Final = 3
+"""The number of the first descriptor that is handed over (sd_listen_fds(3))."""
+
+
+def _fork(run: Callable[[], object], output: int, handed: Sequence[int] = ()) -> int:
+    if pid := os.fork():
+        return pid
+    try:
+        os.setsid()
+        os.chdir("/")
+        os.dup2(output, 1)
+        os.dup2(output, 2)
+        last = _FIRST + len(handed)
+        for number, copy in enumerate([fcntl.fcntl(each, fcntl.F_DUPFD, last) for each in handed], _FIRST):
+            os.dup2(copy, number)
+        os.closerange(last, os.sysconf("SC_OPEN_MAX"))
+        end_with(run)
+    finally:
+        os._exit(70)  # a child never goes on in its parent's code
+
+
+def _program(*argv: str) -> object:
+    sys.argv = list(argv)
+    return import_module(PROGRAMS[argv[0]]).main()
+
+
+def _answer(asker: socket.socket, code: int = 0, text: str = "") -> None:
+    with asker, suppress(OSError):
+        asker.sendall(f"{text}\0{code % 256}\n".encode())
+
+
+class Unit:
+    """A daemon, and what it has parked."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.pid = 0
+        self.parks = True
+        self.parked: list[tuple[str, int]] = []
+        self.stoppers: list[socket.socket] = []
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        self.socket.bind(f"/run/{name}.notify")
+
+    def start(self, strace: Sequence[str] | None, *, anew: bool) -> None:
+        """Start it; under strace from its first call on, where options for that are given."""
+        assert not self.pid, f"{self.name} runs"
+
+        def run() -> object:
+            os.environ["NOTIFY_SOCKET"] = f"/run/{self.name}.notify"
+            if names := [name for name, _ in self.parked]:
+                os.environ.update(
+                    LISTEN_PID=str(os.getpid()), LISTEN_FDS=str(len(names)), LISTEN_FDNAMES=":".join(names)
+                )
+            while strace is not None and "TracerPid:\t0\n" in Path("/proc/self/status").read_text():
+                time.sleep(0.05)
+            if anew:
+                os.execv(sys.executable, (sys.executable, "-m", self.name))  # noqa: S606 (our own program)
+            return _program(self.name)
+
+        with (SHARE / f"{self.name}.jsonl").open("ab") as log:
+            self.pid = _fork(run, log.fileno(), [descriptor for _, descriptor in self.parked])
+        if strace is not None:
+            output = f"{SHARE}/strace.{self.name}.{self.pid}"
+            subprocess.Popen(("strace", *trace.OPTIONS, "-b", "execve", *strace, "-o", output, "-p", str(self.pid)))
+
+    def hear(self) -> None:
+        """Take in all that it has said."""
+        with suppress(BlockingIOError):
+            while True:
+                text, descriptors, _, _ = socket.recv_fds(self.socket, 1 << 16, 253)
+                said = dict(line.partition("=")[::2] for line in text.decode().splitlines())
+                name = said.get("FDNAME", "stored")
+                if said.get("FDSTOREREMOVE") == "1":
+                    self.drop(name)
+                for descriptor in descriptors:
+                    if self.parks and said.get("FDSTORE") == "1" and not self._has(descriptor):
+                        self.parked.append((name, descriptor))
+                    else:
+                        os.close(descriptor)
+                if said.get("READY") == "1":
+                    (SHARE / f"{self.name}.ready").touch()
+
+    def _has(self, descriptor: int) -> bool:
+        """Like systemd, we keep an open file once."""
+        pid = os.getpid()
+        return any(ctypes.CDLL(None).syscall(_KCMP, pid, pid, 0, descriptor, kept) == 0 for _, kept in self.parked)
+
+    def drop(self, name: str | None = None) -> None:
+        """Close what is parked under this name, or all."""
+        for entry in [entry for entry in self.parked if name in (None, entry[0])]:
+            self.parked.remove(entry)
+            os.close(entry[1])
+
+    def ended(self, code: int) -> None:
+        """Its process is gone."""
+        self.hear()
+        self.pid = 0
+        (SHARE / f"{self.name}.ready").unlink(missing_ok=True)
+        print(f"{self.name} has ended with {code}", flush=True)
+        while self.stoppers:
+            _answer(self.stoppers.pop(), text=f"{code}\n")
+
+
+class ServiceKeeper:
+    """Serves `ours`, in one thread: it forks."""
+
+    def __init__(self) -> None:
+        self._units = {name: Unit(name) for name in DAEMONS}
+        self._listener = socket.create_server(("127.0.0.1", PORT))
+        self._readers: dict[int, Callable[[], None]] = {self._listener.fileno(): self._accept}
+        self._readers |= {unit.socket.fileno(): unit.hear for unit in self._units.values()}
+
+    def serve(self) -> None:
+        """For as long as the guest lives."""
+        (SHARE / "manager.ready").touch()
+        while True:
+            self._readers[select.select(list(self._readers), [], [])[0][-1]]()
+
+    def _at_end(self, pid: int, then: Callable[[int], None]) -> None:
+        descriptor = os.pidfd_open(pid)
+
+        def reap() -> None:
+            del self._readers[descriptor]
+            os.close(descriptor)
+            then(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+
+        self._readers[descriptor] = reap
+
+    def _accept(self) -> None:
+        asker, _ = self._listener.accept()
+        with asker.makefile() as lines:
+            words = lines.readline().split("\0")[:-1]
+        try:
+            self._carry_out(asker, words)
+        except (AssertionError, LookupError, OSError):
+            _answer(asker, 1, traceback.format_exc())
+
+    def _carry_out(self, asker: socket.socket, words: list[str]) -> None:
+        match words:
+            case ["start" | "replace" as how, name, *traced]:
+                unit = self._units[name]
+                unit.start(traced[1:] if traced else None, anew=how == "replace")
+                self._at_end(unit.pid, unit.ended)
+                _answer(asker)
+            case ["stop", name, which] if self._units[name].pid:
+                os.kill(self._units[name].pid, signal.Signals[f"SIG{which}"])
+                self._units[name].stoppers.append(asker)
+            case ["stop", _, _]:
+                _answer(asker)
+            case ["park", word]:
+                for unit in self._units.values():
+                    unit.parks = word == "yes"
+                    if not unit.parks:
+                        unit.drop()
+                _answer(asker)
+            case ["parked", name]:
+                _answer(asker, text="".join(f"{each}\n" for each, _ in self._units[name].parked))
+            case _:
+                self._at_end(_fork(lambda: _program(*words), asker.fileno()), lambda code: _answer(asker, code))
+
+
+def main() -> None:
+    """Import, and serve."""
+    for module in PROGRAMS.values():
+        import_module(module)
+    gc.freeze()
+    ServiceKeeper().serve()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,447 @@
+"""A cluster on Debian's stock kernel: corosync, both daemons with the driver dlm, and shared OCFS2 volumes.
+
+    with stock(Rig(nodes=3)) as cluster:          n1, n2, n3 have formed, and their daemons are ready
+        cluster.mount_all()                       volume 0 is /dev/vda, and is mounted on /mnt/0
+        cluster.run(1, "date >/mnt/0/x").worked()
+        cluster.power_off(3)
+        cluster.replayed(3)
+        cluster.power_on(3)                       a new life; from the thread that made the cluster
+        cluster.umount_all()
+        cluster.fsck()
+
+In a guest `mount` and `ocfs2_hb_ctl` are Debian's; ours are `ours mount.ocfs2` and so on (manager.py). A complaint of
+any kernel fails the scene. After a failure, or with OCFS2_LAB_KEEP=1, the logs of all lives are kept; it says where.
+"""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+from uuid import uuid4
+
+from tests.real.corosync.cluster import Member, Settings, Transport, configuration
+from tests.real.vm import cache
+from tests.real.vm.cache import Unavailable
+from tests.real.vm.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
+from tests.real.vm.guest import Done, Guest, GuestDied, KernelComplained, complaints
+from tests.real.vm.lab import Regions, VmLab
+
+DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
+THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
+"""The packages of Debian's dlm_controld and dlm_tool."""
+_NOWHERE: Final = "02:00:00:00:00:00"
+_THEIR_FENCE: Final = """#!/bin/sh
+# dlm_controld names the node on the agent's input.
+while read -r line; do case $line in node=*) export OCFS2_FENCE_NODE=n${line#node=}; esac; done
+. /out/fence.sh
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Rig:
+    """What a cluster is made of.
+
+    Attributes:
+        nodes: how many.
+        volumes: how many, each on a disk of its own; with `blank` at most 22.
+        blank: empty disks after those.
+        megabytes: of each disk.
+        label: of the volumes: "pcmk" or "cman".
+        slots: journals of each volume.
+        suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12.
+        control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
+        parks: whether the service manager keeps descriptors.
+        traced: whether our daemons run under strace, which slows them.
+        packages: of Debian, whose files the guests have beside this machine's.
+        networks: one for each link of corosync; a node's number is appended.
+        transport: of corosync; two links need knet.
+        token: of corosync, in milliseconds.
+        timeouts: the lines of that table in controld.toml.
+        more: further tables of it.
+    """
+
+    nodes: int = 2
+    volumes: int = 1
+    blank: int = 0
+    megabytes: int = 256
+    label: str = "pcmk"
+    slots: int = 4
+    suite: str = ""
+    control: str = "ours"
+    parks: bool = True
+    traced: bool = False
+    packages: tuple[str, ...] = ()
+    networks: tuple[str, ...] = ("10.9.0.",)
+    transport: Transport = "udpu"
+    token: int = TOKEN
+    timeouts: str = "grace = 600\njoin_delay = 600\njoin = 120"
+    more: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class SharedDisk:
+    """A disk of all guests.
+
+    Attributes:
+        image: its file on the host.
+        device: in a guest.
+        point: where it is mounted there.
+        uuid: of its volume, and the name of its lockspace.
+    """
+
+    image: Path
+    device: str
+    point: str
+    uuid: str
+
+
+class StockCluster(Cluster):
+    """The cluster. Made by `stock`.
+
+    Attributes:
+        rig: what it is made of. A change holds for what is started after it.
+        disks: the volumes, then the blank disks.
+        lives: all guests that there were, the dead ones too.
+        fences: set while the fence device acts; else whoever asks it waits.
+    """
+
+    def __init__(self, lab: VmLab, rig: Rig) -> None:
+        super().__init__(lab, DLM, ExitStack(), "")
+        self.rig = rig
+        self.lives: list[Guest] = []
+        self.fences = threading.Event()
+        self.fences.set()
+        self.members = {
+            number: Member(number, f"n{number}", tuple(f"{network}{number}" for network in rig.networks))
+            for number in range(1, rig.nodes + 1)
+        }
+        self.disks = [
+            SharedDisk(lab.home / f"disk{it}", f"/dev/vd{chr(ord('a') + it)}", f"/mnt/{it}", uuid4().hex.upper())
+            for it in range(rig.volumes + rig.blank)
+        ]
+        for disk in self.disks:
+            disk.image.touch()
+            os.truncate(disk.image, rig.megabytes << 20)
+        for volume in range(rig.volumes):
+            self.format(volume, rig.label, rig.slots)
+        self._device.start()
+
+    @property
+    def on(self) -> list[int]:
+        """The nodes that have power."""
+        return sorted(number for number, guest in self.guests.items() if guest.machine.lives())
+
+    # Power.
+
+    def power_on(self, *numbers: int) -> None:
+        """Boot nodes, and wait until all that are on have formed and are ready."""
+        self.boot(*numbers)
+        self.enter(*numbers)
+
+    def boot(self, *numbers: int) -> None:
+        """Boot nodes as far as they get without corosync."""
+        for number in numbers:
+            assert number not in self.on, f"n{number} is on"
+            self._new_life(number)
+        for number in numbers:
+            try:
+                self.guests[number].ready()
+            except GuestDied:
+                # Booting is not what is tested; under emulation on a busy host it has failed before.
+                self.lives.remove(self.guests[number])
+                self.guests[number].close()
+                self._new_life(number)
+                self.guests[number].ready()
+        self.each(self._prepare, numbers)
+
+    def enter(self, *numbers: int) -> None:
+        """Start corosync and the daemons on nodes that have booted."""
+        self.each(self._corosync, numbers)
+        self.formed()
+        self.each(self._start, numbers)
+
+    def formed(self, *numbers: int) -> None:
+        """Wait until these nodes, or all that are on, see each other and nobody else."""
+        on = sorted(numbers) or self.on
+        self.until(f"{on} see each other", lambda: all(self.ring(number) == on for number in on))
+
+    def _new_life(self, number: int) -> None:
+        images = [disk.image for disk in self.disks]
+        hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images, suite=self.rig.suite)
+        self._lives[number] = "booting"
+        self.guests[number] = Guest(hardware, self.lab.home)
+        self.lives.append(self.guests[number])
+
+    def _prepare(self, number: int) -> None:
+        guest, rig = self.guests[number], self.rig
+        for name in ("fence", "log"):
+            (guest.out / name).mkdir()
+        (guest.out / "fence.sh").write_text(FENCE)
+        addresses = [f"{it}/64 nodad" if ":" in it else f"{it}/24" for it in self.members[number].addresses]
+        script = f"""
+            set -e
+            modprobe -a {" ".join(DLM.modules)}
+            echo 0 >/proc/sys/kernel/hung_task_timeout_secs
+            ip link set eth0 up
+            {"; ".join(f"ip address add dev eth0 {address}" for address in addresses)}
+            rm -rf /var/log/corosync /etc/ocfs2/cluster.conf
+            mkdir -p /etc/corosync/uidgid.d /etc/ocfs2 /var/lib/corosync {" ".join(it.point for it in self.disks)}
+            ln -s /out/log /var/log/corosync
+            ln -s /proc/self/fd /dev/fd
+            ln -s . /dev/misc  # in place of udev's links, those of later lockspaces too
+            install {shlex.quote(str(Path(__file__).with_name("ours.sh")))} /usr/local/bin/ours
+            cat /proc/sys/kernel/random/boot_id
+        """
+        self._lives[number] = self.run(number, script).worked().split()[-1]
+        if rig.packages:
+            self.install(number, *rig.packages)
+        if rig.control == "ours":
+            self._manager(number)
+
+    def install(self, number: int, *packages: str) -> None:
+        """Give a guest the files of Debian's packages. None of their scripts is run."""
+        pack = f"tar -C {shlex.quote(str(cache.unpacked(*packages)))} --exclude=./usr/share/{{doc,man,locale}} -c ."
+        self.run(number, f"{pack} | tar -C / -xm --keep-directory-symlink --skip-old-files").worked()
+
+    def _corosync(self, number: int) -> None:
+        settings = Settings(NAME, self.rig.transport, self.rig.token, two_node=len(self.members) == 2)
+        text = configuration(self.members.values(), settings)
+        # The 50 ms in which a node has to answer a join are too few for a guest that waits for a processor.
+        family = "ipv6" if ":" in self.rig.networks[0] else "ipv4"
+        text = text.replace("totem {\n", f"totem {{\n  join: 300\n  ip_version: {family}\n")
+        self._put(number, "/etc/corosync/corosync.conf", text)
+        self.begin(number, "corosync -f", "corosync")
+
+    def _manager(self, number: int) -> None:
+        ready = self.guests[number].out / "manager.ready"
+        if not ready.exists():
+            self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.manager", "manager")
+            self.until(f"n{number} has a service manager", ready.exists)
+            if not self.rig.parks:
+                self.run(number, "ours park no").worked()
+
+    def _put(self, number: int, path: str, text: str) -> None:
+        self.run(number, f"printf %s {shlex.quote(text)} >{path}").worked()
+
+    def begin(self, number: int, command: str, name: str) -> Path:
+        """Start a program that goes on by itself; the host's file with its output."""
+        self.run(number, f"setsid {command} >>/out/{name}.said 2>&1 </dev/null &").worked()
+        return self.guests[number].out / f"{name}.said"
+
+    # Daemons.
+
+    def _start(self, number: int) -> None:
+        if self.rig.control == "ours":
+            self._manager(number)
+            self.configure(number)
+            for daemon in DLM.daemons:
+                self.start(number, daemon)
+        elif self.rig.control == "dlm_controld":
+            self.install(number, *THEIRS)
+            self._put(number, "/run/fence", _THEIR_FENCE)
+            script = """
+                chmod +x /run/fence; mkdir -p /etc/dlm /run/dlm_controld; ln -sfn /out/log /var/log/dlm_controld
+                printf 'enable_startup_fencing=0\\nfence_all /run/fence\\n' >/etc/dlm/dlm.conf
+            """
+            self.run(number, script).worked()
+            self.begin(number, "dlm_controld --foreground", "dlm_controld")
+            self.run(number, f"until dlm_tool status 2>&1 | grep -q '^node {number} M'; do sleep 0.5; done").worked()
+
+    def configure(self, number: int) -> None:
+        """Write a node's controld.toml as the rig has it now."""
+        text = (
+            f'[cluster]\nname = "{NAME}"\n[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n'
+            '[log]\nformat = "json"\n'
+            '[fencing]\nkind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 600.0\nretry = 1.0\n'
+            f"[timeouts]\n{self.rig.timeouts}\n{self.rig.more}\n"
+        )
+        self._put(number, "/etc/ocfs2/controld.toml", text)
+
+    def start(self, number: int, daemon: str, *strace: str, anew: bool = False, wait: bool = True) -> None:
+        """Start one of ours.
+
+        Args:
+            number: on this node.
+            daemon: which.
+            strace: further options, with which it runs under strace.
+            anew: from its files, in a new interpreter, and never traced.
+            wait: until it is ready.
+        """
+        out = self.guests[number].out
+
+        def ends() -> int:
+            return (out / "manager.said").read_text().count(f"{daemon} has ended")
+
+        before, traced = ends(), ["traced", *strace] if (self.rig.traced or strace) and not anew else []
+        self.guests[number].run(["ours", "replace" if anew else "start", daemon, *traced]).worked()
+        if wait:
+            self.until(f"{daemon} of n{number} is ready", lambda: self.ready(number, daemon) or ends() > before)
+            assert ends() == before, f"{daemon} of n{number} has ended: {(out / f'{daemon}.jsonl').read_text()[-2000:]}"
+
+    def ready(self, number: int, daemon: str) -> bool:
+        """Whether it has told its service manager so, and has not ended."""
+        return (self.guests[number].out / f"{daemon}.ready").exists()
+
+    def stop(self, number: int, daemon: str, signal: str = "KILL") -> None:
+        """Send it a signal, and wait for its end. systemd sends USR1."""
+        self.run(number, f"ours stop {daemon} {signal}").worked()
+
+    def hand_over(self, control: str) -> None:
+        """Let somebody else drive fs/dlm on all nodes that are on. Nothing is mounted."""
+        script = {
+            "ours": f"ours stop {OCFS2} USR1; ours stop {O2CB} USR1",
+            "dlm_controld": "pkill -x dlm_controld; while pgrep -x -r R,S,D dlm_controld; do sleep 0.2; done",
+            "nobody": "true",
+        }[self.rig.control]
+        self.each(lambda number: self.run(number, script).worked(), self.on)
+        self.rig = replace(self.rig, control=control)
+        self.each(self._start, self.on)
+
+    # Volumes.
+
+    def format(self, volume: int, label: str, slots: int = 4) -> None:
+        """Make a new volume on a disk that nobody has mounted."""
+        disk = self.disks[volume]
+        for size in (0, self.rig.megabytes << 20):
+            os.truncate(disk.image, size)
+        make = (
+            "mkfs.ocfs2",
+            "-F",
+            "-q",
+            "-b",
+            "4096",
+            "-C",
+            "4096",
+            "-N",
+            str(slots),
+            "-J",
+            "size=8M",
+            "-U",
+            disk.uuid,
+        )
+        names = ("-L", f"vol{volume}", f"--cluster-stack={label}", f"--cluster-name={NAME}")
+        subprocess.run((*make, *names, disk.image), check=True, stdin=subprocess.DEVNULL, capture_output=True)
+
+    def mount(self, number: int, volume: int = 0, *, ours: bool = False) -> Done:
+        """Mount with Debian's mount.ocfs2, or with ours."""
+        disk = self.disks[volume]
+        return self.run(number, f"{'ours mount.ocfs2' if ours else 'mount -t ocfs2'} {disk.device} {disk.point}")
+
+    def umount(self, number: int, volume: int = 0) -> Done:
+        """Unmount."""
+        return self.run(number, f"umount {self.disks[volume].point}")
+
+    def mount_all(self, *numbers: int) -> None:
+        """Mount every volume on these nodes, or on all that are on."""
+        self.each(lambda it: [self.mount(it, each).worked() for each in range(self.rig.volumes)], numbers or self.on)
+
+    def umount_all(self) -> None:
+        """Unmount whatever is mounted."""
+        self.each(lambda number: self.run(number, "umount -a -t ocfs2").worked(), self.on)
+
+    def fsck(self, volume: int = 0) -> None:
+        """Fail unless `fsck.ocfs2 -fn` finds nothing on a volume that nobody has mounted."""
+        command = ("fsck.ocfs2", "-fn", self.disks[volume].image)
+        done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        # It ends with 0 also after it has asked whether it shall mend something.
+        clean = (
+            done.returncode == 0
+            and "All passes succeeded" in done.stdout
+            and not re.search(r"\[[A-Z_]+\]", done.stdout)
+        )
+        assert clean, f"fsck.ocfs2: {done.returncode}\n{done.stdout[:3000]}{done.stderr[:1000]}"
+
+    def replays(self, number: int) -> int:
+        """How many journals of this node the kernels have replayed so far."""
+        for each in self.on:
+            with suppress(GuestDied):
+                self.guests[each].messages()
+        return sum(f"End replay journal (node {number}," in line for life in self.lives for line in life.kernel)
+
+    def replayed(self, number: int, count: int = 1) -> None:
+        """Wait until they are so many."""
+        self.until(f"n{number}'s journal is replayed", lambda: self._ends.wait(0.5) or self.replays(number) >= count)
+
+    # The network and the fence device.
+
+    def cut(self, some: Iterable[int], others: Iterable[int], link: int | None = None) -> None:
+        """Lose all packets between two sides without a word, on one link or on all: they go to a card that is none."""
+        some, others = list(some), list(others)
+
+        def lose(number: int) -> None:
+            peers = [self.members[peer].addresses for peer in (others if number in some else some)]
+            lost = [address for each in peers for index, address in enumerate(each) if link in (None, index)]
+            lines = "".join(f"neigh replace {it} lladdr {_NOWHERE} dev eth0 nud permanent\n" for it in lost)
+            self.guests[number].run(["ip", "-batch", "-"], text=lines).worked()
+
+        self.each(lose, [*some, *others])
+
+    def heal(self) -> None:
+        """End all cuts."""
+        self.each(lambda number: self.run(number, "ip neigh flush dev eth0 nud permanent").worked(), self.on)
+
+    def _fence(self, ask: Path) -> None:
+        # Of two nodes that ask for each other's end, the one that is off has no say any more.
+        if self.fences.is_set() and any(ask.is_relative_to(self.guests[number].out) for number in self.on):
+            super()._fence(ask)
+
+    # The end.
+
+    def judge(self) -> None:
+        """Fail if the kernel of any life has complained. Of a panic only the console tells."""
+        self.each(lambda number: self.guests[number].messages(), self.on)
+        for life in self.lives:
+            if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.last_words()):
+                raise KernelComplained(f"{life.name}: {bad[0]}")
+
+    def keep(self) -> None:
+        """Copy the logs of all lives to where they outlive the lab."""
+        place = Path(tempfile.mkdtemp(prefix="stock-logs-"))
+        for index, life in enumerate(self.lives):
+            (life.out / "kernel").write_text("\n".join(life.kernel))
+            with suppress(OSError):  # a guest that runs removes files meanwhile
+                shutil.copytree(life.out, place / f"{index}-{life.name}", ignore=shutil.ignore_patterns("*.sock"))
+        print(f"The logs of all guests are in {place}", file=sys.stderr, flush=True)
+
+    def close(self) -> None:
+        """End the fence device and all guests."""
+        self._ends.set()
+        self._device.join()
+        for life in self.lives:
+            life.close()
+
+
+@contextmanager
+def stock(rig: Rig) -> Iterator[StockCluster]:
+    """A cluster that has formed, with nothing mounted.
+
+    Raises:
+        Unavailable: this machine cannot have one, and why.
+    """
+    for program in ("corosync", "mkfs.ocfs2", "strace"):
+        if shutil.which(program) is None:
+            raise Unavailable(f"there is no {program}")
+    with VmLab.up() as lab:
+        cluster, keeps = StockCluster(lab, rig), True
+        try:
+            cluster.power_on(*cluster.members)
+            yield cluster
+            cluster.judge()
+            keeps = bool(os.environ.get("OCFS2_LAB_KEEP"))
+        except AssertionError:
+            with suppress(GuestDied):
+                cluster.each(lambda number: cluster.guests[number].messages(), cluster.on)
+            raise
+        finally:
+            if keeps:
+                cluster.keep()
+            cluster.close()
