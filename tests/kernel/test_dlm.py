@@ -542,14 +542,34 @@ def test_a_start_that_would_start_nothing_is_refused(dlm: DlmLab) -> None:
 
 def test_two_lockspaces_do_not_share_an_id(dlm: DlmLab) -> None:
     dlm.up()
-    dlm.joined()
-    dlm.fs.write(f"{F}/id", b"%d" % lockspace_id("G"))
-    program = dlm.join("G")
-    dlm.event("G", Waits.JOIN)
+    first, second = "plumless", "buckeroo"  # they have the same CRC-32
+    dlm.joined(first)
+    program = dlm.join(second)
+    dlm.event(second, Waits.JOIN)
     with pytest.raises(AlreadyThere):
-        dlm.lockspaces.identify("G")
-    dlm.lockspaces.answer("G", errno.EEXIST)
+        dlm.lockspaces.identify(second)
+    dlm.lockspaces.answer(second, errno.EEXIST)
     assert program.answer() == "EEXIST"
+    dlm.left(first)
+
+
+def test_a_join_is_let_in_once_it_was_started_whatever_came_of_that(dlm: DlmLab) -> None:
+    dlm.up()
+    dlm.joined()
+    dlm.left()
+    program = dlm.join("F")
+    dlm.event("F", Waits.JOIN)
+    assert dlm.lockspaces.waiting() == ("F", Waits.JOIN)
+    with pytest.raises(KernelRefusal, match="START it first"):
+        dlm.lockspaces.answer("F")
+    dlm.lockspaces.identify("F")
+    dlm.lockspaces.link("F", 1)
+    dlm.lockspaces.start("F")
+    dlm.lockspaces.stop("F")
+    dlm.lockspaces.answer("F")
+    assert dlm.lockspaces.waiting() is None
+    dlm.lockspaces.start("F")
+    assert program.answer() == "ok"
     dlm.left()
 
 

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import errno as errnos
 import os
+import select
 import threading
 import time
 import zlib
@@ -13,7 +14,7 @@ from typing import Final
 
 from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, Kind, NotEmpty, NotThere, Pinned
 from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
-from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
+from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
 from libo2cb.kernel.dlm.told import Told
 from libo2cb.kernel.tree import path_to
 
@@ -22,8 +23,7 @@ DONE: Final = 0x40
 TAKEN_UP: Final = 10.0
 """Seconds for the kernel's thread to take a START up. It takes a millisecond on an idle machine."""
 STEP: Final = 0.002
-WEIGHT: Final = 1
-"""The same on all nodes, or they look for a lock in different places."""
+"""Seconds between two looks, where another thread has read the log's line first."""
 
 
 def lockspace_id(lockspace: str) -> int:
@@ -45,6 +45,8 @@ class DlmLockspaces:
         """Of what was told. Nobody waits under it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", fs.open_events)
         self._log = self._calls.run("open", Kind.OTHER, "kmsg", fs.open_log)
+        self._made: dict[tuple[str, int], DlmNode] = {}
+        """The links that we have made, with their nodes. A link pins its node, so neither has to be read again."""
         self._monitor: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed: Callable[[str], object] | None = None
@@ -62,6 +64,12 @@ class DlmLockspaces:
             if links or running is not Running.GONE:
                 found.append(Lockspace(name, self._id(name), links, running, self._waits(name)))
         return found
+
+    def waiting(self) -> tuple[str, Waits] | None:
+        """The event that waits for an answer, with its lockspace's name. Reads nothing of sysfs."""
+        with self._lock:
+            self._listen()
+            return self._told.waits
 
     def _links(self, name: str) -> tuple[int, ...]:
         return tuple(sorted(int(node) for node in self._calls.directories(*SPACES, name, "nodes") if node.isdecimal()))
@@ -138,7 +146,7 @@ class DlmLockspaces:
             if self._linked(lockspace, number):
                 raise  # else its maker was stopped half-way
         self._calls.write(number, *place, "nodeid")
-        self._calls.write(WEIGHT, *place, "weight")
+        self._made[lockspace, number] = node
 
     def _linked(self, lockspace: str, number: int) -> bool:
         """Whether a link is complete."""
@@ -151,6 +159,7 @@ class DlmLockspaces:
         if (running := self._running(lockspace)) in {Running.STARTING, Running.RUNNING}:
             path = path_to("rmdir", *place)
             raise Pinned("rmdir", path, errnos.EBUSY, kind=Kind.LINK, why=f"it is {running.value}", do="STOP it first")
+        self._made.pop((lockspace, number), None)
         self._calls.rmdir(Kind.LINK, *place)
         with contextlib.suppress(NotEmpty, NotThere):
             self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
@@ -161,7 +170,7 @@ class DlmLockspaces:
         """Give the lockspace the id that it has on every node."""
         number = lockspace_id(lockspace)
         for other in self._calls.directories(*LOCKSPACES):
-            if other != lockspace and self._id(other) == number:
+            if other != lockspace and lockspace_id(other) == number and self._id(other) == number:
                 path = path_to("write", *LOCKSPACES, lockspace, "id")
                 why = f"lockspace {other} has id {number} too, and would get its messages"
                 raise AlreadyThere("write", path, errnos.EEXIST, kind=Kind.REGION, why=why)
@@ -188,11 +197,13 @@ class DlmLockspaces:
             taken, unused = self._told.taken(lockspace), self._told.unused(lockspace)
         self._calls.write(1, *LOCKSPACES, lockspace, "control")
         until = time.monotonic() + TAKEN_UP
-        while self._running(lockspace) is Running.STOPPED and self._taken(lockspace) == taken:
+        log = select.poll()
+        log.register(self._log.fileno(), select.POLLIN)
+        while self._taken(lockspace) == taken and self._running(lockspace) is Running.STOPPED:
             if time.monotonic() > until:
                 why = f"the kernel has not begun after {TAKEN_UP:.0f} s, and says nothing"
                 self._refuse(lockspace, "control", errnos.EIO, why)
-            time.sleep(STEP)
+            log.poll(STEP * 1000)
         with self._lock:
             if self._told.unused(lockspace) != unused:
                 why = "the START before was never taken up, and with it the kernel has lost who left"
@@ -205,14 +216,15 @@ class DlmLockspaces:
 
     def _unfit(self, lockspace: str) -> str:
         """Why a START would start nothing, or hang; "" if it is fit."""
-        nodes = {node.number: node for node in self._calls.nodes()}
         links = self._links(lockspace)
+        found = (self._made.get((lockspace, number)) or self._calls.node(number) for number in links)
+        nodes = {node.number: node for node in found if node is not None}
         if not any(number in nodes and nodes[number].local for number in links):
             return "this node is not linked"
         for number in links:
             if number not in nodes or not nodes[number].complete:
                 return f"node {number} is linked, and the kernel has no such node"
-            if not self._linked(lockspace, number):
+            if (lockspace, number) not in self._made and not self._linked(lockspace, number):
                 return f"the link of node {number} is incomplete"
         return "" if self._id(lockspace) else "it has no id"
 
@@ -226,7 +238,8 @@ class DlmLockspaces:
             stands = running in {Running.STARTING, Running.RUNNING}
             if waits is None:
                 self._refuse(lockspace, "event_done", errnos.EALREADY, "no event of it waits for an answer")
-            if waits is Waits.JOIN and errno == 0 and not stands:
+            # A recovery that has failed at once leaves it stopped. The kernel wants the answer, and then leaves.
+            if waits is Waits.JOIN and errno == 0 and not stands and not self._told.taken(lockspace):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, "mount(2) would hang: START it first")
             if stands and (waits is Waits.LEAVE or errno):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, f"it is {running.value}: STOP it first")

@@ -142,6 +142,9 @@ class DlmLockspacesPort(Protocol):
     def lockspaces(self) -> list[Lockspace]:
         """All lockspaces, by name."""
 
+    def waiting(self) -> tuple[str, Waits] | None:
+        """The event that waits for an answer, with its lockspace's name. Reads nothing of sysfs."""
+
     def watch(self, changed: Callable[[str], None]) -> None:
         """Have the running loop call `changed` with a lockspace's name when an event of it begins to wait.
 
@@ -193,7 +196,7 @@ class DlmLockspacesPort(Protocol):
             lockspace: whose event.
             errno: what mount(2) shall fail with; 0: joined. Of a leave there is no refusal.
 
-        Refused: EALREADY, nothing waits; EBUSY, a join is let in that was not started, or refused that was, or a
+        Refused: EALREADY, nothing waits; EBUSY, a join is let in that was never started, or refused that runs, or a
         leave is answered that was not stopped.
         """
 

@@ -67,7 +67,7 @@ class Told:
         return lockspace in self._recovering
 
     def taken(self, lockspace: str) -> int:
-        """How many STARTs of it were taken up."""
+        """How many STARTs of it were taken up since its join."""
         return self._taken[lockspace]
 
     def unused(self, lockspace: str) -> int:
@@ -141,6 +141,7 @@ class Told:
         self._answered, self._ending = False, None
         if event[1] is Waits.JOIN:
             self._recovering.discard(event[0])
+            del self._taken[event[0]]
 
     def _done(self, name: str, result: int) -> None:
         if self._logged is None or self._logged[0] != name:
