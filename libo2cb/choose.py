@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from libo2cb.config import Config
 from libo2cb.engine.port import ChannelPort, MembershipPort
@@ -23,6 +23,9 @@ from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from libo2cb.status.setup import Setup
+
+if TYPE_CHECKING:
+    from libo2cb.kernel.dlm.calls import DlmFs
 
 Mounts: TypeAlias = KernelMounts | SandboxMounts
 
@@ -89,12 +92,20 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
     driver: str = config.kernel.driver
     if driver == "dlm":
         from libo2cb.kernel.dlm.node_tree import DlmTree  # noqa: PLC0415 (no other driver needs it)
-        from libo2cb.kernel.dlm.real import RealDlm  # noqa: PLC0415 (likewise)
-        from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (likewise)
 
-        fs = SandboxDlm(sandbox_home(config)) if in_sandbox(config) else RealDlm()
-        return DlmTree(fs, config.cluster.port)
+        return DlmTree(choose_dlm(config), config.cluster.port)
     return O2cbTree(kernel, choose_heartbeat(config))
+
+
+def choose_dlm(config: Config) -> "DlmFs":
+    """The fs/dlm of that kernel."""
+    if in_sandbox(config):
+        from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (no real kernel needs it)
+
+        return SandboxDlm(sandbox_home(config))
+    from libo2cb.kernel.dlm.real import RealDlm  # noqa: PLC0415 (no other driver needs it)
+
+    return RealDlm()
 
 
 def lock_protocol(config: Config) -> str:

@@ -85,6 +85,12 @@ class Event(StrEnum):
     LINKS_REFUSED = "links_refused"  # errno, cause: at start; each MOUNT is refused with it
     ADOPTED = "adopted"  # fs, links (node numbers): found in the kernel at start
 
+    # its lockspaces, with the driver dlm
+    LOCKSPACE_ASKED = "lockspace_asked"  # fs, what (join, leave): the kernel waits for an answer
+    LOCKSPACE_ANSWERED = "lockspace_answered"  # fs, what, errno, cause
+    FORGET_ASKED = "forget_asked"  # fs, life
+    FORGOTTEN = "forgotten"  # fs, life
+
     # its clients
     MOUNT_ASKED = "mount_asked"  # fs, pid, uid, program, device, service
     MOUNT_ANSWERED = "mount_answered"  # fs, code, cause, service

@@ -8,6 +8,7 @@ with lean():
     import sys
     import uuid
     from collections.abc import Sequence
+    from dataclasses import replace
     from typing import Final
 
     from libo2cb import choose
@@ -24,6 +25,8 @@ with lean():
     from libo2cb.kernel.processes import set_program_name
     from ocfs2_controld.daemon import Daemon
     from ocfs2_controld.devices import volumes_of
+    from ocfs2_controld.dlm.hands import DlmHands
+    from ocfs2_controld.dlm.presence import Presence
     from ocfs2_controld.hands import Hands
     from ocfs2_controld.ports import Ports
 
@@ -77,9 +80,22 @@ def _serve(config: Config, end: LastEnd) -> int:
     )
     logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
     try:
+        if config.kernel.driver == "dlm":
+            ports = _with_dlm(config, ports, logger)
         return asyncio.run(memory.level(Daemon(config, ports, logger).run()))
     finally:
         logger.close()
+
+
+def _with_dlm(config: Config, ports: Ports, logger: Logger) -> Ports:
+    from libo2cb.kernel.dlm.lockspaces import DlmLockspaces  # noqa: PLC0415 (no other driver needs it)
+    from libo2cb.kernel.dlm.nodes import DlmNodes  # noqa: PLC0415 (likewise)
+
+    fs = choose.choose_dlm(config)
+    lockspaces = DlmLockspaces(fs)
+    presence = Presence(lockspaces, ports.locks, logger.write)
+    hands = DlmHands(ports.hands.kernel, lockspaces, DlmNodes(fs), config.cluster.port, presence.pause)
+    return replace(ports, hands=hands, dlm=presence)
 
 
 if __name__ == "__main__":

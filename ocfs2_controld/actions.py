@@ -29,7 +29,7 @@ class CallKernel:
     Attributes:
         call: which.
         fs: the region.
-        number: the node's, for LINK and UNLINK.
+        number: the node's, for LINK and UNLINK; for ANSWER the errno, 0 for yes.
     """
 
     call: Call

@@ -115,6 +115,7 @@ class _Known:
     doubted: set[Life]
     away: frozenset[int]
     minor: int
+    dlm: bool
 
     def runs(self, life: Life, fs: str) -> bool:
         """Whether a node's kernel may run the group: a daemon that was restarted has not stopped it yet."""
@@ -188,6 +189,9 @@ def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life]
             # A node that was never seen and now speaks for itself is no longer unknown: its claim, if any, counts.
             if here is None:
                 lost.add(x)
+        elif known.dlm and x in known.fenced:
+            # Rule `replay`: B is paused and fenced, and wakes before A has started. Its journal is still to be replayed.
+            lost.add(x)
         elif here == x:
             if statement is None or fs not in statement.claims or x in known.fenced:
                 continue
@@ -319,6 +323,16 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
     return after, out
 
 
+def _unheard_of(table: GroupTable, fs: str, known: _Known) -> Group:
+    """What a table says of a group that it does not have.
+
+    Rule `unseen`: A alone has F. Both daemons are updated at once, and B's is back first: its table has no F, and A as
+    unseen. Nobody has recovered A, which goes on. Other drivers reset it, since their older releases do.
+    """
+    unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
+    return Group(lost=table.unseen, phase=Phase.RECOVER) if known.dlm and unseen else Group()
+
+
 def _spoken(statements: Iterable[Statement]) -> int:
     """The minor version of the group protocol that all who make these statements speak."""
     try:
@@ -327,12 +341,13 @@ def _spoken(statements: Iterable[Statement]) -> int:
         return 0
 
 
-def reconcile(view: View, statements: Sequence[Statement]) -> Outcome:
+def reconcile(view: View, statements: Sequence[Statement], *, dlm: bool = False) -> Outcome:
     """The table after a change.
 
     Args:
         view: the view that all statements answer.
         statements: one of each member of the view.
+        dlm: the groups are lockspaces. The handshake has made sure that all members say the same.
 
     Returns:
         The same on every node, whatever the order of the statements.
@@ -364,7 +379,7 @@ def reconcile(view: View, statements: Sequence[Statement]) -> Outcome:
         unseen = doubted = _unknown(absent)
         fenced, away, named = set(), frozenset(), NO_START
         begun = EMPTY
-    known = _Known(said, claims, at, fenced - doubted, frozenset(begun), doubted, away, minor)
+    known = _Known(said, claims, at, fenced - doubted, frozenset(begun), doubted, away, minor, dlm)
     names = sorted({*claims, *(fs for _, t in speakers for fs in t.groups)})
     groups: dict[str, Group] = {}
     void: set[Life] = set()
@@ -373,7 +388,7 @@ def reconcile(view: View, statements: Sequence[Statement]) -> Outcome:
         if tables:
             asked = [*speakers, *(stated[x] for x in claims.get(fs, ()) if x in stated)]
             winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _stake(x[0], fs), -x[0].life.node))
-            old = winner[1].groups.get(fs, Group())
+            old = winner[1].groups.get(fs) or _unheard_of(winner[1], fs, known)
             g, out = _reconcile_group(
                 old, fs, replace(known, away=frozenset(winner[0].away)), named.following(view.ring)
             )

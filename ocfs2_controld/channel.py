@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from libo2cb.engine.port import ChannelMember, ChannelMembers, ChannelRing, Reason
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import LAST_NODE
-from ocfs2_controld import evictions
-from ocfs2_controld.actions import Evict, Exit, LeaveChannel, Reset
+from ocfs2_controld import evictions, locks
+from ocfs2_controld.actions import CallKernel, Evict, Exit, LeaveChannel, Reset
 from ocfs2_controld.change import RUNS_ON, in_doubt, reconcile
-from ocfs2_controld.events import Garbled, Heard
+from ocfs2_controld.events import Call, Garbled, Heard
 from ocfs2_controld.explain import named
 from ocfs2_controld.state import Eviction, Present, State, Step, Usage
 from ocfs2_controld.table import TaggedWord, apply, bound, needs_fence, proven_dead
@@ -44,7 +44,12 @@ EVICT_SECONDS = 2.0
 
 
 def halt(s: Step, fs: str, cause: str) -> None:
-    """STOP: at once, and whatever else goes on (law 6). With links nothing in the kernel is frozen by it."""
+    """STOP: at once, and whatever else goes on (law 6). With links nothing in the kernel is frozen by it.
+
+    The STOP of a lockspace has returned before any word of this step is said: actions are carried out in order.
+    """
+    if s.state.settings.dlm and (s.state.local(fs).running or s.state.local(fs).found):
+        s.do(CallKernel(Call.STOP, fs))
     if s.state.local(fs).found:
         s.local(fs).found = False
     if s.state.local(fs).running:
@@ -151,7 +156,9 @@ def _claims(state: State) -> FrozenMap[str, Claim]:
             # for a member that others have recovered, and reset for it.
             continue
         elif local.region and not joining and local.usage is not Usage.IDLE:
-            claims[fs] = Claim(Inside.MEMBER, local.running, local.started)
+            # Rule `found`: a lockspace that this daemon has found running, and has not stopped, runs.
+            runs = local.running or (state.settings.dlm and local.found)
+            claims[fs] = Claim(Inside.MEMBER, runs, local.started)
         elif joining and local.region and state.me in g.members:
             # Its join has finished, and its client is about to be told.
             claims[fs] = Claim(Inside.MEMBER, local.running, local.started)
@@ -282,7 +289,9 @@ def _complete(s: Step, view: View) -> None:
     if refused := _refused(s, statements):
         _refuse(s, refused)
         return
-    outcome = reconcile(view, list(state.channel.statements.values()))
+    outcome = reconcile(view, list(state.channel.statements.values()), dlm=state.settings.dlm)
+    if state.settings.dlm:
+        locks.arrived(s, {x.life for x in statements} - {p.life for p in state.present.values()})
     old, state.table, state.minor = state.table, outcome.table, outcome.minor
     state.present = FrozenMap(
         {m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())},

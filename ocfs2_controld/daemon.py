@@ -10,6 +10,7 @@ from functools import partial
 
 from libo2cb.config import Config
 from libo2cb.daemon.logs import Logger
+from libo2cb.daemon.making_way import MADE_WAY
 from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.shell import Shell
 from libo2cb.daemon.threads import Worker
@@ -28,6 +29,8 @@ from ocfs2_controld.mind import begin, next_wake, step
 from ocfs2_controld.neighbour import Neighbour
 from ocfs2_controld.ports import Ports, settings
 from ocfs2_controld.questions import Questions
+from ocfs2_controld.sessions import REPLACED
+from ocfs2_controld.sides import Side
 from ocfs2_controld.voice import Voice
 
 
@@ -46,7 +49,7 @@ class Daemon(Shell[told.Event, Deed]):
         self._state = begin(settings(config, logger))
         self._results: list[told.Event] = []
         self._worker = Worker("kernel")
-        self._mounted = Mounted(ports.volumes, self._worker.do, logger.write)
+        self._mounted = Mounted(ports.volumes, self._worker.do, logger.write, sources=ports.dlm is not None)
         self._questions = Questions(config.kernel.driver, logger, lambda: self._state, self.now)
         self._clients = Clients(
             config.sockets.clients,
@@ -75,6 +78,7 @@ class Daemon(Shell[told.Event, Deed]):
             self._manager,
         )
         self._doing = Doing(ports, parts, logger, self._result, self.end)
+        self._sides: list[Side] = []
 
     # Its life.
 
@@ -83,12 +87,16 @@ class Daemon(Shell[told.Event, Deed]):
         mounts = await self._mounted.look()
         # Before the regions are listed: a probe that was killed has left one.
         refused = await self._worker.do(self._refusal)
+        if self._ports.dlm is not None:
+            await self._ports.dlm.open(self.stir)
         stands = await found(self._worker, self._ports.hands, self._ports.volumes, self._ports.refs)
         # The name before the engine: a second daemon must not get as far as the channel, as this node's other.
         self._clients.server.listen()
         self._ports.volumes.watch(asyncio.get_running_loop(), self._mounts_stirred)
         if refused is not None:
             self.logger.write(log(Logged.LINKS_REFUSED, "error", errno=refused[0], cause=refused[1]))
+        for side in self._sides:
+            await side.start()
         self._result(mounts)
         self._result(stands)
 
@@ -103,6 +111,10 @@ class Daemon(Shell[told.Event, Deed]):
         self._manager.close()
         self._errands.close()
         await self._clients.finish()
+        for side in self._sides:
+            await side.close()
+        if self._ports.dlm is not None:
+            await self._ports.dlm.close(for_good=self._code not in (None, MADE_WAY) and self._state.ending != REPLACED)
         await self._voice.leave()
         await self._ports.membership.close()
         self._ports.volumes.close()
@@ -155,12 +167,15 @@ class Daemon(Shell[told.Event, Deed]):
                 self._neighbour.taken()
                 self.stir()
                 break
-        return [*results, *await self._mounted.news(events), *events]
+        waits = self._ports.dlm.news() if self._ports.dlm is not None else ()
+        return [*results, *await self._mounted.news(events), *events, *waits]
 
     def think(self, events: list[told.Event], now: float) -> Iterable[Deed]:
         """One step of the mind."""
         self._state, actions = step(self._state, now, events)
         self._questions.look(now)
+        for side in self._sides:
+            side.look(self._state)
         yield from errands(actions)
         self._clients.taken(events)
         self._manager.stir()

@@ -174,7 +174,7 @@ class KernelVolumes:
         self._table = table
         self._devices = devices
         self.has_changed = table.has_changed
-        self._known: dict[DeviceId, Future[str]] = {}
+        self._known: dict[DeviceId, Future[tuple[str, str]]] = {}
         self._changed: Callable[[], None] = lambda: None
 
     def mounts(self) -> FrozenMap[str, tuple[str, ...]]:
@@ -185,13 +185,13 @@ class KernelVolumes:
         for mount in table:
             if mount.device not in self._known:
                 self._known[mount.device] = self._read(mount.source)
-        return _by_uuid((uuid, m.mount_point) for m in table if (uuid := self._wait(self._known[m.device])))
+        return _by_uuid((uuid, m.mount_point) for m in table if (uuid := self._wait(self._known[m.device])[0]))
 
     def sources(self) -> FrozenMap[str, tuple[str, str]]:
         """UUID to device path and label; without the mounts whose device does not answer."""
         self.mounts()
         found = [(self._wait(self._known[m.device]), m.source) for m in self._table.mounts() if m.device in self._known]
-        return FrozenMap({uuid.upper(): (path, look(path).label) for uuid, path in found if uuid})
+        return FrozenMap({uuid.upper(): (path, label) for (uuid, label), path in found if uuid})
 
     def busy(self, fs: str, path: str, device: str) -> DeviceAnswer:
         """By an exclusive open; where nobody can say, the device is not called free."""
@@ -239,19 +239,19 @@ class KernelVolumes:
         self._changed = lambda: None
         self._table.close()
 
-    def _read(self, path: str) -> Future[str]:
-        answer: Future[str] = Future()
+    def _read(self, path: str) -> Future[tuple[str, str]]:
+        answer: Future[tuple[str, str]] = Future()
         threading.Thread(
-            target=lambda: answer.set_result(_uuid_of(path, clustered=True)), name=f"superblock {path}", daemon=True
+            target=lambda: answer.set_result(_clustered(path)), name=f"superblock {path}", daemon=True
         ).start()
         return answer
 
-    def _wait(self, answer: Future[str]) -> str:
+    def _wait(self, answer: Future[tuple[str, str]]) -> tuple[str, str]:
         try:
             return answer.result(LOOKUP_SECONDS)
         except NotYet:
             answer.add_done_callback(lambda _: self._changed())
-            return ""
+            return "", ""
 
 
 def volumes_of(table: KernelMounts | SandboxMounts) -> Volumes:
@@ -259,13 +259,21 @@ def volumes_of(table: KernelMounts | SandboxMounts) -> Volumes:
     return SandboxVolumes(table) if isinstance(table, SandboxMounts) else KernelVolumes(table)
 
 
-def _uuid_of(path: str, *, clustered: bool = False) -> str:
-    """The UUID of the volume at a path; empty when there is none, or none that is wanted."""
+def _uuid_of(path: str) -> str:
+    """The UUID of the volume at a path; empty when there is none."""
+    try:
+        return read_superblock(path).uuid
+    except O2cbError:
+        return ""
+
+
+def _clustered(path: str) -> tuple[str, str]:
+    """UUID and label of the volume at a path; both empty when there is none, or one that needs no group."""
     try:
         volume = read_superblock(path)
     except O2cbError:
-        return ""
-    return "" if clustered and volume.local else volume.uuid
+        return "", ""
+    return ("", "") if volume.local else (volume.uuid, volume.label)
 
 
 def _is_local(path: str) -> bool:
@@ -283,14 +291,18 @@ class Mounted:
         volumes: the table.
         read: makes a call that may wait, off the event loop.
         note: takes lines for the log.
+        sources: whether devices and labels are told with a new mount.
     """
 
     def __init__(
         self,
         volumes: Volumes,
-        read: Callable[[Callable[[], FrozenMap[str, tuple[str, ...]]]], Awaitable[FrozenMap[str, tuple[str, ...]]]],
+        read: Callable[[Callable[[], told.MountsRead]], Awaitable[told.MountsRead]],
         note: Callable[[Log], None],
+        *,
+        sources: bool = False,
     ) -> None:
+        self._sources = sources
         self.changed = True  # it may have been, before it was watched
         self._volumes = volumes
         self._read = read
@@ -304,8 +316,14 @@ class Mounted:
         Raises:
             O2cbError, OSError: it cannot be read. It is not to be taken for empty.
         """
-        self._told = await self._read(self._volumes.mounts)
-        return told.MountsRead(self._told)
+        table = await self._read(self._table)
+        self._told = table.mounts
+        return table
+
+    def _table(self) -> told.MountsRead:
+        mounts = self._volumes.mounts()
+        new = self._sources and mounts.keys() - self._told.keys()
+        return told.MountsRead(mounts, self._volumes.sources() if new else EMPTY)
 
     async def news(self, events: list[told.Event]) -> list[told.Event]:
         """The table, if it is another than was told last and has to be told before these events.

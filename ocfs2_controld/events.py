@@ -14,6 +14,7 @@ from libo2cb.engine.port import (
     Members,
     ShutdownAsked,
 )
+from libo2cb.kernel.dlm.port import Lockspace, Waits
 from protocol.client import ClientMessage
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.group import Envelope, ViewMember
@@ -28,6 +29,10 @@ class Call(Enum):
     REMOVE_REGION = auto()
     LINK = auto()
     UNLINK = auto()
+    # With the driver dlm (dlm/hands.py):
+    STOP = auto()
+    START = auto()
+    ANSWER = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,7 @@ class KernelFound:
         sources: UUID to device path and label, of those that are mounted.
         hands: UUID to how many hold it by hand, as the kernel counts.
         tools: UUID to the tools that have its device open.
+        lockspaces: with the driver dlm, in place of regions.
     """
 
     regions: FrozenMap[str, tuple[int, ...]]
@@ -78,6 +84,15 @@ class KernelFound:
     sources: FrozenMap[str, tuple[str, str]] = EMPTY
     hands: FrozenMap[str, int] = EMPTY
     tools: FrozenMap[str, tuple[Tool, ...]] = EMPTY
+    lockspaces: tuple[Lockspace, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class LockspaceWaits:
+    """The kernel waits for an answer to a join or a leave. May be told again until it is answered, never after."""
+
+    fs: str
+    waits: Waits
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +120,11 @@ class MountsRead:
 
     Attributes:
         mounts: UUID to the mount points of this filesystem, where it has any.
+        sources: UUID to device path and label; with the driver dlm, where no client need have named them.
     """
 
     mounts: FrozenMap[str, tuple[str, ...]]
+    sources: FrozenMap[str, tuple[str, str]] = EMPTY
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,6 +260,14 @@ class FenceDone:
 
 
 @dataclass(frozen=True, slots=True)
+class Acknowledged:
+    """Root says by `dlm_tool fence_ack` that a node is off."""
+
+    node: int
+    uid: int
+
+
+@dataclass(frozen=True, slots=True)
 class SignalCame:
     """One of the four signals that ask a daemon to end."""
 
@@ -267,6 +292,7 @@ Event: TypeAlias = (
     | Garbled
     | KernelFound
     | KernelDone
+    | LockspaceWaits
     | MountsRead
     | ClientOpened
     | ClientSaid
@@ -279,6 +305,7 @@ Event: TypeAlias = (
     | OrderingSaid
     | ServiceAnswer
     | FenceDone
+    | Acknowledged
     | SignalCame
     | Tick
 )

@@ -3,9 +3,12 @@
 Law 17: whatever waits longer than five seconds names what it waits for, in status and log.
 """
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from libo2cb.wording import shown
+from ocfs2_controld.dlm import forgetting
 from ocfs2_controld.state import FencePhase, FencingKind, State, Usage
 from protocol.group import NOBODY, Group, Phase
 from protocol.identity import Life
@@ -16,7 +19,7 @@ class Condition:
     """One condition of a START.
 
     Attributes:
-        name: ring, quorum, fencing, stopped, locks or kernel.
+        name: ring, quorum, fencing, stopped, forgotten, locks or kernel.
         ok: whether it holds.
         why: why not.
     """
@@ -27,8 +30,14 @@ class Condition:
 
 
 def title(state: State, fs: str) -> str:
-    """A filesystem's name for people: its label, or the beginning of its UUID."""
-    return state.local(fs).label or fs[:8]
+    """A filesystem's name for people: its label, or the beginning of its UUID; of another lockspace its name."""
+    other = state.settings.dlm and not re.fullmatch("[0-9A-F]{32}", fs)
+    return state.local(fs).label or (shown(fs) if other else fs[:8])
+
+
+def wrong_cluster(volume: str, ours: str) -> str:
+    """The refusal of a volume of another cluster."""
+    return f"Invalid cluster name: the volume is of cluster {volume}, this node of {ours}"
 
 
 def named(state: State, life: Life) -> str:
@@ -175,12 +184,33 @@ def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
 
 def _local_conditions(state: State, fs: str) -> Iterator[Condition]:
     local = state.local(fs)
+    if state.settings.dlm:
+        why = _forget_wait(state, fs)
+        yield Condition("forgotten", not why, why)
     missing = [x for x in sorted(local.needs) if x.key not in state.locks.held]
     if missing:
         yield Condition("locks", False, "; ".join(dict.fromkeys(lock_wait(state, x.key, x.name) for x in missing[:3])))
     if local.refusal is not None:
         call, _errno, why = local.refusal
         yield Condition("kernel", False, f"{call}: {why}")
+
+
+def _forget_wait(state: State, fs: str) -> str:
+    """Which entry of a lost life keeps a lockspace from starting, or a node from joining it; empty when none does."""
+    for life in forgetting.unforgotten(state, fs):
+        what = f"the removal of {named(state, life)} from the kernel"
+        if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:
+            return f"{what}: {pins[0]} still links it"
+        return f"{what}: {state.locks.why or 'o2cb_controld has not answered'}"
+    g = state.group(fs)
+    return _older_wait(state, () if g.joiner is None else (*g.members, g.joiner))
+
+
+def _older_wait(state: State, lives: Iterable[Life]) -> str:
+    for life in lives:
+        if other := forgetting.bars(state, life):
+            return f"the recovery of {title(state, other)} from an older life of {named(state, life)}"
+    return ""
 
 
 def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
@@ -216,6 +246,30 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
     return f"START of {title(state, fs)} on {names(state, owing)}" if owing else ""
 
 
+def _cluster_wait(state: State, now: float) -> str:
+    """What every join waits for."""
+    if silent := collection_wait(state):
+        return silent
+    if (owed := unheard(state, now)) is not None:
+        return f"the cluster engine: for {owed:.0f} s it has not delivered what this node said; it may hang"
+    if not state.good:
+        votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
+        return f"quorum ({votes} nodes are here)"
+    return ""
+
+
+def admission_wait(state: State, fs: str, now: float) -> str:
+    """What a join of this lockspace would wait for inside the kernel; empty when it would go through."""
+    if why := _cluster_wait(state, now) or unready(state):
+        return why
+    g = state.group(fs)
+    if owed := unfenced(state, state.table.unseen if g.idle and state.table else g.lost):
+        return fence_wait(state, owed[0], now)
+    if g.away or g.phase is Phase.RECOVER:
+        return group_wait(state, fs, now)
+    return _older_wait(state, g.members)
+
+
 def why_mount_waits(state: State, fs: str, now: float) -> str:
     """What a MOUNT of this filesystem waits for."""
     local, g = state.local(fs), state.group(fs)
@@ -225,13 +279,8 @@ def why_mount_waits(state: State, fs: str, now: float) -> str:
         return f"this node's own leave of {title(state, fs)}: {group_wait(state, fs, now) or 'on its way'}"
     if state.service is not True:
         return "o2cb_controld: its service lock"
-    if silent := collection_wait(state):
-        return silent
-    if (owed := unheard(state, now)) is not None:
-        return f"the cluster engine: for {owed:.0f} s it has not delivered what this node said; it may hang"
-    if not state.good:
-        votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
-        return f"quorum ({votes} nodes are here)"
+    if why := _cluster_wait(state, now):
+        return why
     if g.joiner is not None and g.joiner != state.me:
         return f"{named(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'on its way'}"
     return group_wait(state, fs, now) or "its turn to join"

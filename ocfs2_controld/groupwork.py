@@ -8,17 +8,16 @@ from errno import EPERM, ESHUTDOWN
 
 from libo2cb.events import Event, log
 from libo2cb.wording import shown
-from ocfs2_controld import locks
-from ocfs2_controld.actions import CallKernel, CheckDevice, HoldService, ReleaseService
+from ocfs2_controld.actions import CheckDevice, HoldService, ReleaseService
+from ocfs2_controld.calls import RETRY_FIRST, ask_kernel, run, take_down
 from ocfs2_controld.channel import expel, halt
+from ocfs2_controld.dlm import forgetting, lockspaces
 from ocfs2_controld.events import Call as KernelCall
-from ocfs2_controld.events import KernelDone
 from ocfs2_controld.explain import named, title
 from ocfs2_controld.state import Local, State, Step, Usage
 from ocfs2_controld.usage import Details, Happening, happen
 from protocol.frozen import FrozenMap
 from protocol.group import (
-    NO_START,
     Group,
     HaveLock,
     Join,
@@ -31,70 +30,12 @@ from protocol.group import (
 )
 from protocol.identity import Life, NodeIdentity
 
-RETRY_FIRST, RETRY_MOST = 0.5, 5.0
-"""Seconds after which a call that the kernel refused is tried again; growing with the time it has been refused."""
 LARGEST_ERRNO = 4095
 """The kernel's."""
 _NAME = 40
 """Characters of a node's name in a refusal: a STATUS takes some 240 bytes, and the reason comes after the names."""
 _MEMBERLESS = (Usage.IDLE, Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
 """Usages in which no client or mount depends on the region: it can be dropped when the table has us out."""
-
-
-def kernel_done(s: Step, event: KernelDone) -> None:
-    """A call to the kernel's tree has returned."""
-    local, number = s.local(event.fs), event.number
-    local.calls -= {(event.call.name, number)}
-    name = s.state.engine.name(number)
-    if event.errno:
-        # A region and its links are made, and taken down, in one errand: the first refusal is the cause of those after.
-        if event.call is KernelCall.LINK and not local.region and local.refusal is not None:
-            return
-        if event.call is KernelCall.REMOVE_REGION and local.links:
-            return
-        verb = event.call.name.lower().replace("_", " ")
-        what = f"{verb} {name}" if number else verb
-        s.do(log(Event.KERNEL_REFUSED, "error", fs=event.fs, call=what, errno=event.errno, cause=event.why))
-        s.count("kernel_refusals")
-        if local.refused_since is None:
-            local.refused_since = s.now
-        local.refusal = (what, event.errno, event.why)
-        local.retry_at = s.now + min(RETRY_MOST, max(RETRY_FIRST, s.now - local.refused_since))
-        return
-    local.refusal = local.refused_since = local.retry_at = None
-    match event.call:
-        case KernelCall.MAKE_REGION:
-            local.region = True
-            s.do(log(Event.REGION_MADE, fs=event.fs))
-        case KernelCall.REMOVE_REGION:
-            local.region, local.running, local.started, local.stopped_at = False, False, NO_START, None
-            s.do(log(Event.REGION_REMOVED, fs=event.fs))
-        case KernelCall.LINK:
-            life = _life_of(s.state, event.fs, number)
-            local.links = local.links.put(number, life)
-            here = s.state.present.get(number)
-            address = here.identity.address if here is not None else None
-            meant = None if life is None else str(life)
-            s.do(log(Event.LINKED, fs=event.fs, number=number, name=name, address=address, life=meant))
-        case KernelCall.UNLINK:
-            local.links = local.links.without(number)
-            s.do(log(Event.UNLINKED, fs=event.fs, number=number, name=name))
-            locks.hint(s, number)
-            s.needs_changed = True
-
-
-def _life_of(state: State, fs: str, number: int) -> Life | None:
-    return next((x for x in state.group(fs).members if x.node == number), None)
-
-
-def _ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
-    """Have the call made for each of these nodes, or for the region itself (number 0), unless it is under way."""
-    local = s.state.local(fs)
-    asked = [n for n in numbers or (0,) if (call.name, n) not in local.calls]
-    if not asked or (local.retry_at is not None and local.retry_at > s.now):
-        return
-    s.local(fs).calls = local.calls.union((call.name, n) for n in asked)
-    s.do(*(CallKernel(call, fs, n) for n in asked))
 
 
 def settle(s: Step, fs: str) -> None:
@@ -132,12 +73,14 @@ def _run_on(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     wanted = {x.node: x for x in g.members}
     local = s.local(fs)
-    local.found = False
     # Who has left meanwhile is linked until the START that is due for that.
     if wanted.keys() == local.links.keys() or (g.gone and wanted.keys() < local.links.keys()):
+        local.found = False
         local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
         local.links = FrozenMap({n: wanted.get(n) for n in local.links})
         s.do(log(Event.GROUP_RAN_ON, fs=fs, start=str(g.start), members=[str(x) for x in g.members]))
+    else:
+        halt(s, fs, "its links are not those of its last START")
 
 
 def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -166,11 +109,7 @@ def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     if local.links or local.region:
         halt(s, fs, "this node is not a member")
-        # In one errand. Where a link does not go, the region does not either, and both are tried again.
-        if local.links:
-            _ask_kernel(s, fs, KernelCall.UNLINK, *sorted(local.links))
-        if local.region:
-            _ask_kernel(s, fs, KernelCall.REMOVE_REGION)
+        take_down(s, fs)
         return
     if local.usage is Usage.LEAVING and not local.calls:
         s.do(log(Event.LEFT, fs=fs, life=str(me)))
@@ -218,6 +157,8 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
         case Phase.START | Phase.RECOVER if me in g.members:
             if local.started != g.start:
                 halt(s, fs, "the members change")
+            if state.settings.dlm:
+                forgetting.prepare(s, fs, g)
             if me in g.unstopped:
                 s.say(Stopped(fs, g.start))
             elif _may_start(state, g):
@@ -241,8 +182,9 @@ def _may_start(state: State, g: Group) -> bool:
 
 
 def _identities(state: State, lives: tuple[Life, ...]) -> frozenset[NodeIdentity]:
-    present = (state.present.get(x.node) for x in lives)
-    return frozenset(p.identity for p, x in zip(present, lives, strict=True) if p is not None and p.life == x)
+    """Of those of these lives that may be locked and linked now."""
+    here = (p for x in lives if (p := state.present.get(x.node)) is not None and p.life == x)
+    return frozenset(p.identity for p in here if not (state.settings.dlm and forgetting.bars(state, p.life)))
 
 
 def _lock_needs(state: State, g: Group) -> frozenset[NodeIdentity]:
@@ -271,8 +213,7 @@ def _lock_answer(s: Step, fs: str, g: Group) -> None:
 
 
 def _may_link(state: State, life: Life) -> bool:
-    here = state.present.get(life.node)
-    return here is not None and here.life == life and here.identity.key in state.locks.held
+    return any(x.key in state.locks.held for x in _identities(state, (life,)))
 
 
 def _start(s: Step, fs: str, g: Group) -> None:
@@ -282,44 +223,29 @@ def _start(s: Step, fs: str, g: Group) -> None:
     all the same, and a new one is made for the new life.
     """
     state, local = s.state, s.state.local(fs)
+    if state.settings.dlm and not lockspaces.takes_part(state, fs):
+        return
     wanted = {x.node: x for x in g.members}
     stale = [n for n, life in local.links.items() if n not in wanted or (life is not None and life != wanted[n])]
     if stale:
-        _ask_kernel(s, fs, KernelCall.UNLINK, *sorted(stale))
+        ask_kernel(s, fs, KernelCall.UNLINK, *sorted(stale))
         return
     if not local.region:
-        _ask_kernel(s, fs, KernelCall.MAKE_REGION)  # and links in the same errand
+        ask_kernel(s, fs, KernelCall.MAKE_REGION)  # and links in the same errand
     missing = [n for n in wanted if n not in local.links]
     if missing:
         ready = [n for n in missing if _may_link(state, wanted[n])]
         if ready:
             # The kernel wants to see itself alive before the others.
-            _ask_kernel(s, fs, KernelCall.LINK, *sorted(ready, key=lambda n: (n != state.engine.local, n)))
+            ask_kernel(s, fs, KernelCall.LINK, *sorted(ready, key=lambda n: (n != state.engine.local, n)))
     if missing or not local.region:
         return
+    if state.settings.dlm:
+        lockspaces.start(s, fs, g)
+        return
     if not local.running:  # else it is this START's: an elder one has been stopped for it
-        _run(s, fs, g, wanted)
+        run(s, fs, g)
     s.say(Started(fs, g.start))
-
-
-def _run(s: Step, fs: str, g: Group, members: dict[int, Life]) -> None:
-    """The kernel has what this START asks for: the group runs here again."""
-    state, local = s.state, s.local(fs)
-    if g.lost and state.last_death is not None and state.last_death[0] in g.lost:
-        stopped = None if local.stopped_at is None else s.now - local.stopped_at
-        state.last_death = (state.last_death[0], state.last_death[1], stopped)
-    local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
-    local.links = FrozenMap({n: members[n] for n in local.links})
-    s.do(
-        log(
-            Event.GROUP_STARTED,
-            fs=fs,
-            start=str(g.start),
-            ring=str(state.channel.ring),
-            members=[str(x) for x in g.members],
-            lost=[str(x) for x in g.lost],
-        )
-    )
 
 
 def _watch(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -371,7 +297,10 @@ def refused(s: Step, word: Refuse) -> None:
         code = word.errno if 0 < word.errno <= LARGEST_ERRNO else EPERM
         reason = word.reason or f"a member of {title(s.state, word.fs)} cannot link this node, and does not say why"
         s.do(log(Event.JOIN_UNDONE, "warning", fs=word.fs, life=str(word.joiner), cause=reason))
-        happen(s, Happening.REFUSED, word.fs, Details(code=code, text=reason))
+        if s.state.settings.dlm:
+            lockspaces.refuse(s, word.fs, code, reason)
+        else:
+            happen(s, Happening.REFUSED, word.fs, Details(code=code, text=reason))
 
 
 def settle_service(s: Step) -> None:

@@ -12,11 +12,11 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE, check_identity
 from ocfs2_controld.actions import CloseLock, DropLock, KeepLock, SayOrdering
 from ocfs2_controld.events import OrderingSaid
-from ocfs2_controld.state import Locks, Step
+from ocfs2_controld.state import LockKey, Locks, Step
 from protocol.framing import BadMessage, TextTooLong
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.identity import NodeIdentity
-from protocol.ordering import Cancel, Lock, Locked, Queued, Refused, Unlocked, Waiting, encode
+from protocol.identity import Life, NodeIdentity
+from protocol.ordering import Cancel, Lock, Locked, LockIn, Queued, Refused, Unlocked, Waiting, encode
 
 
 def _put(s: Step, locks: Locks) -> None:
@@ -28,12 +28,14 @@ def _put(s: Step, locks: Locks) -> None:
 def connected(s: Step) -> None:
     """Connected (again): what we still want is asked for (again) at the end of the step."""
     _put(s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY))
+    s.state.forgetting = frozenset()
     s.needs_changed = True
 
 
 def disconnected(s: Step, why: str) -> None:
     """o2cb_controld is away. The locks that we hold are ours all the same: they are descriptors."""
     _put(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
+    s.state.forgetting = frozenset()
 
 
 def _wanted(s: Step) -> dict[tuple[int, str, int], NodeIdentity]:
@@ -130,11 +132,43 @@ def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
         return replace(locks, refused=locks.refused.put(identity.key, (EINVAL, why)))
     request = locks.following
     number, address, port = identity.key
+    ring = s.state.channel.ring if s.state.settings.dlm else None
     s.do(
-        SayOrdering(Lock(request, identity)),
+        SayOrdering(Lock(request, identity) if ring is None else LockIn(request, identity, ring)),
         log(Event.LOCK_ASKED, "debug", number=number, address=address, port=port, request=request),
     )
     return replace(locks, asked=locks.asked.put(request, identity), following=request + 1)
+
+
+def _cancel(s: Step, locks: Locks, request: int) -> Locks:
+    identity = locks.asked[request]
+    s.do(SayOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
+    return _answered(locks, request, identity)
+
+
+def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
+    number, address, port = key
+    s.do(CloseLock(key), log(Event.LOCK_CLOSED, number=number, address=address, port=port))
+    if locks.connected:
+        s.do(SayOrdering(Unlocked(number)))
+    return replace(locks, held=locks.held - {key}, waiting=locks.waiting.without(number))
+
+
+def arrived(s: Step, lives: set[Life]) -> None:
+    """With fs/dlm a lock is for one life (rule `life`): give up what may have been asked for an older one than these.
+
+    A has B's lock for a join. B dies, is back at the same address, and joins again. With the old lock A would link the
+    new life to the old one's entry. Where B was only cut off, and is linked, the lock is good.
+    """
+    locks, spaces = s.state.locks, s.state.locals.values()
+    new = {x.node for x in lives if not any(local.links.get(x.node) == x for local in spaces)}
+    for request, identity in locks.asked.items():
+        if identity.number in new:
+            locks = _cancel(s, locks, request)
+    for key in sorted(locks.held):
+        if key[0] in new:
+            locks = _close(s, locks, key)
+    s.state.locks = locks
 
 
 def settle(s: Step) -> None:
@@ -142,20 +176,16 @@ def settle(s: Step) -> None:
     locks, wanted = s.state.locks, _wanted(s)
     for request, identity in locks.asked.items():
         if identity.key not in wanted:
-            s.do(SayOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
-            locks = _answered(locks, request, identity)
+            locks = _cancel(s, locks, request)
     for key in sorted(locks.held):
         if key not in wanted and not linked(s, key[0]):
-            number, address, port = key
-            s.do(CloseLock(key), log(Event.LOCK_CLOSED, number=number, address=address, port=port))
-            locks = replace(locks, held=locks.held - {key}, waiting=locks.waiting.without(number))
-            if locks.connected:
-                s.do(SayOrdering(Unlocked(number)))
+            locks = _close(s, locks, key)
     refused = {k: v for k, v in locks.refused.items() if k in wanted}
     if len(refused) != len(locks.refused):
         locks = replace(locks, refused=FrozenMap(refused))
     asked = {x.key for x in locks.asked.values()}
-    if locks.connected:
+    # With fs/dlm a lock is for a life, and between two changes nobody knows which one a node has.
+    if locks.connected and (s.state.complete or not s.state.settings.dlm):
         for key, identity in sorted(wanted.items()):
             if key not in locks.held and key not in asked and key not in locks.refused:
                 locks = _ask(locks, identity, s)

@@ -22,9 +22,11 @@ from libo2cb.engine.port import (
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.kernel.limits import LAST_NODE
-from ocfs2_controld import channel, fencing, groupwork, locks, services, sessions
+from ocfs2_controld import calls, channel, fencing, groupwork, locks, services, sessions
 from ocfs2_controld.actions import Action, AnswerShutdown, Exit, LeaveChannel, Multicast, Ready
+from ocfs2_controld.dlm import admission, forgetting, lockspaces
 from ocfs2_controld.events import (
+    Acknowledged,
     ClientClosed,
     ClientGarbled,
     ClientOpened,
@@ -36,6 +38,7 @@ from ocfs2_controld.events import (
     Heard,
     KernelDone,
     KernelFound,
+    LockspaceWaits,
     MountsRead,
     OrderingDown,
     OrderingSaid,
@@ -45,18 +48,19 @@ from ocfs2_controld.events import (
     SignalCame,
     Tick,
 )
-from ocfs2_controld.explain import unready
+from ocfs2_controld.explain import unready, wrong_cluster
 from ocfs2_controld.state import Engine, ServiceKind, Settings, State, Step, Usage
 from ocfs2_controld.usage import Details, Happening, happen
 from ocfs2_controld.waits import waiting_since, waits
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Envelope, Expel, Goodbye, Identify, Lost, Statement
 from protocol.identity import Life
+from protocol.ordering import Forgotten
 
 
 def begin(settings: Settings) -> State:
-    """The state of a daemon that has just started."""
-    return State(settings)
+    """The state of a daemon that has just started. With fs/dlm its shell has the service lock from first to last."""
+    return State(settings, service=settings.dlm)
 
 
 def step(state: State, now: float, events: Sequence[Event]) -> tuple[State, tuple[Action, ...]]:
@@ -98,7 +102,9 @@ def _take(s: Step, event: Event) -> None:  # noqa: C901, PLR0912 (one case an ev
         case KernelFound():
             _adopt(s, event)
         case KernelDone():
-            groupwork.kernel_done(s, event)
+            (lockspaces if s.state.settings.dlm else calls).kernel_done(s, event)
+        case LockspaceWaits():
+            lockspaces.asked(s, event.fs, event.waits)
         case MountsRead():
             _mount_table(s, event)
         case ClientOpened():
@@ -113,12 +119,16 @@ def _take(s: Step, event: Event) -> None:  # noqa: C901, PLR0912 (one case an ev
             locks.connected(s)
         case OrderingDown():
             locks.disconnected(s, event.why)
+        case OrderingSaid(Forgotten() as answer) if s.state.settings.dlm:
+            forgetting.answered(s, answer)
         case OrderingSaid():
             locks.heard(s, event)
         case ServiceAnswer():
             groupwork.service_answered(s, event.held)
         case FenceDone():
             fencing.answered(s, event)
+        case Acknowledged():
+            sessions.acknowledged(s, event)
         case SignalCame():
             _signal(s, event.name)
         case Tick():
@@ -190,7 +200,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         channel.reset(s, "it was expelled before it could answer")
     for fs, local in s.state.locals.items():
         if local.usage is Usage.JOINING and local.cluster not in ("", event.cluster):
-            text = sessions.wrong_cluster(local.cluster, event.cluster)
+            text = wrong_cluster(local.cluster, event.cluster)
             happen(s, Happening.REFUSED, fs, Details(code=EINVAL, text=text))
 
 
@@ -274,6 +284,8 @@ def _adopt(s: Step, event: KernelFound) -> None:
         local.since = local.stopped_at = s.now
         s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
         happen(s, Happening.ADOPTED, fs)
+    for space in event.lockspaces:
+        lockspaces.adopt(s, space, event.sources.get(space.name, ("", "")))
 
 
 def _mount_table(s: Step, event: MountsRead) -> None:
@@ -287,7 +299,9 @@ def _mount_table(s: Step, event: MountsRead) -> None:
         for point in points:
             if point not in was:
                 s.do(log(Logged.MOUNT_SEEN, fs=fs, mount_point=point))
-        if points and not was:
+        if s.state.settings.dlm:  # the kernel says when a lockspace comes and goes: the table is for people
+            s.local(fs).path, s.local(fs).label = event.sources.get(fs, (local.path, local.label))
+        elif points and not was:
             happen(s, Happening.MOUNT_SEEN, fs)
         elif was and not points:
             happen(s, Happening.MOUNT_GONE, fs)
@@ -316,25 +330,33 @@ def _settle(s: Step, events: Sequence[Event]) -> None:
         _identify(s)
         _lost_for_good(s)
         _owed_statements(s)
-        while True:
-            for fs in sorted(s.dirty):
-                s.dirty.discard(fs)
-                groupwork.settle(s, fs)
-            if s.needs_changed:
-                locks.settle(s)
-                s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
-                continue
-            if not s.dirty:
-                break
+        if s.state.settings.dlm:
+            forgetting.look(s)
+        _settle_groups(s)
         fencing.settle(s)
         channel.settle_outs(s)
-        groupwork.settle_service(s)
+        if s.state.settings.dlm:
+            admission.settle(s)
+        else:
+            groupwork.settle_service(s)
         _readiness(s)
         if s.state.strays or any(isinstance(event, MountsRead | KernelFound) for event in events):
             _find_strays(s)
         if any(isinstance(event, Tick) for event in events):
             _name_waits(s)
     _flush(s)
+
+
+def _settle_groups(s: Step) -> None:
+    lockspaces.settle_join(s)
+    while s.dirty or s.needs_changed:
+        for fs in sorted(s.dirty):
+            s.dirty.discard(fs)
+            groupwork.settle(s, fs)
+        if s.needs_changed:
+            locks.settle(s)
+            s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
+            lockspaces.settle_join(s)  # it may have waited for a leave that has just ended
 
 
 def _flush(s: Step) -> None:
@@ -450,6 +472,9 @@ def _wakes(state: State, now: float) -> Iterator[float]:
     yield from _wakes_of_locals(state)
     if state.view is not None and state.channel.change is None:
         yield state.channel.since + grace
+    if state.join is not None:
+        yield state.join.deadline
+    yield from (mounter.deadline for mounter in state.mounters.values())
     for fence in state.fences.values():
         yield fence.due
     for since in state.away.values():

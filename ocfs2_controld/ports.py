@@ -12,7 +12,8 @@ from libo2cb.engine.port import ChannelPort, MembershipPort
 from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.semaphores import NoRefs, RegionRefs
 from ocfs2_controld.devices import Volumes
-from ocfs2_controld.hands import Hands
+from ocfs2_controld.dlm.presence import Presence
+from ocfs2_controld.hands import KernelHands
 from ocfs2_controld.state import FencingKind, Settings
 from protocol.handshake import standard
 
@@ -30,16 +31,18 @@ class Ports:
         refs: the kernel's counts of who holds a region by hand.
         trusted: uids of clients and servers that are believed (law 14).
         refusal: errno and sentence while this kernel cannot serve any MOUNT; for threads.
+        dlm: with that driver, the monitor and the events of lockspaces.
     """
 
     membership: MembershipPort
     channel: ChannelPort
-    hands: Hands
+    hands: KernelHands
     volumes: Volumes
     locks: LockDirectory
     trusted: frozenset[int]
     refs: RegionRefs = NoRefs()  # noqa: RUF009 (it has no state)
     refusal: Callable[[], tuple[int, str] | None] = lambda: None
+    dlm: Presence | None = None
 
 
 def settings(config: Config, logger: Logger) -> Settings:
@@ -59,4 +62,6 @@ def settings(config: Config, logger: Logger) -> Settings:
         fence_retry_most=config.fencing.retry_max,
         join_delay_seconds=config.timeouts.join_delay,
         setup=choose_setup(config),
+        dlm=config.kernel.driver == "dlm",
+        join_seconds=config.timeouts.join,
     )

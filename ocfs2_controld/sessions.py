@@ -6,22 +6,27 @@ A connection serves one MOUNT at a time: FREE -> WAITING -> TOLD -> FREE. Reques
 
 from collections.abc import Callable
 from enum import Enum, auto
-from errno import EBUSY, EINVAL, ENAMETOOLONG, ENOENT, ENOSPC, EPERM
+from errno import EBUSY, EINVAL, ENAMETOOLONG, ENOENT, EPERM
 from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from ocfs2_controld.actions import Answer, Exit
-from ocfs2_controld.events import ClientClosed, ClientGarbled, ClientOpened, ClientSaid
+from ocfs2_controld.dlm import admission
+from ocfs2_controld.events import Acknowledged, ClientClosed, ClientGarbled, ClientOpened, ClientSaid
+from ocfs2_controld.explain import wrong_cluster
+from ocfs2_controld.room import no_room
 from ocfs2_controld.state import Role, Session, State, Step
-from ocfs2_controld.table import MOST_GROUPS, needs_fence
-from ocfs2_controld.usage import MOST_FILESYSTEMS, MOST_SERVICES, Details, Happening, answer_unmount, happen
+from ocfs2_controld.table import needs_fence
+from ocfs2_controld.usage import Details, Happening, answer_unmount, happen
 from protocol.client import ClientMessage, Fenced, Mount, MountResult, Replace, Unmount
 from protocol.group import Fenced as FencedWord
 from protocol.identity import Life
 
 FSTYPE = "ocfs2"
 UUID_LENGTH = 32
+REPLACED = "replaced"
+"""Why a daemon ends that was told REPLACE."""
 
 
 class Cue(Enum):
@@ -56,6 +61,10 @@ def _message(event: Said) -> ClientMessage:
     return event.message
 
 
+def _happen(s: Step, happening: Happening, fs: str, details: Details) -> None:
+    (admission.happen if s.state.settings.dlm else happen)(s, happening, fs, details)
+
+
 def _wrong(s: Step, event: Said, code: int, text: str) -> None:
     """Send STATUS for a request that breaks the rules, and count it."""
     pid = s.state.sessions[event.connection].peer.pid
@@ -71,11 +80,6 @@ def _check_uuid(uuid: str) -> tuple[int, str] | None:
     return None
 
 
-def wrong_cluster(volume: str, ours: str) -> str:
-    """The refusal of a volume of another cluster."""
-    return f"Invalid cluster name: the volume is of cluster {volume}, this node of {ours}"
-
-
 def _refuse_mount(state: State, event: ClientSaid, m: Mount) -> tuple[int, str] | None:
     ours = state.engine.cluster
     if m.fstype != FSTYPE:
@@ -88,25 +92,7 @@ def _refuse_mount(state: State, event: ClientSaid, m: Mount) -> tuple[int, str] 
         return EINVAL, "Invalid service name: empty"
     if event.problem is not None:
         return event.problem
-    return _no_room(state, m.uuid.upper(), m.service)
-
-
-def _no_room(state: State, fs: str, service: str) -> tuple[int, str] | None:
-    local = state.locals.get(fs)
-    if local is not None:
-        if service in local.services or len(local.services) < MOST_SERVICES:
-            return None
-        return ENOSPC, f"Filesystem {fs} has {MOST_SERVICES} services on this node, the most it can have: end one first"
-    if len(state.locals) >= MOST_FILESYSTEMS:
-        return ENOSPC, f"This node uses {len(state.locals)} filesystems, {MOST_FILESYSTEMS} at most: unmount one first"
-    # Counted with what is on its way. Each node counts for itself, so several at once may come to a few more.
-    groups = {*state.table.groups, *state.locals} if state.table is not None else set(state.locals)
-    if fs not in groups and len(groups) >= MOST_GROUPS:
-        return (
-            ENOSPC,
-            f"The cluster uses {len(groups)} filesystems, {MOST_GROUPS} at most: unmount one everywhere first",
-        )
-    return None
+    return no_room(state, m.uuid.upper(), m.service)
 
 
 def _mount(s: Step, event: Said) -> None:
@@ -133,9 +119,11 @@ def _mount(s: Step, event: Said) -> None:
         )
         return
     session.fs, session.service = uuid, service
-    details = Details(event.connection, service, device=event.device or "", path=m.device, label=event.label)
-    happen(s, Happening.MOUNT, uuid, details)
-    if not s.state.engine.cluster and uuid in s.state.locals:
+    details = Details(
+        event.connection, service, device=event.device or "", path=m.device, label=event.label, cluster=m.cluster
+    )
+    _happen(s, Happening.MOUNT, uuid, details)
+    if not s.state.engine.cluster and uuid in s.state.locals and not s.state.settings.dlm:
         s.local(uuid).cluster = m.cluster
 
 
@@ -167,7 +155,7 @@ def _result(s: Step, event: Said) -> None:
             mine.role, mine.since = Role.FREE, s.now
         s.do(log(Event.MOUNT_RESULT, fs=session.fs, code=m.code, service=m.service))
         happening = Happening.RESULT_FAILED if m.code else Happening.RESULT_OK
-        happen(s, happening, session.fs, Details(event.connection, m.service, m.code))
+        _happen(s, happening, session.fs, Details(event.connection, m.service, m.code))
         s.do(Answer(event.connection, 0, "OK"))
 
 
@@ -182,7 +170,7 @@ def _unmount(s: Step, event: Said) -> None:
     elif bad := _check_uuid(m.uuid):
         answer_unmount(s, uuid, details, *bad)
     else:
-        happen(s, Happening.UNMOUNT, uuid, details)
+        _happen(s, Happening.UNMOUNT, uuid, details)
 
 
 def _lost_lives(state: State, node: str, life: str) -> list[Life]:
@@ -208,14 +196,28 @@ def _fenced(s: Step, event: Said) -> None:
         code, text = ENOENT, f"No group waits for a fence of {m.node}; nothing was changed"
     else:
         code, text = 0, f"{m.node} is taken as fenced"
-        for life in lives:
-            s.do(log(Event.ACKNOWLEDGED, "warning", life=str(life), uid=uid))
-            s.say(FencedWord(life, f"acknowledged by uid {uid}"))
+        _acknowledge(s, lives, uid)
     s.do(Answer(event.connection, code, text))
 
 
+def acknowledged(s: Step, event: Acknowledged) -> None:
+    """The same by a node's number, from a tool that reads no answer."""
+    asked = needs_fence(s.state.table) if s.state.table and s.state.complete else ()
+    lives = [x for x in asked if x.node == event.node]
+    if not lives:
+        why = "no group waits for its fence" if s.state.complete else "the members change: say it again in a moment"
+        s.do(log(Event.NOTE, "warning", cause=f"fence_ack {event.node} has changed nothing: {why}"))
+    _acknowledge(s, lives, event.uid)
+
+
+def _acknowledge(s: Step, lives: list[Life], uid: int) -> None:
+    for life in lives:
+        s.do(log(Event.ACKNOWLEDGED, "warning", life=str(life), uid=uid))
+        s.say(FencedWord(life, f"acknowledged by uid {uid}"))
+
+
 def _replace(s: Step, event: Said) -> None:
-    s.state.ending = "replaced"
+    s.state.ending = REPLACED
     s.do(
         log(Event.REPLACED, "warning"),
         Answer(event.connection, 0, "OK, everything is left standing for the successor"),
@@ -238,7 +240,7 @@ def _forget(s: Step, event: Said) -> None:
 
 def _abandon(s: Step, event: Said) -> None:
     """The client ended in the midst of its MOUNT; its session is still there for the rule to look at."""
-    happen(s, Happening.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection))
+    _happen(s, Happening.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection))
     _forget(s, event)
 
 

@@ -13,9 +13,10 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import ONE_EACH, Votes
 from libo2cb.status.setup import PLAIN, Setup
 from ocfs2_controld.actions import Action
+from ocfs2_controld.dlm.state import NEW, Mounter, RefusedJoin, Space, WaitingJoin
 from ocfs2_controld.events import Peer
 from ocfs2_controld.table import bound
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import NO_START, Group, GroupTable, Refuse, StartName, Statement, View, ViewMember, Word
 from protocol.identity import Life, NodeIdentity, Ring, life
 
@@ -50,6 +51,8 @@ class Settings:
         fence_retry_most: at most so many seconds.
         join_delay_seconds: how long a cluster that starts without knowing waits for nodes before it fences them.
         setup: what is typed on this node.
+        dlm: groups are lockspaces of fs/dlm.
+        join_seconds: a join that has waited for so long inside the kernel is refused.
     """
 
     boot: str
@@ -66,6 +69,8 @@ class Settings:
     fence_retry_most: float = 60.0
     join_delay_seconds: float = 30.0
     setup: Setup = PLAIN
+    dlm: bool = False
+    join_seconds: float = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,6 +261,7 @@ class Local:
         owed: phase, START and answers for which `owed_since` counts.
         owed_since: since when everybody could answer and somebody has not.
         needs: identities whose lock this filesystem needs now.
+        space: with the driver dlm, what its next START has to wait for.
     """
 
     usage: Usage = Usage.IDLE
@@ -287,6 +293,7 @@ class Local:
     owed: tuple[object, ...] | None = None
     owed_since: float | None = None
     needs: frozenset[NodeIdentity] = frozenset()
+    space: Space = NEW
 
     @property
     def used(self) -> bool:
@@ -419,6 +426,10 @@ class State:
         named: waits that have been logged, with when they began and the reason.
         counts: signals refused, violations and such, by name.
         last_death: life, when, and for how many seconds its groups were stopped here.
+        join: with the driver dlm, as the next three: the join for which the kernel waits.
+        refused_joins: the last ones, the newest last; of each lockspace one, until it joins.
+        mounters: clients whose MOUNT waits for admission, by connection.
+        forgetting: FORGETs that o2cb_controld has not answered.
     """
 
     settings: Settings
@@ -449,6 +460,10 @@ class State:
     named: FrozenMap[str, tuple[float, str]] = EMPTY
     counts: FrozenMap[str, int] = EMPTY
     last_death: tuple[Life, float, float | None] | None = None
+    join: WaitingJoin | None = None
+    refused_joins: tuple[RefusedJoin, ...] = ()
+    mounters: FrozenMap[int, Mounter] = EMPTY
+    forgetting: frozenset[tuple[Life, str]] = frozenset()
 
     @property
     def me(self) -> Life:
@@ -470,7 +485,9 @@ class State:
         if self.standing is None or self.standing == configured:
             return configured
         pinned = any(local.region for local in self.locals.values())
-        return self.standing if pinned or (self.table is not None and bound(self.table, self.me)) else configured
+        if not pinned and not (self.table is not None and bound(self.table, self.me)):
+            return configured
+        return self.standing if self.standing.name else replace(self.standing, name=node.name)  # fs/dlm keeps no name
 
     @property
     def member(self) -> ViewMember:

@@ -80,6 +80,7 @@ class Details:
         device: device of a MOUNT.
         path: the same, as typed.
         label: the volume's label.
+        cluster: the one that it belongs to.
     """
 
     connection: int = 0
@@ -89,6 +90,7 @@ class Details:
     device: str = ""
     path: str = ""
     label: str = ""
+    cluster: str = ""
 
 
 NOTHING = Details()
@@ -99,8 +101,8 @@ NOTHING = Details()
 
 def begin_join(s: Step, fs: str, d: Details) -> None:
     """Let the client wait, and ask the group to let this node in. o2cb_controld has to stay from here on."""
-    _wait(s, fs, d)
-    local = _become(s, fs, Usage.JOINING)
+    let_wait(s, fs, d)
+    local = become(s, fs, Usage.JOINING)
     local.connection, local.service = d.connection, d.service
     local.device, local.path, local.label = d.device, d.path, d.label
     local.mount_points = s.state.mounts.get(fs, ())
@@ -115,11 +117,11 @@ def joined(s: Step, fs: str, _: Details) -> None:
     client = s.state.local(fs).connection
     if client is None:
         # Its client is gone, and was told nothing: nobody mounts.
-        _become(s, fs, Usage.LEAVING).deadline = None
+        become(s, fs, Usage.LEAVING).deadline = None
         return
-    local = _become(s, fs, Usage.TOLD)
+    local = become(s, fs, Usage.TOLD)
     local.deadline, local.gone = None, False
-    _answer(s, fs, client, 0, _with_warning(s, "OK"), role=Role.TOLD)
+    answer_mount(s, fs, client, 0, with_warning(s, "OK"), role=Role.TOLD)
 
 
 def mount_seen(s: Step, fs: str, _: Details) -> None:
@@ -133,7 +135,7 @@ def result_ok(s: Step, fs: str, d: Details) -> None:
         _client_done(s, fs)
         return
     _add_service(s, fs, d.service, s.state.sessions.get(d.connection))
-    _become(s, fs, Usage.USED).connection = None
+    become(s, fs, Usage.USED).connection = None
 
 
 def one_more(s: Step, fs: str, d: Details) -> None:
@@ -142,21 +144,21 @@ def one_more(s: Step, fs: str, d: Details) -> None:
     known = local.services.get(d.service)
     if local.device and d.device and local.device != d.device:
         text = f'Trying to mount fs "{fs}" on device {d.path}, but it is in use on {local.path}'
-        _answer(s, fs, d.connection, EINVAL, text)
+        answer_mount(s, fs, d.connection, EINVAL, text)
         return
     is_stale = d.service.startswith("/") and d.service not in local.mount_points
     if known is not None and d.service != MOUNT_SERVICE and not is_stale:
         who = f" by {known.program} pid {known.pid}" if known.pid else ""
-        _answer(s, fs, d.connection, EBUSY, f"Filesystem {fs} is already mounted on {d.service}{who}")
+        answer_mount(s, fs, d.connection, EBUSY, f"Filesystem {fs} is already mounted on {d.service}{who}")
         return
     if (session := s.session(d.connection)) is not None:
         session.fs, session.service, session.since = fs, d.service, s.now
-    local = _become(s, fs, Usage.TOLD_AGAIN)
+    local = become(s, fs, Usage.TOLD_AGAIN)
     local.connection, local.service, local.gone = d.connection, d.service, False
     local.device = local.device or d.device
     local.path = local.path or d.path
     local.label = local.label or d.label
-    _answer(s, fs, d.connection, ALREADY, _with_warning(s, "Already mounted, go ahead"), role=Role.TOLD)
+    answer_mount(s, fs, d.connection, ALREADY, with_warning(s, "Already mounted, go ahead"), role=Role.TOLD)
 
 
 def unmount(s: Step, fs: str, d: Details) -> None:
@@ -196,7 +198,7 @@ def mount_gone(s: Step, fs: str, d: Details) -> None:
 
 def release(s: Step, fs: str) -> None:
     """Nobody is known to use it. The kernel may know better: a lazy unmount, another namespace."""
-    local = _become(s, fs, Usage.RELEASING)
+    local = become(s, fs, Usage.RELEASING)
     local.connection, local.services, local.gone = None, EMPTY, False
     local.check_at, local.busy, local.deadline = None, "", None
     s.do(CheckDevice(fs, local.path))
@@ -204,14 +206,14 @@ def release(s: Step, fs: str) -> None:
 
 def free(s: Step, fs: str, _: Details) -> None:
     """Nobody uses the device any more: the group can be left."""
-    local = _become(s, fs, Usage.LEAVING)
+    local = become(s, fs, Usage.LEAVING)
     local.check_at, local.busy = None, ""
 
 
 def left(s: Step, fs: str, _: Details) -> None:
     """A client that came meanwhile is next."""
     waiting = s.state.local(fs).waiting
-    local = _become(s, fs, Usage.IDLE if waiting is None else Usage.JOINING)
+    local = become(s, fs, Usage.IDLE if waiting is None else Usage.JOINING)
     local.connection, local.waiting = waiting, None
 
 
@@ -228,26 +230,26 @@ def _ignore(_s: Step, _fs: str, _: Details) -> None:
 
 
 def _busy(s: Step, fs: str, d: Details) -> None:
-    _answer(s, fs, d.connection, EBUSY, "Another mount is in progress")
+    answer_mount(s, fs, d.connection, EBUSY, "Another mount is in progress")
 
 
 def _refused(s: Step, fs: str, d: Details) -> None:
     client = s.state.local(fs).connection
-    _forget_client(_become(s, fs, Usage.IDLE))
-    _answer(s, fs, client, d.code or ESHUTDOWN, d.text)
+    _forget_client(become(s, fs, Usage.IDLE))
+    answer_mount(s, fs, client, d.code or ESHUTDOWN, d.text)
 
 
 def _give_up(s: Step, fs: str, _: Details) -> None:
     client, text = s.state.local(fs).connection, _deadline_over(s, fs)
     if not _heard_of(s, fs):
-        _forget_client(_become(s, fs, Usage.IDLE))
-        _answer(s, fs, client, ETIMEDOUT, text)
+        _forget_client(become(s, fs, Usage.IDLE))
+        answer_mount(s, fs, client, ETIMEDOUT, text)
     elif not s.state.complete:
         # The engine is silent: nobody can say how it ends. The client is told now, and the group is left.
-        _forget_client(_become(s, fs, Usage.WITHDRAWING))
-        _answer(s, fs, client, ETIMEDOUT, text)
+        _forget_client(become(s, fs, Usage.WITHDRAWING))
+        answer_mount(s, fs, client, ETIMEDOUT, text)
     else:
-        local = _become(s, fs, Usage.WITHDRAWING)
+        local = become(s, fs, Usage.WITHDRAWING)
         local.deadline, local.busy = s.now + SECOND_CHANCE, text
 
 
@@ -255,19 +257,19 @@ def _give_up_late(s: Step, fs: str, _: Details) -> None:
     local = s.local(fs)
     client = local.connection
     _forget_client(local)
-    _answer(s, fs, client, ETIMEDOUT, local.busy or "the cluster engine is silent")
+    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the cluster engine is silent")
 
 
 def _withdrawn(s: Step, fs: str, _: Details) -> None:
     client = s.state.local(fs).connection
-    local = _become(s, fs, Usage.IDLE)
+    local = become(s, fs, Usage.IDLE)
     _forget_client(local)
-    _answer(s, fs, client, ETIMEDOUT, local.busy or "the mount was given up")
+    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the mount was given up")
 
 
 def _mounter_gone(s: Step, fs: str, _: Details) -> None:
     s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
-    _forget_client(_become(s, fs, Usage.WITHDRAWING if _heard_of(s, fs) else Usage.IDLE))
+    _forget_client(become(s, fs, Usage.WITHDRAWING if _heard_of(s, fs) else Usage.IDLE))
 
 
 def _withdrawer_gone(s: Step, fs: str, _: Details) -> None:
@@ -319,7 +321,7 @@ def _holder_gone(s: Step, fs: str, d: Details) -> None:
 def _mounted_after_all(s: Step, fs: str, _: Details) -> None:
     """Mounted again, or still, while we wait for the device: it is used."""
     waiting = s.state.local(fs).waiting
-    local = _become(s, fs, Usage.USED)
+    local = become(s, fs, Usage.USED)
     local.waiting = local.deadline = local.check_at = None
     if waiting is not None:
         session = s.state.sessions.get(waiting)
@@ -334,9 +336,9 @@ def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
     if local.usage is Usage.RELEASING and local.device and d.device and local.device != d.device:
         # A snapshot with the same UUID: were its device looked at instead, it would be free, and F left in use.
         text = f'Trying to mount fs "{fs}" on device {d.path}, but it is still in use on {local.path}'
-        _answer(s, fs, d.connection, EINVAL, text)
+        answer_mount(s, fs, d.connection, EINVAL, text)
         return
-    _wait(s, fs, d)
+    let_wait(s, fs, d)
     local = s.local(fs)
     local.waiting, local.service = d.connection, d.service
     local.device, local.path, local.label = d.device, d.path, d.label or local.label
@@ -346,7 +348,7 @@ def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
 def _waiter_gives_up(s: Step, fs: str, _: Details) -> None:
     text, local = _deadline_over(s, fs), s.local(fs)
     waiter, local.waiting, local.deadline = local.waiting, None, None
-    _answer(s, fs, waiter, ETIMEDOUT, text)
+    answer_mount(s, fs, waiter, ETIMEDOUT, text)
 
 
 def _waiter_gone(s: Step, fs: str, _: Details) -> None:
@@ -366,7 +368,7 @@ def _adopt(s: Step, fs: str, _: Details) -> None:
     if not s.state.local(fs).used:
         release(s, fs)
         return
-    for service in _become(s, fs, Usage.USED).services.values():
+    for service in become(s, fs, Usage.USED).services.values():
         if service.kind is ServiceKind.TOOL:
             s.do(WatchProcess(service.pid, service.started))
 
@@ -374,7 +376,8 @@ def _adopt(s: Step, fs: str, _: Details) -> None:
 # What the rules share.
 
 
-def _become(s: Step, fs: str, usage: Usage) -> Local:
+def become(s: Step, fs: str, usage: Usage) -> Local:
+    """Another usage from now on; the filesystem, to be changed further."""
     local = s.local(fs)
     local.usage, local.since = usage, s.now
     return local
@@ -382,7 +385,7 @@ def _become(s: Step, fs: str, usage: Usage) -> Local:
 
 def _client_done(s: Step, fs: str) -> None:
     """Nothing more is to come from the client that was served: whether it is used, others say."""
-    _become(s, fs, Usage.USED).connection = None
+    become(s, fs, Usage.USED).connection = None
     _release_if_unused(s, fs)
 
 
@@ -390,13 +393,13 @@ def _forget_client(local: Local) -> None:
     local.connection = local.deadline = None
 
 
-def _wait(s: Step, fs: str, d: Details) -> None:
+def let_wait(s: Step, fs: str, d: Details) -> None:
     """Let a MOUNT's client wait for its answer."""
     if (session := s.session(d.connection)) is not None:
         session.role, session.fs, session.service, session.since = Role.WAITING, fs, d.service, s.now
 
 
-def _answer(s: Step, fs: str, client: int | None, code: int, text: str, *, role: Role = Role.FREE) -> None:
+def answer_mount(s: Step, fs: str, client: int | None, code: int, text: str, *, role: Role = Role.FREE) -> None:
     """Answer a MOUNT, if its client is still there."""
     session = None if client is None else s.session(client)
     if client is None or session is None:
@@ -414,7 +417,7 @@ def answer_unmount(s: Step, fs: str, d: Details, code: int, text: str) -> None:
         )
 
 
-def _with_warning(s: Step, text: str) -> str:
+def with_warning(s: Step, text: str) -> str:
     """What every mounter should know beforehand."""
     warning = about_fencing(s.state.settings.fencing.name.lower())
     return f"{text}; {warning}" if warning else text

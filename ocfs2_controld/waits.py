@@ -7,6 +7,7 @@ from typing import Final
 from libo2cb.wording import shown
 from ocfs2_controld import evictions, remedies
 from ocfs2_controld.explain import (
+    admission_wait,
     away_wait,
     collection_wait,
     fence_wait,
@@ -64,6 +65,7 @@ def waiting_since(state: State) -> Iterator[float]:
             yield local.since
         elif local.stopped_at is not None:
             yield local.stopped_at
+    yield from (state.sessions[connection].since for connection in state.mounters)
     yield from state.strays.values()
     yield from state.away.values()
 
@@ -76,6 +78,7 @@ def waits(state: State, now: float) -> tuple[Wait, ...]:
         *_outs(state, now),
         *_away(state, now),
         *(wait for fs, local in sorted(state.locals.items()) for wait in _of_a_filesystem(state, fs, local, now)),
+        *_mounters(state, now),
         *_strays(state),
     )
 
@@ -137,6 +140,17 @@ def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterato
     elif local.stopped_at is not None and local.region:
         why = group_wait(state, fs, now) or local.stop_cause
         yield Wait(f"START of {name}", local.stopped_at, why, remedies.for_group(state, fs, now), fs)
+
+
+def _mounters(state: State, now: float) -> Iterator[Wait]:
+    """Without `fs`, for this node has no part in the group yet. Of several clients of one filesystem, the first."""
+    first = {state.sessions[connection].fs: connection for connection in sorted(state.mounters, reverse=True)}
+    for fs, connection in sorted(first.items()):
+        what, since = (
+            f"MOUNT of {state.mounters[connection].label or title(state, fs)}",
+            state.sessions[connection].since,
+        )
+        yield Wait(what, since, admission_wait(state, fs, now), remedies.for_group(state, fs, now))
 
 
 def _strays(state: State) -> Iterator[Wait]:

@@ -1,9 +1,10 @@
 """What a daemon tells its service manager (sd_notify(3)): readiness, and a status line."""
 
+import array
 import asyncio
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 PACE: Final = 1.0
@@ -12,12 +13,13 @@ LONGEST_PACE: Final = 5.0
 """Seconds between two attempts, at most, where the manager takes nothing."""
 
 
-def notify(*assignments: str, wait: bool = False) -> bool:
+def notify(*assignments: str, wait: bool = False, descriptors: Sequence[int] = ()) -> bool:
     """Send assignments such as "READY=1", or "STATUS=" with a sentence; without a service manager nothing happens.
 
     Args:
         assignments: what to send, together.
         wait: wait for a manager that has no room, however long; not for an event loop.
+        descriptors: what goes along.
 
     Returns:
         False when the manager did not take them.
@@ -30,7 +32,8 @@ def notify(*assignments: str, wait: bool = False) -> bool:
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
             sock.setblocking(wait)
-            sock.sendto(text.encode("utf-8", "backslashreplace"), address)
+            rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))] if descriptors else []
+            sock.sendmsg([text.encode("utf-8", "backslashreplace")], rights, 0, address)
     except OSError:
         return False
     return True

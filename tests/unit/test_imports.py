@@ -21,6 +21,7 @@ SHELLS = {
     "ocfs2_controld.clients",
     "ocfs2_controld.daemon",
     "ocfs2_controld.devices",
+    "ocfs2_controld.dlm.presence",
     "ocfs2_controld.doing",
     "ocfs2_controld.errands",
     "ocfs2_controld.fence_command",

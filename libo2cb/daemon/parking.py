@@ -1,0 +1,36 @@
+"""Descriptors that the service manager keeps while a daemon is restarted (sd_listen_fds(3)). For threads."""
+
+import os
+import select
+from collections.abc import Mapping
+from typing import Final
+
+from libo2cb.daemon.notify import notify
+
+_FIRST: Final = 3
+_MILLISECONDS: Final = 2000
+
+
+def park(name: str, descriptor: int) -> None:
+    """Have a copy kept under this name. Without a service manager nothing happens."""
+    notify("FDSTORE=1", f"FDNAME={name}", "FDPOLL=0", wait=True, descriptors=(descriptor,))
+
+
+def unpark(*names: str) -> None:
+    """Have the copies closed, in this order. Returns when they are, or after two seconds."""
+    for name in names:
+        notify("FDSTOREREMOVE=1", f"FDNAME={name}", wait=True)
+    ours, theirs = os.pipe()
+    notify("BARRIER=1", wait=True, descriptors=(theirs,))  # the manager closes it when it has read all before
+    os.close(theirs)
+    closed = select.poll()
+    closed.register(ours, select.POLLIN)
+    closed.poll(_MILLISECONDS)
+    os.close(ours)
+
+
+def handed_back(environ: Mapping[str, str] = os.environ) -> dict[str, int]:
+    """What an earlier run has parked, by name."""
+    if environ.get("LISTEN_PID") != str(os.getpid()) or not environ.get("LISTEN_FDNAMES"):
+        return {}
+    return {name: number for number, name in enumerate(environ["LISTEN_FDNAMES"].split(":"), _FIRST)}

@@ -1,0 +1,58 @@
+"""What the mind keeps with the driver dlm alone."""
+
+from dataclasses import dataclass
+from typing import Final
+
+from protocol.identity import Life
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """What has happened to a lockspace since its last START.
+
+    Attributes:
+        inherited: the nodes that it linked when this daemon found it, while nobody can say whom it has lost.
+        forgotten: lives whose entry o2cb_controld has removed for it.
+    """
+
+    inherited: frozenset[int] = frozenset()
+    forgotten: frozenset[Life] = frozenset()
+
+
+NEW: Final = Space()
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingJoin:
+    """The join for which the kernel waits, and when it is refused. A kernel has one at a time."""
+
+    fs: str
+    deadline: float
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedJoin:
+    """A join that was refused. Its program has got the errno alone, so status tells the rest.
+
+    Attributes:
+        fs: the lockspace.
+        errno: what mount(2) has failed with.
+        why: for people.
+        do: what an operator does about it; empty where another try will do.
+        at: when.
+    """
+
+    fs: str
+    errno: int
+    why: str
+    do: str
+    at: float
+
+
+@dataclass(frozen=True, slots=True)
+class Mounter:
+    """A MOUNT that waits for admission: the volume's cluster and label, and when it is given up."""
+
+    cluster: str
+    label: str
+    deadline: float
