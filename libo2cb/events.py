@@ -71,6 +71,7 @@ class Event(StrEnum):
     FENCE_BEGUN = "fence_begun"  # life, attempt
     FENCE_FAILED = "fence_failed"  # life, attempt, cause, retry (seconds)
     FENCE_ANSWERED = "fence_answered"  # life, code, output, seconds, cause: what came of a fence command
+    FENCE_TESTED = "fence_tested"  # name, agent, ok, cause: a test of a device that fences nobody
     EXPELLED = "expelled"  # peer, cause
     PUT_OUT = "put_out"  # cause: this node's life was recovered by others, it resets
     NODE_PUT_OUT = "node_put_out"  # peer, cause: asked of the engine; counts as no fence
@@ -90,6 +91,8 @@ class Event(StrEnum):
     LOCKSPACE_ANSWERED = "lockspace_answered"  # fs, what, errno, cause
     FORGET_ASKED = "forget_asked"  # fs, life
     FORGOTTEN = "forgotten"  # fs, life
+    REFRESHED = "refreshed"  # volume, peer, size, cause: a logical volume was read anew, for ocfs2_grow
+    RIVAL = "rival"  # peer, cause: dlm_controld runs in this cluster
 
     # its clients
     MOUNT_ASKED = "mount_asked"  # fs, pid, uid, program, device, service

@@ -1,4 +1,4 @@
-"""Calls to the kernel as the mind keeps them: asked for once, noted when they return, tried again when refused. Pure."""
+"""Calls to the kernel as the mind keeps them: asked for once, noted on return, tried again when refused. Pure."""
 
 from libo2cb.events import Event, log
 from ocfs2_controld import locks

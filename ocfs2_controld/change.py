@@ -175,7 +175,7 @@ def _begun(view: View, tables: Sequence[GroupTable]) -> FrozenMap[Life, ViewMemb
     return FrozenMap({x: min(found & {*view.members}, default=NOBODY) for x, found in by.items()})
 
 
-def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life], list[Life]]:
+def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life], list[Life]]:  # noqa: C901 (one arm a fate)
     """Members, lost and away, of those that the group had."""
     members: list[Life] = []
     lost: set[Life] = set()
@@ -190,7 +190,7 @@ def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life]
             if here is None:
                 lost.add(x)
         elif known.dlm and x in known.fenced:
-            # Rule `replay`: B is paused and fenced, and wakes before A has started. Its journal is still to be replayed.
+            # Rule `replay`: B is paused and fenced, and wakes before A starts. Its journal must still be replayed.
             lost.add(x)
         elif here == x:
             if statement is None or fs not in statement.claims or x in known.fenced:

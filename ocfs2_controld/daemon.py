@@ -79,6 +79,7 @@ class Daemon(Shell[told.Event, Deed]):
         )
         self._doing = Doing(ports, parts, logger, self._result, self.end)
         self._sides: list[Side] = []
+        self._questions.sides = self._sides
 
     # Its life.
 

@@ -268,6 +268,19 @@ class Acknowledged:
 
 
 @dataclass(frozen=True, slots=True)
+class Barred:
+    """Whether another lock manager's daemon keeps this node from joining lockspaces. Those that run go on.
+
+    Attributes:
+        why: for people; empty when nothing does any more.
+        sure: it is there, and joins are refused; else it is being looked for, and they wait.
+    """
+
+    why: str
+    sure: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class SignalCame:
     """One of the four signals that ask a daemon to end."""
 
@@ -306,6 +319,7 @@ Event: TypeAlias = (
     | ServiceAnswer
     | FenceDone
     | Acknowledged
+    | Barred
     | SignalCame
     | Tick
 )

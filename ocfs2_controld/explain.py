@@ -248,6 +248,8 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
 
 def _cluster_wait(state: State, now: float) -> str:
     """What every join waits for."""
+    if state.barred is not None:
+        return state.barred.why
     if silent := collection_wait(state):
         return silent
     if (owed := unheard(state, now)) is not None:

@@ -27,6 +27,7 @@ from ocfs2_controld.actions import Action, AnswerShutdown, Exit, LeaveChannel, M
 from ocfs2_controld.dlm import admission, forgetting, lockspaces
 from ocfs2_controld.events import (
     Acknowledged,
+    Barred,
     ClientClosed,
     ClientGarbled,
     ClientOpened,
@@ -82,7 +83,7 @@ def step(state: State, now: float, events: Sequence[Event]) -> tuple[State, tupl
     return s.state, tuple(s.actions)
 
 
-def _take(s: Step, event: Event) -> None:  # noqa: C901, PLR0912 (one case an event, each a line)
+def _take(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (one case an event, each a line)
     match event:
         case EngineUp() | EngineDown() | Configured() | Members() | ShutdownAsked():
             _engine(s, event)
@@ -129,6 +130,8 @@ def _take(s: Step, event: Event) -> None:  # noqa: C901, PLR0912 (one case an ev
             fencing.answered(s, event)
         case Acknowledged():
             sessions.acknowledged(s, event)
+        case Barred():
+            s.state.barred = event if event.why else None
         case SignalCame():
             _signal(s, event.name)
         case Tick():

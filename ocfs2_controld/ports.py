@@ -53,7 +53,7 @@ def settings(config: Config, logger: Logger) -> Settings:
         pid=os.getpid(),
         port=config.cluster.port,
         blocks=standard(config.cluster.port, VERSION, lock_protocol(config)).blocks(),
-        fencing=FencingKind[config.fencing.kind.upper()],
+        fencing=FencingKind[config.fencing.way.upper()],
         mount_seconds=config.timeouts.mount,
         grace_seconds=config.timeouts.grace,
         cluster=config.cluster.name or "",
@@ -64,4 +64,6 @@ def settings(config: Config, logger: Logger) -> Settings:
         setup=choose_setup(config),
         dlm=config.kernel.driver == "dlm",
         join_seconds=config.timeouts.join,
+        survivor=config.fencing.survivor or "",
+        fence_delay_seconds=config.fencing.head_start,
     )

@@ -14,7 +14,7 @@ from libo2cb.engine.votes import ONE_EACH, Votes
 from libo2cb.status.setup import PLAIN, Setup
 from ocfs2_controld.actions import Action
 from ocfs2_controld.dlm.state import NEW, Mounter, RefusedJoin, Space, WaitingJoin
-from ocfs2_controld.events import Peer
+from ocfs2_controld.events import Barred, Peer
 from ocfs2_controld.table import bound
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import NO_START, Group, GroupTable, Refuse, StartName, Statement, View, ViewMember, Word
@@ -53,6 +53,8 @@ class Settings:
         setup: what is typed on this node.
         dlm: groups are lockspaces of fs/dlm.
         join_seconds: a join that has waited for so long inside the kernel is refused.
+        survivor: name of the one of two nodes that survives a cut; empty for the lower number.
+        fence_delay_seconds: how long the other one waits before it fences it.
     """
 
     boot: str
@@ -71,6 +73,8 @@ class Settings:
     setup: Setup = PLAIN
     dlm: bool = False
     join_seconds: float = 10.0
+    survivor: str = ""
+    fence_delay_seconds: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -426,10 +430,11 @@ class State:
         named: waits that have been logged, with when they began and the reason.
         counts: signals refused, violations and such, by name.
         last_death: life, when, and for how many seconds its groups were stopped here.
-        join: with the driver dlm, as the next three: the join for which the kernel waits.
+        join: with the driver dlm, as all that follows: the join for which the kernel waits.
         refused_joins: the last ones, the newest last; of each lockspace one, until it joins.
         mounters: clients whose MOUNT waits for admission, by connection.
         forgetting: FORGETs that o2cb_controld has not answered.
+        barred: why this node may join no lockspace; None when it may.
     """
 
     settings: Settings
@@ -464,6 +469,7 @@ class State:
     refused_joins: tuple[RefusedJoin, ...] = ()
     mounters: FrozenMap[int, Mounter] = EMPTY
     forgetting: frozenset[tuple[Life, str]] = frozenset()
+    barred: Barred | None = None
 
     @property
     def me(self) -> Life:

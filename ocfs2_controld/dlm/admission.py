@@ -4,7 +4,7 @@ Admission reserves nothing. The join is the kernel's event that follows, and the
 UNMOUNT change nothing, and neither does a client's death.
 """
 
-from errno import EINVAL, ETIMEDOUT
+from errno import EBUSY, EINVAL, ETIMEDOUT
 
 from libo2cb.events import Event, log
 from ocfs2_controld.dlm.state import Mounter
@@ -46,6 +46,8 @@ def _judge(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
         return EINVAL, wrong_cluster(mounter.cluster, state.engine.cluster)
     if state.local(fs).usage is Usage.USED:
         return ALREADY, with_warning(s, "Already mounted, go ahead")
+    if state.barred is not None and state.barred.sure:
+        return EBUSY, state.barred.why
     why = admission_wait(state, fs, s.now)
     if not why:
         return 0, with_warning(s, "OK")
@@ -58,6 +60,6 @@ def _judge(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
 def _have_unseen_fenced(s: Step, fs: str) -> None:
     """A node that was never seen is fenced once a group waits for it. A join that is taken back leaves such a group."""
     state = s.state
-    unseen = state.complete and state.table is not None and state.table.unseen
+    unseen = state.complete and state.barred is None and state.table is not None and state.table.unseen
     if unseen and state.group(fs).idle and fs not in state.locals and s.say(Join(fs)):
         s.say(Withdraw(fs))

@@ -68,13 +68,15 @@ def settle_join(s: Step) -> None:
         return
     if hopeless := _hopeless(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif state.local(join.fs).usage is Usage.IDLE:
+    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None:
         become(s, join.fs, Usage.JOINING)
 
 
 def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
     """Errno and sentence where to wait any longer would only hold up the other mounts and umounts of this node."""
     engine = state.engine
+    if state.barred is not None and state.barred.sure:
+        return EBUSY, state.barred.why
     if not engine.up and state.table is not None:
         return ENOTCONN, f"the cluster engine is lost: {engine.why}"
     if engine.ring is not None and not engine.quorate:

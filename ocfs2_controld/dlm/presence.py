@@ -47,7 +47,7 @@ class Presence:
         self._stirred = False
 
     async def open(self, stir: Callable[[], None]) -> None:
-        """Hold the monitor, and call `stir` when there is news. Before the lockspaces are listed: then none goes unheard.
+        """Hold the monitor, and call `stir` when there is news. Before lockspaces are listed, so that none is missed.
 
         Raises:
             O2cbError, OSError: this kernel has no fs/dlm, or it may not be used.

@@ -30,6 +30,13 @@ SHELLS = {
     "ocfs2_controld.ports",
     "ocfs2_controld.questions",
     "ocfs2_controld.report",
+    "ocfs2_controld.dlm_tool.server",
+    "ocfs2_controld.dlm_tool.sides",
+    "ocfs2_controld.fence_watch",
+    "ocfs2_controld.grow.lvm",
+    "ocfs2_controld.grow.side",
+    "ocfs2_controld.rival.side",
+    "ocfs2_controld.witness",
 }
 """The modules of the daemons that may touch the world. Everything else in them is a mind."""
 

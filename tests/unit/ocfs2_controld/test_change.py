@@ -89,7 +89,7 @@ def test_who_is_back_when_another_dies_owes_a_stop(world: Judged, monkeypatch: p
     owing: list[set[int]] = []
     real = channel.reconcile
 
-    def reconcile(view: View, statements: Sequence[Statement]) -> Outcome:
+    def reconcile(view: View, statements: Sequence[Statement], **_) -> Outcome:
         outcome = real(view, statements)
         owing.append({x.node for x in outcome.table.groups[F].unstopped})
         return outcome
