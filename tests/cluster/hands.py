@@ -65,7 +65,7 @@ def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[Ker
         case do.LookForUse():
             uses = (
                 *(f"{r} links {n}" for r, n in sorted(k.links)),
-                *(f"region {r} stands" for r in sorted(k.regions)),
+                *(f"region {r} stands" for r in sorted(k.used)),
                 *(f"{m} is mounted" for m in sorted(mounts)),
             )
             return k, told.UseFound(uses)

@@ -58,6 +58,11 @@ class KernelModel:
     pinned: frozenset[str] = frozenset()
     flocks: tuple[Flock, ...] = ()
 
+    @property
+    def used(self) -> frozenset[str]:
+        """The filesystems that need the local node."""
+        return self.regions
+
     def create_cluster(self, cluster: str) -> "KernelModel":
         """EEXIST; ENOSPC when another stands."""
         if self.cluster:

@@ -155,13 +155,17 @@ class Lawful(World):
                     raise Broken(f"law 2: n{node.number} would link n{number}, which {wrong}")
                 if not node.kernel.holds(str(number), False, "ocfs2"):
                     raise Broken(f"law 2: n{node.number} would link n{number} without its lock")
-            case ocdo.CloseLock(key) if any(key[0] in node.linked(uuid(fs)) for fs in self.filesystems):
-                raise Broken(f"law 1: n{node.number} closes the lock of n{key[0]} before its last link is gone")
+            case ocdo.CloseLock(key):
+                self._judge_close(node, key[0])
             case ocdo.RunFence(life):
                 self._judge_fence(node, life)
             case ocdo.Evict(target):
                 self._judge_eviction(node, target)
         super()._ocfs2_act(node)
+
+    def _judge_close(self, node: SimNode, number: int) -> None:
+        if any(number in node.linked(uuid(fs)) for fs in self.filesystems):
+            raise Broken(f"law 1: n{node.number} closes the lock of n{number} before its last link is gone")
 
     def _judge_fence(self, node: SimNode, life: Life) -> None:
         """Laws 6 and 11: a device acts on a node: with quorum, and never on a new life's."""

@@ -16,6 +16,7 @@ from libo2cb.sandbox.engine.model import Cluster
 from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld import actions as o2do
 from o2cb_controld import events as o2ev
+from o2cb_controld import lives
 from o2cb_controld import mind as o2mind
 from o2cb_controld.state import State as O2State
 from ocfs2_controld import actions as ocdo
@@ -44,6 +45,12 @@ O2CB, OCFS2 = "o2cb_controld", "ocfs2_controld"
 def uuid(fs: str) -> str:
     """The UUID of a filesystem that stories call F, G, ..."""
     return (fs.encode().hex().upper() * 32)[:32]
+
+
+@lru_cache
+def short(fs: str) -> str:
+    """What stories call the filesystem of this UUID."""
+    return next((name for name in "FGHIJ" if uuid(name) == fs), fs[:8])
 
 
 @dataclass
@@ -81,6 +88,7 @@ class SimNode:
     paused: set[str] = field(default_factory=set)
     o2cb_inbox: list[o2ev.MindEvent] = field(default_factory=list)
     connection: int = 0
+    """Between the daemons. Below 0: o2cb_controld has died, and ocfs2_controld has not read its end yet."""
     to_o2cb: deque[ordering.OrderingMessage] = field(default_factory=deque)
     to_ocfs2: deque[tuple[ordering.OrderingMessage, int | None]] = field(default_factory=deque)
     clients: dict[int, Client] = field(default_factory=dict)
@@ -134,6 +142,10 @@ class Machines:
         setup: what is typed on the nodes.
     """
 
+    driver = "sandbox"
+    booted = KernelModel()
+    """The kernel of a node that is switched on."""
+
     def __init__(
         self,
         size: int,
@@ -146,7 +158,7 @@ class Machines:
     ) -> None:
         self.configuration = [ConfiguredNode(i, f"n{i}", f"10.0.0.{10 + i}") for i in range(1, size + 1)]
         self.engine = Cluster(self.configuration, name=CLUSTER, two_node=two_node)
-        self.nodes = {i: SimNode(i, f"n{i}") for i in range(1, size + 1)}
+        self.nodes = {i: SimNode(i, f"n{i}", kernel=self.booted) for i in range(1, size + 1)}
         self.fencing = fencing
         self.setup = setup
         self.tell = tell
@@ -161,6 +173,7 @@ class Machines:
         self.grace = 30.0
         self.join_delay = 0.0
         self.mount_seconds = 300.0
+        self.join_seconds = 10.0
         self.ports: dict[int, int] = {}
         self.versions: dict[int, Version] = {}
         self.lock_protocols: dict[int, str] = {}
@@ -191,7 +204,7 @@ class Machines:
         node.power = False
         self.fact(number, Engine.DIED, cause="its power is off")
         self.engine.power_off(number, unreceived=tuple(unreceived))
-        self.nodes[number] = SimNode(number, node.name, boots=node.boots)
+        self.nodes[number] = SimNode(number, node.name, boots=node.boots, kernel=self.booted)
 
     def evict(self, number: int, target: int) -> None:
         """One node asks the engine to put another out."""
@@ -200,7 +213,7 @@ class Machines:
     def start_o2cb(self, number: int) -> None:
         """Start o2cb_controld."""
         node = self.nodes[number]
-        node.o2cb = O2State(driver="sandbox", port=self.ports.get(number, PORT))
+        node.o2cb = O2State(driver=self.driver, port=self.ports.get(number, PORT), lives=lives.of(self.driver))
         pid = self._pid(number, O2CB)
         self.fact(number, Process.STARTED, daemon=O2CB, pid=pid, incarnation=f"i{pid}", boot=node.boot)
         self.engine.listen(number, O2CB, pid)
@@ -220,10 +233,18 @@ class Machines:
             join_delay_seconds=self.join_delay,
             mount_seconds=self.mount_seconds,
             setup=self.setup,
+            dlm=self.driver == "dlm",
+            join_seconds=self.join_seconds,
         )
         node.ocfs2 = ocmind.begin(settings)
         names = {"daemon": OCFS2, "incarnation": settings.incarnation, "boot": node.boot}
         self.fact(number, Process.STARTED, pid=node.ocfs2_pid, **names)
+        self.ocfs2(number, self._mount_table(node), *self._found(node))
+        self.engine.listen(number, OCFS2, node.ocfs2_pid)
+        self.engine.join(number, OCFS2, node.ocfs2_pid)
+
+    def _found(self, node: SimNode) -> list[ocev.Event]:
+        """What a daemon that starts is told of the kernel."""
         regions: dict[str, tuple[int, ...]] = {}
         for region in node.kernel.regions:
             linked = [n for r, n in node.kernel.links if r == region]
@@ -231,9 +252,7 @@ class Machines:
             regions[region] = tuple(sorted(numbers))
         own = next((n.identity for n in node.kernel.nodes if n.local and n.complete), None)
         found = ocev.KernelFound(FrozenMap(regions), own, hands=FrozenMap(node.refs), tools=FrozenMap(node.tools))
-        self.ocfs2(number, self._mount_table(node), found)
-        self.engine.listen(number, OCFS2, node.ocfs2_pid)
-        self.engine.join(number, OCFS2, node.ocfs2_pid)
+        return [found]
 
     def blocks(self, number: int) -> bytes:
         """The handshake blocks of a node's daemon, of whatever version that is."""
@@ -272,7 +291,7 @@ class Machines:
         node.clients.clear()
         if node.connection:
             connection, node.connection = node.connection, 0
-            if node.o2cb is not None:
+            if node.o2cb is not None and connection > 0:
                 self.o2cb(number, o2ev.Closed(connection))
         self.engine.process_died(number, OCFS2)
 

@@ -13,7 +13,7 @@ from protocol.group import encode
 from protocol.identity import NodeIdentity
 from tests.cluster.hands import carry_out
 from tests.cluster.kernel import Refusal
-from tests.cluster.machines import O2CB, OCFS2, Machines, SimNode, uuid
+from tests.cluster.machines import O2CB, OCFS2, Machines, SimNode, short, uuid
 from tests.laws.history import Kernel
 
 _CALLS = {
@@ -117,7 +117,7 @@ class Shells(Machines):
             case ocdo.Answer(connection, code, text):
                 self._answered(node, connection, code, text)
             case ocdo.SayOrdering(message):
-                if node.connection and node.o2cb is not None:
+                if node.connection > 0 and node.o2cb is not None:
                     node.to_o2cb.append(message)
             case ocdo.KeepLock(key):
                 node.kernel = node.kernel.hand_over(str(key[0]), "reading", "ocfs2")
@@ -157,9 +157,8 @@ class Shells(Machines):
 
     def _call_kernel(self, node: SimNode, call: ocev.Call, fs: str, number: int) -> ocev.KernelDone:
         name = next((n.name for n in node.kernel.nodes if n.number == number), "")
-        short = next((f for f in "FGHIJ" if uuid(f) == fs), fs[:8])
         verb = call.name.lower().replace("_", " ")
-        what = f"n{node.number} ocfs2: {verb} {short}{'/' + name if number else ''}"
+        what = f"n{node.number} ocfs2: {verb} {short(fs)}{'/' + name if number else ''}"
         try:
             self._fault(node, call.name, name)
             match call:

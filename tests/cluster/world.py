@@ -23,7 +23,7 @@ class World(Shells):
 
     def choices(self) -> list[Choice]:
         """Everything that can happen now without anybody's doing."""
-        found: list[Choice] = []
+        found = self._choices_of_kernels()
         for node in self.nodes.values():
             if not node.power:
                 continue
@@ -43,7 +43,7 @@ class World(Shells):
                 if node.to_ocfs2:
                     if not node.ocfs2_todo:
                         found.append(("ocfs2 reads", n))
-                elif node.o2cb is None:
+                elif node.o2cb is None or node.connection < 0:
                     if node.connection and not node.ocfs2_todo:
                         found.append(("disconnect", n))
                 elif not node.connection:
@@ -58,6 +58,10 @@ class World(Shells):
         if not self.manual_fences:
             found.extend(("fence", str(i)) for i in range(len(self.fences)))
         return [c for c in found if not self._is_held(c)] if self.held else found
+
+    def _choices_of_kernels(self) -> list[Choice]:
+        """With links a kernel does nothing by itself."""
+        return []
 
     def _is_held(self, choice: Choice) -> bool:
         node = f"n{choice[1]}"
@@ -112,6 +116,10 @@ class World(Shells):
         match message:
             case ordering.Lock(request, identity):
                 self.o2cb(node.number, o2ev.Asked(node.connection, request, identity))
+            case ordering.LockIn(request, identity, ring):
+                self.o2cb(node.number, o2ev.Asked(node.connection, request, identity, ring))
+            case ordering.Forget(life, lockspace):
+                self.o2cb(node.number, o2ev.ForgetAsked(node.connection, life, lockspace))
             case ordering.Cancel(request):
                 self.o2cb(node.number, o2ev.Cancelled(node.connection, request))
             case ordering.Unlocked(number):

@@ -116,7 +116,6 @@ class Machines(JudgedWorld):
         super().kill_o2cb(number)
 
     def kill_ocfs2(self, number: int) -> None:
-        self.nodes[number].connection = max(0, self.nodes[number].connection)
         self.fences = [f for f in self.fences if f[0] != number]
         super().kill_ocfs2(number)
 
@@ -166,8 +165,6 @@ class Machines(JudgedWorld):
                     self.uttered += (said,)
                 self.audible |= self._is_heard(node)
             case ocdo.KeepRefs():
-                node.ocfs2_todo.popleft()
-            case ocdo.SayOrdering() if node.connection < 0:
                 node.ocfs2_todo.popleft()
             case ocdo.SayOrdering(message) if node.number not in self.scene.full:
                 node.ocfs2_todo.popleft()

@@ -104,12 +104,7 @@ class SearchWorld(Machines):
 
     def choices(self) -> list[Choice]:
         full = self.scene.full
-        found = [c for c in super().choices() if int(c[1]) in full or c[0] not in {"connect", "disconnect"}]
-        for n, node in self.nodes.items():
-            heard = node.ocfs2 is not None and not node.ocfs2_todo and not node.to_ocfs2
-            if node.connection < 0 and node.o2cb is not None and heard:
-                found.append(("disconnect", str(n)))
-        return found
+        return [c for c in super().choices() if int(c[1]) in full or c[0] not in {"connect", "disconnect"}]
 
     def _looks(self) -> Iterator[Choice]:
         """Pauses that may end now."""

@@ -3,6 +3,7 @@
     python -m tests.simulation --seed N [--size N] [--steps N] [--shrink]
     python -m tests.simulation --from A --to B        these seeds
     python -m tests.simulation --hours H [--from A]   as many as fit
+    python -m tests.simulation --driver dlm ...       any of these on stock kernels
 
 A seed gives the same story each time, byte for byte. A run that breaks a law is named by its seed, and shown; --shrink
 leaves out what is not needed for it.
@@ -14,6 +15,7 @@ import sys
 import time
 
 from tests.simulation.coverage import TABLES, Coverage, watched
+from tests.simulation.dlm import RUNS
 from tests.simulation.nemesis import STEPS, Run
 from tests.simulation.shrink import failure_of, shrunk
 
@@ -36,14 +38,14 @@ def replay(run: Run, *, shrink: bool) -> int:
     return 0
 
 
-def many(first: int, last: int | None, steps: int, hours: float, *, verbose: bool) -> int:
+def many(kind: type[Run], first: int, last: int | None, steps: int, hours: float, *, verbose: bool) -> int:
     """Try seeds, and name those that break a law."""
     broken, coverage, end = 0, Coverage(), time.monotonic() + hours * HOUR
     with watched(coverage):
         for seed in itertools.count(first):
             if seed == last or (last is None and time.monotonic() > end):
                 break
-            run = Run(seed, steps=steps)
+            run = kind(seed, steps=steps)
             failure = failure_of(run)
             coverage.add(run.world.tally)
             if failure is not None:
@@ -70,11 +72,13 @@ def main() -> int:
     parser.add_argument("--hours", type=float, help="go on for so long instead")
     parser.add_argument("--steps", type=int, default=STEPS, help="steps before all trouble ends")
     parser.add_argument("--verbose", action="store_true", help="name the pairs that no run has come to")
+    parser.add_argument("--driver", choices=RUNS, default="links", help="of the kernels")
     options = parser.parse_args()
+    kind = RUNS[options.driver]
     if options.seed is not None:
-        return replay(Run(options.seed, size=options.size, steps=options.steps), shrink=options.shrink)
+        return replay(kind(options.seed, size=options.size, steps=options.steps), shrink=options.shrink)
     last = None if options.hours else options.last or options.first + 100
-    return many(options.first, last, options.steps, options.hours or 0.0, verbose=options.verbose)
+    return many(kind, options.first, last, options.steps, options.hours or 0.0, verbose=options.verbose)
 
 
 if __name__ == "__main__":

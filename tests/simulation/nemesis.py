@@ -34,6 +34,8 @@ class Run(Plotter):
         recorded: whether the judges of tests/laws hear it too.
     """
 
+    kind, faults_kind = Judged, Faults
+
     def __init__(self, seed: int, *, size: int | None = None, steps: int = STEPS, recorded: bool = True) -> None:
         r = random.Random(seed)  # noqa: S311 (a seed is a history)
         self.seed = seed
@@ -42,7 +44,7 @@ class Run(Plotter):
         self.story: list[str] = []
         drawn = r.choices(range(2, 9), (3, 8, 5, 3, 1, 1, 1))[0]
         self.size = size or drawn  # drawn in any case: a replay, which gives it, draws the rest alike
-        self.world = Judged(
+        self.world = self.kind(
             self.size,
             recorded=recorded,
             fencing=FencingKind.MANUAL if r.random() < 0.15 else FencingKind.COMMAND,
@@ -55,7 +57,7 @@ class Run(Plotter):
         self.world.join_delay = r.choice((0.0, 0.0, 20.0))
         self.world.mount_seconds = r.choice((300.0, 300.0, 60.0, 12.0, 4.0))
         self.world.versions.update(_old_ones(seed, self.size))
-        self.faults = Faults(self.world, self.story.append)
+        self.faults = self.faults_kind(self.world, self.story.append)
         super().__init__(r)
 
     # decisions
@@ -107,7 +109,7 @@ class Replay:
     """
 
     def __init__(self, run: Run, decisions: Iterable[Decision]) -> None:
-        again = Run(run.seed, size=run.size, steps=run.steps, recorded=run.world.recorded)
+        again = type(run)(run.seed, size=run.size, steps=run.steps, recorded=run.world.recorded)
         self.seed, self.size = run.seed, run.size
         self.world, self.story, self.faults = again.world, again.story, again.faults
         self.given = list(decisions)
@@ -237,7 +239,9 @@ def at_rest(w: Judged) -> None:
         wanted = {x.number: x.address for x in w.engine.nodes if x.number in everyone}
         if standing != wanted:
             raise Broken(f"law 3: the tree of n{n} is {standing}, not {wanted}")
-        if node.o2cb.slots or node.o2cb.requests or o2mind.waiting(node.o2cb):
+        # An entry of fs/dlm that this run has not made is renewed when its links are gone; nobody waits for that.
+        renewals = {x for x in node.o2cb.difference().old if node.kernel.linked(str(x))}
+        if node.o2cb.slots.keys() - renewals or node.o2cb.requests or o2mind.waiting(node.o2cb):
             raise Broken(f"law 3: o2cb_controld of n{n} has a queue at rest: {o2mind.waiting(node.o2cb)}")
         if not node.o2cb.ready or not node.ocfs2.ready:
             raise Broken(f"law 16: n{n} is not ready at rest")

@@ -1,0 +1,1 @@
+"""The simulated cluster with the driver dlm."""

@@ -1,0 +1,45 @@
+"""The judged world of simulation and stories, with the driver dlm."""
+
+from typing import Any
+
+from libo2cb.kernel.dlm.port import Waits
+from ocfs2_controld.events import Event
+from tests.cluster.dlm.lawful import DlmLawful
+from tests.cluster.dlm.port import ModelPort
+from tests.cluster.judged import OCFS2, Broken, Judged
+from tests.cluster.machines import SimNode, short
+
+
+class DlmJudged(Judged, DlmLawful):
+    """It knows the time, too."""
+
+    _is_recovered = DlmLawful._is_recovered
+    _judge_mount = DlmLawful._judge_mount
+
+    def __init__(self, size: int, **options: Any) -> None:
+        super().__init__(size, **options)
+        self._read_at: dict[int, float] = {}
+
+    def _uevents(self, node: SimNode) -> list[Event]:
+        self._read_at[node.number] = self.now
+        return super()._uevents(node)
+
+    def _mounted(self, node: SimNode, name: str) -> None:
+        self.tally.mounts += 1
+        super()._mounted(node, name)
+
+    def judge_waits(self) -> None:
+        """Law 20: no join holds up the other mounts and umounts of its node for longer than is set."""
+        super().judge_waits()
+        for n, node in self.nodes.items():
+            event = ModelPort(node).waiting()
+            idle = node.ocfs2 is not None and OCFS2 not in node.paused and not node.ocfs2_todo and not node.ocfs2_inbox
+            waits = idle and not node.kernel.uevent and event is not None and event[1] is Waits.JOIN
+            if waits and self.now > self._read_at[n] + self.join_seconds:
+                raise Broken(f"law 20: on n{n} the join of {short(event[0])} waits past its time")
+
+    def finish(self) -> None:
+        for n, node in self.nodes.items():
+            if node.kernel.programs:
+                raise Broken(f"law 20: on n{n} a process is in the kernel for good: {node.kernel.programs[0]}")
+        super().finish()

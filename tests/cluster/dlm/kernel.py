@@ -1,0 +1,107 @@
+"""The kernel of a simulated node with fs/dlm: the sandbox's model of it, the flocks, and the programs inside."""
+
+from dataclasses import dataclass, replace
+from errno import ENOENT
+from socket import inet_aton, inet_ntoa
+
+from libo2cb.kernel.dlm.port import Waits
+from libo2cb.kernel.port import StandingNode
+from libo2cb.sandbox.kernel.dlm.model import DlmKernel
+from libo2cb.sandbox.kernel.dlm.parts import Monitor
+from protocol.identity import NodeIdentity
+from tests.cluster.kernel import UNSET, KernelModel, Refusal
+from tests.cluster.machines import CLUSTER, PORT
+
+_BOOTED = DlmKernel().make_cluster("cluster")
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """A process in mount(2) or umount(2).
+
+    Attributes:
+        fs: its filesystem, by the short name.
+        wants: to join, or to leave.
+        inside: it is the one that the kernel has let through.
+        killed: which takes effect when it has joined: then it leaves again.
+    """
+
+    fs: str
+    wants: Waits
+    inside: bool = False
+    killed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class StockKernel(KernelModel):
+    """What stands. Nodes, regions and links show `dlm` to all who look at kernels of any driver.
+
+    Attributes:
+        dlm: fs/dlm.
+        programs: the first is under way, or next; the others wait for it.
+        uevent: one was sent, and is neither read nor answered.
+    """
+
+    cluster: str = CLUSTER
+    dlm: DlmKernel = _BOOTED
+    programs: tuple[Program, ...] = ()
+    uevent: bool = False
+
+    def having(self, dlm: DlmKernel) -> "StockKernel":
+        """This kernel after a call of fs/dlm."""
+        after = replace(self, dlm=dlm)
+        if dlm.comms is not self.dlm.comms:
+            after = replace(after, nodes=tuple(_standing(dlm, name) for name in sorted(dlm.comms)))
+        if dlm.links is not self.dlm.links:
+            links = frozenset((fs, name) for fs, names in dlm.links.items() for name in names)
+            after = replace(after, regions=frozenset(dlm.links), links=links)
+        return after
+
+    def runs(self, fs: str) -> bool:
+        """Whether this lockspace stands, and is started."""
+        return fs in self.dlm.spaces and self.dlm.spaces[fs].running
+
+    def members(self, fs: str) -> frozenset[int]:
+        """Those of a lockspace's last START."""
+        space = self.dlm.spaces.get(fs)
+        return frozenset(m.number for m in space.members) if space else frozenset()
+
+    # What o2cb_controld calls: as libo2cb.kernel.dlm.node_tree does it, but without its guards.
+
+    @property
+    def used(self) -> frozenset[str]:
+        """Also lockspaces that link nobody yet."""
+        return self.regions.union(self.dlm.spaces)
+
+    def create_cluster(self, _cluster: str) -> "StockKernel":
+        """It stands."""
+        return self
+
+    def remove_cluster(self, _cluster: str) -> "StockKernel":
+        """It stays."""
+        return self
+
+    def make_bare_node(self, name: str) -> "StockKernel":
+        """EEXIST."""
+        KernelModel.make_bare_node(self, name)
+        return self.having(self.dlm.make_comm(name))
+
+    def complete_node(self, identity: NodeIdentity, local: bool) -> "StockKernel":
+        """With this node lockspaces can be made, so the monitor has been open before."""
+        name, dlm = identity.name, self.dlm
+        dlm = dlm.set_comm(name, identity.number).add_address(name, inet_aton(identity.address))
+        if local:
+            dlm = (dlm.close_monitor() if dlm.monitor is Monitor.UNUSED else dlm).set_local(name, 1)
+        return self.having(dlm)
+
+    def remove_node(self, name: str) -> "StockKernel":
+        """ENOENT. Nothing pins it."""
+        if name not in self.dlm.comms:
+            raise Refusal(ENOENT)
+        return self.having(self.dlm.remove_comm(name))
+
+
+def _standing(dlm: DlmKernel, name: str) -> StandingNode:
+    comm = dlm.comms[name]
+    address, port = (inet_ntoa(comm.addresses[0]), PORT) if comm.addresses else (UNSET, 0)
+    return StandingNode(name, int(name), address, port, bool(comm.local))

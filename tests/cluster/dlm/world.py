@@ -1,0 +1,275 @@
+"""The world with the driver dlm: programs join and leave inside the kernels, and ocfs2_controld answers their events.
+
+Two more things can happen by themselves on a node: ("kernel", N), its first program goes one step on, and
+("uevent", N), its daemon reads of the event that waits. The monitor is held as ocfs2_controld/dlm/presence.py does it.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from errno import ESHUTDOWN
+from errno import errorcode as errno_names
+from typing import Any
+
+from libo2cb.daemon.making_way import MADE_WAY
+from libo2cb.errors import KernelRefusal
+from libo2cb.kernel.dlm.port import Waits
+from ocfs2_controld import actions as ocdo
+from ocfs2_controld import events as told
+from ocfs2_controld.dlm.hands import DlmHands
+from ocfs2_controld.events import Call
+from protocol.client import MountResult
+from tests.cluster.dlm.kernel import Program, StockKernel
+from tests.cluster.dlm.port import ModelPort
+from tests.cluster.machines import short
+from tests.cluster.world import OCFS2, PORT, Choice, Client, SimNode, World, uuid
+
+_TOLD = {
+    Call.MAKE_REGION: "{fs} gets its id",
+    Call.LINK: "link {fs}/n{number}",
+    Call.UNLINK: "unlink {fs}/n{number}",
+    Call.STOP: "{fs} control=0",
+    Call.START: "{fs} control=1",
+    Call.ANSWER: "{fs} event_done={result}",
+}
+
+
+class DlmWorld(World):
+    """The cluster on stock kernels.
+
+    Attributes:
+        unparked: nodes on which no service manager keeps the monitor.
+        through: node and lockspace, where the kernels have finished a recovery with it: its mount(2) can return.
+    """
+
+    driver = "dlm"
+    booted = StockKernel()
+
+    def __init__(self, size: int, **options: Any) -> None:
+        super().__init__(size, **options)
+        self.lock_protocols = dict.fromkeys(self.nodes, "tcp")
+        self.unparked: frozenset[int] = frozenset()
+        self.through: frozenset[tuple[int, str]] = frozenset()
+
+    def _choices_of_kernels(self) -> list[Choice]:
+        found: list[Choice] = []
+        for n, node in self.nodes.items():
+            if node.kernel.programs and self._can_go_on(node, node.kernel.programs[0]):
+                found.append(("kernel", str(n)))
+            if node.kernel.uevent and node.ocfs2 is not None and OCFS2 not in node.paused and not node.ocfs2_todo:
+                found.append(("uevent", str(n)))
+        return found
+
+    def do(self, choice: Choice) -> None:
+        match choice:
+            case ("kernel", n):
+                self._go_on(self.nodes[int(n)])
+            case ("uevent", n):
+                self.ocfs2(int(n), *self._uevents(self.nodes[int(n)]))
+            case _:
+                super().do(choice)
+
+    # power and processes
+
+    def power_off(self, number: int, *, unreceived: Iterable[int] = ()) -> None:
+        for fs in self.nodes[number].kernel.dlm.spaces:
+            self._ended(self.nodes[number], fs)
+        super().power_off(number, unreceived=unreceived)
+
+    def start_ocfs2(self, number: int) -> None:
+        """The service lock, then the monitor. While o2cb_controld ends, the daemon does not get so far."""
+        node = self.nodes[number]
+        if held := node.kernel.close_all("monitor").flock("service", False, "monitor"):
+            node.kernel = held.having(held.dlm.open_monitor())
+            super().start_ocfs2(number)
+
+    def kill_ocfs2(self, number: int) -> None:
+        if number in self.unparked:
+            self._close_monitor(self.nodes[number])
+        super().kill_ocfs2(number)
+
+    def kill_o2cb(self, number: int) -> None:
+        self.nodes[number].connection = -abs(self.nodes[number].connection)
+        super().kill_o2cb(number)
+
+    def _close_monitor(self, node: SimNode) -> None:
+        ran = sorted(filter(node.kernel.runs, node.kernel.dlm.spaces))
+        node.kernel = node.kernel.close_all("monitor").having(node.kernel.dlm.close_monitor())
+        for fs in ran:
+            self.tell(f"n{node.number} kernel: nobody holds the monitor, {short(fs)} stops")
+            self._stopped(node, fs)
+
+    # programs
+
+    def join(self, number: int, fs: str) -> None:
+        """A program calls mount(2), with admission or without."""
+        self._line_up(self.nodes[number], Program(fs, Waits.JOIN))
+
+    def kill_mount(self, number: int, fs: str) -> bool:
+        """Kill -9 of who is in mount(2); whether anybody is."""
+        node = self.nodes[number]
+        before = node.kernel.programs
+        after = tuple(replace(p, killed=True) if (p.fs, p.wants) == (fs, Waits.JOIN) else p for p in before)
+        node.kernel = replace(node.kernel, programs=after)
+        return after != before
+
+    def mount_succeeds(self, number: int, connection: int, *, tell_daemon: bool = True) -> None:
+        """The client is admitted: whether mount(2) succeeds remains to be seen."""
+        client = self.nodes[number].clients[connection]
+        client.hold = not tell_daemon
+        self.join(number, client.fs)
+
+    def client_dies(self, number: int, connection: int) -> None:
+        client = self.nodes[number].clients.get(connection)
+        if client is not None and _in_mount(client):
+            self.kill_mount(number, client.fs)
+        super().client_dies(number, connection)
+
+    def umount(self, number: int, fs: str, *, silent: bool = False, service: str = "ocfs2") -> None:
+        node = self.nodes[number]
+        if service == "ocfs2" and node.mounts.get(fs):
+            # A mount(2) of the same volume waits for this umount, outside of fs/dlm.
+            same = [p for p in node.kernel.programs if p.fs == fs]
+            node.kernel = replace(node.kernel, programs=tuple(p for p in node.kernel.programs if p.fs != fs))
+            self._line_up(node, Program(fs, Waits.LEAVE), *same)
+        super().umount(number, fs, silent=silent, service=service)
+
+    def _line_up(self, node: SimNode, *programs: Program) -> None:
+        node.kernel = replace(node.kernel, programs=(*node.kernel.programs, *programs))
+
+    def _replace_first(self, node: SimNode, *programs: Program) -> None:
+        node.kernel = replace(node.kernel, programs=(*programs, *node.kernel.programs[1:]))
+
+    def _can_go_on(self, node: SimNode, program: Program) -> bool:
+        if not program.inside:
+            return True
+        space = node.kernel.dlm.spaces[uuid(program.fs)]
+        return space.ending or (space.waits is None and (node.number, uuid(program.fs)) in self.through)
+
+    def _go_on(self, node: SimNode) -> None:
+        program, port = node.kernel.programs[0], ModelPort(node)
+        fs = uuid(program.fs)
+        if not program.inside:
+            self._enter(node, program)
+        elif (space := port.dlm.spaces[fs]).ending:
+            self._ended(node, fs)
+            port.dlm = port.dlm.end(fs)
+            self._return(node, program, -space.result)
+        elif program.killed:
+            self.tell(f"n{node.number} kernel: the mount of {program.fs} was killed")
+            self._replace_first(node, Program(program.fs, Waits.LEAVE))
+        else:
+            self._return(node, program, 0)
+
+    def _enter(self, node: SimNode, program: Program) -> None:
+        port, joins = ModelPort(node), program.wants is Waits.JOIN
+        if joins and node.mounts.get(program.fs):
+            self._return(node, program, 0)
+            return
+        try:
+            port.dlm = (port.dlm.join if joins else port.dlm.leave)(uuid(program.fs))
+        except OSError as refusal:
+            self._return(node, program, refusal.errno)
+            return
+        self._replace_first(node, replace(program, inside=True))
+        if port.dlm.owed:
+            node.kernel = replace(node.kernel, uevent=True)
+            self.tell(f"n{node.number} kernel: {'online' if joins else 'offline'} {program.fs}")
+
+    def _return(self, node: SimNode, program: Program, errno: int) -> None:
+        self._replace_first(node)
+        name, said = program.fs, f"n{node.number} kernel:"
+        if program.wants is Waits.LEAVE:
+            self.tell(f"{said} lockspace {name} is gone")
+            return
+        events: list[told.Event] = []
+        if errno:
+            self.tell(f"{said} mount of {name} fails: {errno_names[errno]}")
+        else:
+            self._mounted(node, name)
+            events.append(self._mount_table(node))
+        for connection, client in node.clients.items():
+            if client.fs == name and _in_mount(client):
+                client.mounted = True
+                events.append(told.ClientSaid(connection, MountResult("ocfs2", uuid(name), errno, client.service)))
+        self.ocfs2(node.number, *events)
+
+    # what becomes of a lockspace
+
+    def _mounted(self, node: SimNode, name: str) -> None:
+        node.mounts[name] = [f"/mnt/{name}"]
+        self.tell(f"n{node.number} kernel: {name} mounted")
+
+    def _stopped(self, node: SimNode, fs: str) -> None:
+        """By its daemon, or by the kernel."""
+
+    def _started(self, node: SimNode, fs: str) -> None:
+        """The kernels' recovery ends when all members run with the same members."""
+        members = node.kernel.members(fs)
+        if all(self.nodes[n].kernel.runs(fs) and self.nodes[n].kernel.members(fs) == members for n in members):
+            self._recovered(fs, members)
+
+    def _recovered(self, fs: str, members: frozenset[int]) -> None:
+        self.through |= {(n, fs) for n in members}
+
+    def _ended(self, node: SimNode, fs: str) -> None:
+        """By a leave or a refusal, or with its node."""
+        self.through -= {(node.number, fs)}
+
+    # the shell of ocfs2_controld
+
+    def _hands(self, node: SimNode) -> DlmHands:
+        port = ModelPort(node)
+        return DlmHands(None, port, port, PORT, _never)
+
+    def _found(self, node: SimNode) -> list[told.Event]:
+        return [self._hands(node).found(), *self._uevents(node)]
+
+    def _uevents(self, node: SimNode) -> list[told.Event]:
+        node.kernel = replace(node.kernel, uevent=False)
+        event = ModelPort(node).waiting()
+        return [] if event is None else [told.LockspaceWaits(*event)]
+
+    def _ocfs2_act(self, node: SimNode) -> None:
+        action = node.ocfs2_todo[0]
+        if isinstance(action, ocdo.CallKernel):
+            node.ocfs2_todo.popleft()
+            # What came of calls is told before all that has happened meanwhile.
+            results = sum(isinstance(event, told.KernelDone) for event in node.ocfs2_inbox)
+            node.ocfs2_inbox[results:results] = self._carry_out(node, action)
+            return
+        if isinstance(action, ocdo.Exit) and action.code != MADE_WAY:
+            self._withdraw(node)
+        super()._ocfs2_act(node)
+
+    def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[told.KernelDone]:
+        if call.call is Call.REMOVE_REGION:
+            # No call of the kernel. The hands let it fail with the calls of its errand, which here come one by one.
+            errnos = (x.errno for x in node.ocfs2_inbox if isinstance(x, told.KernelDone) and x.fs == call.fs)
+            return [told.KernelDone(call.call, call.fs, 0, max(errnos, default=0), "")]
+        result = f"-{errno_names[call.number]}" if call.number else "0"
+        what = _TOLD[call.call].format(fs=short(call.fs), number=call.number, result=result)
+        self.tell(f"n{node.number} ocfs2: {what}")
+        done = self._hands(node).carry_out("", [call])
+        if done and done[0].errno:
+            self.tell(f"n{node.number} kernel: {errno_names[done[0].errno]}")
+        elif call.call is Call.STOP:
+            self._stopped(node, call.fs)
+        elif call.call is Call.START:
+            self._started(node, call.fs)
+        return done
+
+    def _withdraw(self, node: SimNode) -> None:
+        """The daemon ends for good, and leaves no join waiting."""
+        port = ModelPort(node)
+        if all(space.waits is Waits.JOIN and not space.links for space in port.lockspaces()):
+            self._close_monitor(node)
+        if (event := port.waiting()) is not None and event[1] is Waits.JOIN and not node.kernel.runs(event[0]):
+            self._carry_out(node, ocdo.CallKernel(Call.ANSWER, event[0], ESHUTDOWN))
+
+
+def _in_mount(client: Client) -> bool:
+    return client.mounts and bool(client.answered) and not client.hold and not client.mounted
+
+
+def _never(call: ocdo.CallKernel, refusal: KernelRefusal) -> None:
+    raise AssertionError(f"the hands would try {call} for ever: {refusal}")
