@@ -1,0 +1,25 @@
+"""python -m tests.plocks --seeds FROM TO | --search [WORLD ...]."""
+
+import argparse
+import time
+
+from tests.plocks.proofs import WORLDS, search, simulate
+
+parser = argparse.ArgumentParser(prog="python -m tests.plocks", description="Simulation and search of POSIX locks.")
+way = parser.add_mutually_exclusive_group(required=True)
+way.add_argument("--seeds", nargs=2, type=int, metavar=("FROM", "TO"), help="simulate these histories")
+way.add_argument("--search", nargs="*", choices=WORLDS, help="search these worlds, or all")
+options = parser.parse_args()
+if options.seeds:
+    steps = 0
+    for seed in range(*options.seeds):
+        try:
+            steps += simulate(seed)
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+    print(f"{steps} steps, and nothing broke")
+else:
+    for name in options.search or WORLDS:
+        began = time.process_time()
+        print(f"{name}: {search(name)} states, {time.process_time() - began:.1f} s", flush=True)

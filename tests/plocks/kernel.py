@@ -1,0 +1,117 @@
+"""A kernel's side of /dev/dlm_plock, and what its processes believe that they hold, byte by byte."""
+
+import errno
+from dataclasses import dataclass, field
+
+from ocfs2_controld.plocks.records import ASKED, CANCEL, CLOSE, GET, LOCK, RECORD, UNLOCK, VERSION
+from protocol.plocks import LAST_BYTE
+
+FSID = 7
+_OPERATIONS = {"r": LOCK, "w": LOCK, "R": LOCK, "W": LOCK, "u": UNLOCK, "c": UNLOCK, "g": GET}
+
+
+def record(kind, owner, start=0, end=0, number=0, *, fsid=FSID):
+    """A request. r, w: F_SETLK; R, W: F_SETLKW; u: unlock; c: close; g: F_GETLK for writing. The pid is the owner."""
+    if kind == "c":
+        start, end = 0, LAST_BYTE
+    how = (_OPERATIONS[kind], kind in "wWg", kind in "RW", CLOSE * (kind == "c"))
+    return RECORD.pack(*VERSION, *how, owner, 0, 0, fsid, number, start, end, owner)
+
+
+@dataclass
+class Fcntl:
+    """A call that has not returned. `excused`: a lock of somebody else may have been in its way meanwhile."""
+
+    kind: str
+    number: int
+    cells: tuple
+    raw: bytes
+    excused: bool = False
+    cancelled: bool = False
+    steady: set = field(default_factory=set)
+
+    @property
+    def exclusive(self):
+        return self.kind in "wWg"
+
+
+class PlockKernel:
+    """It matches answers to requests as Linux does, and objects where that hits the wrong one.
+
+    Attributes:
+        holds: (owner, file, byte) to whether it is for writing: from the return of a lock to the call that ends it.
+        fading: the same, of what a call that has not returned gives up.
+    """
+
+    def __init__(self):
+        self.unread, self.read = [], []
+        self.calls, self.holds, self.fading = {}, {}, {}
+
+    def busy(self, owner):
+        return owner in self.calls or any(r[12] == CANCEL and _owner(r) == owner for r in self.unread + self.read)
+
+    def call(self, kind, owner, start=0, end=0, number=0):
+        raw = record(kind, owner, start, end, number)
+        self.unread.append(raw)
+        if kind == "c":
+            self.holds = {key: mode for key, mode in self.holds.items() if key[:2] != (owner, number)}
+            return None
+        call = self.calls[owner] = Fcntl(kind, number, tuple(range(start, end + 1)), raw)
+        for key in [(owner, number, cell) for cell in call.cells]:
+            if key in self.holds and kind in "urR":
+                self.fading[key] = self.holds.pop(key)
+                if kind != "u":
+                    self.holds[key] = False
+        return call
+
+    def kill_waiter(self, owner):
+        """As Linux 6.1 ends a wait."""
+        call = self.calls[owner]
+        (self.unread if call.raw in self.unread else self.read).remove(call.raw)
+        self._returned(owner, done=False)
+        self.call("c", owner, number=call.number)
+
+    def interrupt(self, owner):
+        """As Linux 6.12 does."""
+        call = self.calls[owner]
+        call.cancelled = True
+        self.unread.append(call.raw[:12] + bytes((CANCEL, call.exclusive, 0)) + call.raw[15:])
+
+    def take(self):
+        raw = self.unread.pop(0)
+        if not raw[15] & CLOSE:
+            self.read.append(raw)
+        return raw
+
+    def write(self, answer):
+        *_, wait, _, _, _, result, _, number, _, _, owner = RECORD.unpack(answer)
+        raw = next((r for r in self.read if (ASKED.unpack(r) == ASKED.unpack(answer) if wait else not r[14])), None)
+        if raw is None:
+            return
+        self.read.remove(raw)
+        assert (raw[12], ASKED.unpack(raw)[6], _owner(raw)) == (answer[12], number, owner), "the wrong process's answer"
+        if raw[12] == CANCEL:
+            assert (result == 0) == (owner in self.calls), "a waiter is both granted and cancelled, or neither"
+            if result == 0:
+                self.read.remove(self.calls[owner].raw)
+                self._returned(owner, done=False)
+            return
+        call = self.calls[owner]
+        if result:
+            assert result == {"g": 1, "r": -errno.EAGAIN, "w": -errno.EAGAIN}.get(call.kind), f"answered {result}"
+            assert call.excused, "refused, and nothing was in its way"
+        elif call.kind == "g":
+            assert not call.steady, "F_GETLK has missed a lock"
+        elif call.kind != "u":
+            self.holds.update({(owner, number, cell): call.exclusive for cell in call.cells})
+        self._returned(owner, done=not result)
+
+    def _returned(self, owner, *, done):
+        del self.calls[owner]
+        given_up = {key: self.fading.pop(key) for key in list(self.fading) if key[0] == owner}
+        if not done:
+            self.holds.update(given_up)
+
+
+def _owner(raw):
+    return ASKED.unpack(raw)[-1]

@@ -1,0 +1,302 @@
+"""Nodes with the real mind of POSIX locks. `moves` says what can happen next, `do` lets it happen and judges.
+
+The channel is weaker than corosync's: it keeps the order between two nodes only, and a cut loses all that is under way.
+The group table is taken as right: each node hears of a fence or a leave at a time of its own, and of a join before the
+joiner's mount returns.
+"""
+
+from collections import Counter
+from itertools import permutations
+
+from libo2cb.engine.port import ChannelMember, ChannelMembers, Reason
+from ocfs2_controld.plocks.book import LockBook, Noted
+from ocfs2_controld.plocks.file import TURN
+from ocfs2_controld.plocks.mind import LockMind
+from ocfs2_controld.plocks.records import CLOSE
+from protocol.plocks import Verb, decode, encode
+from tests.plocks.kernel import FSID, PlockKernel
+
+KILL_POINTS = (0, 1, 2, 3)
+"""A daemon is killed in a step: before its note, after it, after its first write, after all but before it sends."""
+TROUBLE = ("kill", "die", "cut", "engine", "leave", "signal")
+
+
+class LockNode:
+    """A machine. `mind` is None while its daemon is away."""
+
+    def __init__(self):
+        self.kernel = PlockKernel()
+        self.mind = None
+        self.journal = []
+        self.now = 0.0
+        self.starts = 0
+        self.sees = ()
+        self.informed = False
+        self.on = True
+
+
+class LockWorld:
+    """A cluster with one volume.
+
+    Args:
+        programs: for each node its processes, each a text like "W0-1 u0 g2@1 c": kind, bytes, and after @ the file.
+        outside: nodes that mount later.
+        trouble: how often each of TROUBLE may happen.
+    """
+
+    def __init__(self, *programs, outside=(), **trouble):
+        self.nodes = {n: LockNode() for n in range(1, len(programs) + 1)}
+        self.todo = {
+            (n, owner): text.split() for n in self.nodes for owner, text in enumerate(programs[n - 1], start=1)
+        }
+        self.members = set(self.nodes) - set(outside)
+        self.wires = {pair: [] for pair in permutations(self.nodes, 2)}
+        self.apart = 0
+        self.trouble = Counter()
+        for n in self.nodes:
+            self.do(("start", n))
+        self.rest()
+        self.trouble.update(trouble)
+
+    def rest(self, but=("call", "join")):
+        """Let all happen that does by itself; how many messages were heard."""
+        heard = 0
+        for _ in range(100_000):
+            if (move := next((m for m in self.due() if m[0] not in but), None)) is None:
+                return heard
+            heard += move[0] == "hear"
+            self.do(move)
+        raise AssertionError("no rest")
+
+    def due(self):
+        """What happens sooner or later."""
+        for (a, b), wire in self.wires.items():
+            if wire:
+                yield "hear", b, a
+        for n, node in self.nodes.items():
+            if not node.on:
+                yield ("fence" if n in self.members else "boot"), n
+            elif node.mind is None:
+                yield "start", n
+            else:
+                ways = {"read": node.kernel.unread, "look": not node.informed, "connect": not node.sees}
+                ways |= {"tick": node.mind.turns, "join": n not in self.members and self._calm()}
+                yield from ((name, n) for name, possible in ways.items() if possible)
+        for (n, owner), todo in self.todo.items():
+            if todo and n in self.members and self.nodes[n].on and not self.nodes[n].kernel.busy(owner):
+                yield "call", n, owner
+        if self.apart:
+            yield "heal", self.apart
+
+    def moves(self):
+        """All that can happen now."""
+        due = list(self.due())
+        if not due:
+            self._judge_rest()
+        more = [("kill", m[1], p, m) for m in due if m[0] in ("read", "hear", "start") for p in KILL_POINTS]
+        for n, node in self.nodes.items() if self.trouble.total() else ():
+            kernel = node.kernel
+            idle = not (kernel.calls or kernel.holds or kernel.read or any(not r[15] & CLOSE for r in kernel.unread))
+            ways = {"kill": node.mind, "die": node.on, "cut": not self.apart, "engine": node.sees}
+            ways["leave"] = node.mind and n in self.members and idle
+            more += [(name, n) for name, possible in ways.items() if possible]
+            waiters = [owner for owner, call in kernel.calls.items() if call.kind in "RW" and not call.cancelled]
+            more += [("signal", n, owner, fatal) for owner in waiters for fatal in (False, True)]
+        return due + [move for move in more if self.trouble[move[0]]]
+
+    def do(self, move):
+        name, n, *more = move
+        if name in TROUBLE:
+            self.trouble[name] = max(0, self.trouble[name] - 1)
+        getattr(self, f"_{name}")(n, self.nodes[n], *more)
+        self._judge()
+
+    def sum_up(self, n):
+        node = self.nodes[n]
+        if node.mind:
+            node.journal = list(node.mind.book.summary())
+            node.mind.book.summed_up()
+            node.mind.outdated = False
+
+    # Processes.
+
+    def _call(self, n, node, owner):
+        text, _, number = self.todo[n, owner].pop(0).partition("@")
+        start, _, end = (text[1:] or "0").partition("-")
+        if call := node.kernel.call(text[0], owner, int(start), int(end or start), int(number or 0)):
+            call.steady = _in_the_way(n, owner, call, self._held()) if call.kind == "g" else set()
+
+    def _signal(self, _n, node, owner, fatal):
+        (node.kernel.kill_waiter if fatal else node.kernel.interrupt)(owner)
+
+    # A daemon's steps, as its shell makes them.
+
+    def _read(self, n, node, point=None):
+        raw = node.kernel.take()
+        quick = node.mind.at_once(raw, node.now)
+        node.journal.append((Noted.DONE if quick and point != 0 else Noted.READ, 0, raw))
+        if not quick:
+            node.mind.request(raw, node.now)
+        elif not raw[15] & CLOSE:
+            node.mind.book.writes.append([raw])
+        self._act(n, node, point)
+
+    def _hear(self, n, node, sender, point=None):
+        what = self.wires[sender, n].pop(0)
+        if isinstance(what, Reason):
+            came = what in (Reason.JOIN, Reason.NODEUP)
+            node.sees = tuple(sorted({*node.sees, sender} if came else set(node.sees) - {sender}))
+            change = ((ChannelMember(sender, 1), what),)
+            node.mind.members(ChannelMembers(_daemons(node), change * came, change * (not came)), node.now)
+        else:
+            words = decode(what)
+            while node.kernel.unread and any(word.verb == Verb.ASK and not word.wait for word in words):
+                self._read(n, node)
+            node.mind.hear(sender, words, node.now)
+        self._act(n, node, point)
+
+    def _tick(self, n, node):
+        node.now += TURN
+        node.mind.tick(node.now)
+        self._act(n, node)
+
+    def _look(self, n, node):
+        node.informed = True
+        node.mind.groups({FSID: tuple(sorted(self.members - {n}))} if n in self.members else {}, node.now)
+        self._act(n, node)
+
+    def _start(self, n, node, point=None):
+        book = LockBook()
+        book.replay(node.journal)
+        while book.writes:
+            for answer in book.writes.pop(0):
+                node.kernel.write(answer)
+        node.journal = list(book.summary())
+        book.summed_up()
+        node.starts += 1
+        node.mind, node.informed = LockMind(book, n, node.starts << 32, node.now), False
+        self._act(n, node, point)
+
+    def _act(self, n, node, point=None):
+        book, out = node.mind.book, node.mind.out
+        if point != 0:
+            node.journal += book.entries
+        for answers in book.writes[: {0: 0, 1: 0, 2: 1}.get(point)]:
+            for answer in answers:
+                node.kernel.write(answer)
+        book.entries.clear()
+        book.writes.clear()
+        if point is None and out.due:
+            for message in encode(out.take()):
+                self._send(n, message)
+        if point is None and node.mind.outdated:
+            self.sum_up(n)
+
+    # The cluster.
+
+    def _reached(self, n):
+        here = [m for m, node in self.nodes.items() if node.sees and m != self.apart]
+        return [m for m in here if m != n] if n in here else []
+
+    def _send(self, n, what):
+        for m in self._reached(n):
+            self.wires[n, m].append(what)
+
+    def _connect(self, n, node):
+        node.sees = (n,)
+        node.sees = tuple(sorted((n, *self._reached(n))))
+        self._send(n, Reason.JOIN)
+        node.mind.members(ChannelMembers(_daemons(node), ((ChannelMember(n, 1), Reason.JOIN),), ()), node.now)
+        self._act(n, node)
+
+    def _engine(self, n, node, why=Reason.PROCDOWN):
+        """Corosync is stopped in good order: to the others that looks like the daemon's end."""
+        self._send(n, why)
+        node.sees = ()
+        for m in self.nodes.keys() - {n}:
+            self.wires[m, n].clear()
+        if node.mind:
+            node.mind.cut_off()
+
+    def _kill(self, n, node, point=None, step=None):
+        if step:
+            getattr(self, f"_{step[0]}")(n, node, *step[2:], point)
+        node.mind = None
+        self._engine(n, node)
+
+    def _die(self, n, node):
+        node.mind, node.on, node.kernel, node.journal = None, False, PlockKernel(), []
+        self._engine(n, node, Reason.NODEDOWN)
+
+    def _boot(self, _n, node):
+        node.on = True
+
+    def _fence(self, n, _node):
+        self.members.remove(n)
+        for node in self.nodes.values():
+            node.informed = False
+
+    _leave = _fence
+
+    def _calm(self):
+        living = [node for n, node in self.nodes.items() if node.on or n in self.members]
+        return not self.apart and all(node.mind and node.informed for node in living)
+
+    def _join(self, n, _node):
+        self.members.add(n)
+        for m in sorted(self.members):
+            self._look(m, self.nodes[m])
+
+    def _cut(self, n, _node):
+        for m in self._reached(n):
+            for pair in ((n, m), (m, n)):
+                self.wires[pair] = [*(x for x in self.wires[pair] if isinstance(x, Reason)), Reason.NODEDOWN]
+        self.apart = n
+
+    def _heal(self, n, _node):
+        self.apart = 0
+        for m in self._reached(n):
+            for pair in ((n, m), (m, n)):
+                self.wires[pair].append(Reason.NODEUP)
+
+    # Judges: by what processes were told.
+
+    def _held(self):
+        return [(n, *key, mode) for n, node in self.nodes.items() for key, mode in node.kernel.holds.items()]
+
+    def _judge(self):
+        held, modes = self._held(), {}
+        for _, _, number, cell, mode in held:
+            assert (number, cell) not in modes or not (mode or modes[number, cell]), "two owners of one write lock"
+            modes[number, cell] = mode
+        calls = [(n, owner, call) for n, node in self.nodes.items() for owner, call in node.kernel.calls.items()]
+        maybe = held + [(n, *key, mode) for n, node in self.nodes.items() for key, mode in node.kernel.fading.items()]
+        maybe += [(n, o, c.number, cell, c.exclusive) for n, o, c in calls if c.kind in "rwRW" for cell in c.cells]
+        for n, owner, call in calls:
+            if call.kind in "rwg":
+                call.excused = call.excused or bool(_in_the_way(n, owner, call, maybe))
+                call.steady.intersection_update(held)
+
+    def _judge_rest(self):
+        held = [(n, *k, mode) for n, x in self.nodes.items() for k, mode in (x.kernel.holds | x.kernel.fading).items()]
+        booked = set()
+        for n, node in self.nodes.items():
+            assert all(raw[14] for raw in node.kernel.read), "a call that must not wait is never answered"
+            for owner, call in node.kernel.calls.items():
+                assert _in_the_way(n, owner, call, held), "a lost waiter"
+            assert len(node.mind.book.undecided) == len(node.kernel.calls), "a waiter that no process is"
+            for number, locks in node.mind.book.locks.get(FSID, {}).items():
+                booked |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}
+        assert booked == set(held), "daemons and processes differ on what is held"
+
+
+def _daemons(node):
+    return tuple(ChannelMember(n, 1) for n in node.sees)
+
+
+def _in_the_way(n, owner, call, locks):
+    return {
+        x
+        for x in locks
+        if x[2] == call.number and x[3] in call.cells and (x[4] or call.exclusive) and x[:2] != (n, owner)
+    }
