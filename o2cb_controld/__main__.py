@@ -13,7 +13,7 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_tree
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, memory
+    from libo2cb.daemon import cli, dlm_claim, memory
     from libo2cb.daemon.last_end import LastEnd
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.pidfile import PidFile, PidFileError
@@ -32,7 +32,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = cli.configure(options)
         set_program_name(NAME)
-        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastEnd(config.sockets.run, NAME) as end:
+        with (
+            PidFile.take(config.sockets.run / f"{NAME}.pid"),
+            LastEnd(config.sockets.run, NAME) as end,
+            dlm_claim.claimed(config),
+        ):
             return _serve(config, end)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())

@@ -1,0 +1,78 @@
+"""Keeps dlm_controld away from fs/dlm, by the lock of its pid file.
+
+A dlm_controld that is started beside our daemons removes every node and link from the kernel, also under live mounts.
+Installing its package is enough to start it. If it cannot lock its pid file, it ends before it has touched anything.
+
+Ours is a shared lock of the open file. So both daemons hold it, and it lasts in a copy that is parked with the service
+manager: there is no gap while one of them is restarted, or both.
+"""
+
+import fcntl
+import os
+import struct
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config
+from libo2cb.errors import ServiceUnavailable
+
+PID_FILE: Final = Path("/run/dlm_controld/dlm_controld.pid")
+_FLOCK: Final = struct.Struct("hhqqi4x")
+_SHARED: Final = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)
+
+
+@contextmanager
+def claimed(config: Config) -> Iterator[int | None]:
+    """Hold the lock with the driver dlm, and give its descriptor; None with other drivers.
+
+    Raises:
+        ServiceUnavailable: dlm_controld runs, or the file cannot be locked.
+    """
+    if config.kernel.driver != "dlm":
+        yield None
+        return
+    descriptor = take(config.sockets.run / PID_FILE.name if in_sandbox(config) else PID_FILE)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def take(path: Path) -> int:
+    """Lock the file, and return the descriptor. Raises as `claimed` does."""
+    try:
+        while (descriptor := _try(path)) is None:
+            pass
+    except OSError as error:
+        do = "run this daemon as root" if isinstance(error, PermissionError) else ""
+        raise ServiceUnavailable(str(path), says="cannot be locked against dlm_controld", do=do) from error
+    return descriptor
+
+
+def _try(path: Path) -> int | None:
+    """None when a dlm_controld has ended just now. It unlinks its file then, and a lock of that keeps nobody out."""
+    path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    descriptor = os.open(path, os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o644)
+    with ExitStack() as undo:
+        undo.callback(os.close, descriptor)
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _SHARED)
+        except BlockingIOError:
+            kind, *_, pid = _FLOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _SHARED))
+            if kind == fcntl.F_UNLCK:
+                return None
+            raise ServiceUnavailable(
+                "dlm_controld",
+                says=f"runs ({f'pid {pid}' if pid > 0 else 'it'} holds {path})",
+                why="the kernel's DLM obeys one daemon",
+                do="unmount its filesystems and stop its LVM lockspaces, then systemctl disable --now dlm, or"
+                " disable Pacemaker's DLM resource",
+            ) from None
+        with suppress(FileNotFoundError):
+            if os.path.samestat(os.fstat(descriptor), path.stat()):
+                undo.pop_all()
+                return descriptor
+    return None
