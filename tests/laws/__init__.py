@@ -11,12 +11,13 @@ records, and what is judged elsewhere.
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
-from tests.laws.applicability import NOT_YET, NUMBER_OF_LAWS, WITHOUT_JUDGE, NotYet
 from tests.laws.history import O2CB, OCFS2, Client, Engine, Fact, History, HistoryBuilder, Kernel, Process, Source
-from tests.laws.judges import clients, life, ordering, recovery, safety
+from tests.laws.judges import clients, life, lockspaces, ordering, recovery, safety
 from tests.laws.verdict import Breach, Doubt, Judge, Rule, Verdict, judged
 
-RULES: tuple[type[Rule], ...] = (*ordering.RULES, *recovery.RULES, *safety.RULES, *clients.RULES, *life.RULES)
+NUMBER_OF_LAWS = 22
+_ALL = (*ordering.RULES, *recovery.RULES, *safety.RULES, *clients.RULES, *life.RULES, *lockspaces.RULES)
+RULES: tuple[type[Rule], ...] = tuple(sorted(_ALL, key=lambda rule: rule.law))
 """The judges, by number of their law."""
 
 LAWS: Mapping[int, Callable[[History], Iterator[Breach]]] = {rule.law: partial(judged, rule) for rule in RULES}
@@ -48,19 +49,16 @@ def report(history: History, verdicts: list[Verdict]) -> str:
             lines.extend(f"    {facts[order]}" for order in breach.story if order in facts)
     if not history.at_rest:
         lines.append("not recorded as at rest: what is due sometime was not judged")
-    lines.extend(f"not applicable yet: law {it.law}, {it.what} (needs {it.needs})" for it in NOT_YET)
     lines.extend(f"not read: {problem}" for problem in history.problems)
     return "\n".join(lines)
 
 
 __all__ = [
     "LAWS",
-    "NOT_YET",
     "NUMBER_OF_LAWS",
     "O2CB",
     "OCFS2",
     "RULES",
-    "WITHOUT_JUDGE",
     "Breach",
     "Client",
     "Doubt",
@@ -70,7 +68,6 @@ __all__ = [
     "HistoryBuilder",
     "Judge",
     "Kernel",
-    "NotYet",
     "Process",
     "Rule",
     "Source",

@@ -42,6 +42,15 @@ class Kernel(StrEnum):
     RELEASED = "released"  # name
     BEATS = "beats"  # fs, number: by heartbeat on disk this node's kernel holds that node for alive there
     SILENT = "silent"  # fs, number: it does no longer
+    # with the driver dlm
+    ASK = "ask"  # fs, what (join, leave): a program waits in the kernel
+    ANSWER = "answer"  # fs, result (0, or minus an errno)
+    STOP = "stop"  # fs
+    START = "start"  # fs
+    END = "end"  # fs: the kernel has taken the lockspace down
+    STORE = "store"  # a service manager keeps what ocfs2_controld parks, for the rest of this life
+    CLOSE_MONITOR = "close_monitor"  # its last descriptor: every lockspace stops
+    HARM = "harm"  # why: the call before is one of which a real kernel hangs, crashes or corrupts a volume
 
 
 class Engine(StrEnum):

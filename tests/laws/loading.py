@@ -2,6 +2,7 @@
 
     hub.jsonl                       the hub's history (libo2cb/sandbox/history.py)
     NODE/log/kernel.jsonl           the kernel's journal (libo2cb/sandbox/kernel/journal.py)
+    NODE/log/dlm.jsonl, store.jsonl with the driver dlm: the journal of fs/dlm, and when a descriptor store began
     NODE/log/o2cb_controld.jsonl    the daemons' logs (libo2cb/daemon/logs.py), all incarnations one after the other
     NODE/log/ocfs2_controld.jsonl
     NODE/log/mounts.jsonl           changes of the mount table: mono, call (mount, umount, clear), uuid, mount_point
@@ -18,6 +19,7 @@ from typing import cast
 
 from libo2cb.events import Event
 from libo2cb.sandbox.kernel import journal
+from tests.laws import dlm_journal
 from tests.laws.history import O2CB, OCFS2, Client, Engine, Fact, History, Kernel, Process, Source, Value, ordered
 
 Row = tuple[int, str | None, Source, str, Mapping[str, Value]]
@@ -77,6 +79,8 @@ def load(directory: Path, *, at_rest: bool = False) -> History:
         _kernel(home, node.name, node / "log" / "kernel.jsonl")
         _mounts(home, node.name, node / "log" / "mounts.jsonl")
     _hub(home, directory / HUB)
+    for node in nodes:
+        _dlm(home, node.name, node / "log")
     return History(_born(home), at_rest, directory.stat().st_uid, tuple(home.problems))
 
 
@@ -96,12 +100,24 @@ def _log(home: _Home, node: str, path: Path) -> None:
         home.rows.append((cast("int", line["mono"]), node, Source.DAEMON, event, fields))
 
 
-def _kernel(home: _Home, node: str, path: Path) -> None:
+def _journal(home: _Home, path: Path) -> list[Line]:
     entries = list(home.lines(path))
     undone = {entry["undoes"] for entry in entries if entry.get("call") == "undone"}
-    for entry in entries:
-        if entry.get("seq") in undone:
-            continue
+    return [entry for entry in entries if entry.get("seq") not in undone and entry.get("call") != "undone"]
+
+
+def _dlm(home: _Home, node: str, log: Path) -> None:
+    names = {str(number): name for name, number in home.numbers.items()}
+    if (log / "dlm.jsonl").exists():
+        found = dlm_journal.facts(_journal(home, log / "dlm.jsonl"), names)
+        home.rows += [(mono, node, Source.KERNEL, kind, fields) for mono, kind, fields in found]
+    if (log / "store.jsonl").exists():
+        begun = (cast("int", line["mono"]) for line in home.lines(log / "store.jsonl"))
+        home.rows += [(mono, node, Source.KERNEL, Kernel.STORE, {}) for mono in begun]
+
+
+def _kernel(home: _Home, node: str, path: Path) -> None:
+    for entry in _journal(home, path):
         found = kernel_fact(entry)
         if found is not None:
             source = Source.ENGINE if isinstance(found[0], Engine) else Source.KERNEL

@@ -3,7 +3,9 @@
 from dataclasses import dataclass, field
 
 from protocol.identity import Life
+from tests.laws.history import Fact, Kernel
 
+LOCKSPACE_CALLS = (Kernel.ASK, Kernel.ANSWER, Kernel.STOP, Kernel.START, Kernel.END, Kernel.CLOSE_MONITOR)
 UNSET_ADDRESS = "0.0.0.0"  # noqa: S104 (the kernel's "not set")
 
 
@@ -15,6 +17,7 @@ class Directory:
     address: str = UNSET_ADDRESS
     port: int = 0
     local: bool = False
+    made: int = -1
 
     @property
     def complete(self) -> bool:
@@ -29,6 +32,16 @@ class Link:
     order: int
     number: int
     life: Life | None
+
+
+@dataclass(slots=True)
+class Lockspace:
+    """A lockspace in a kernel: the event that waits (join, leave or none), and the links that its last START read."""
+
+    waits: str = ""
+    asked: int = -1
+    running: bool = False
+    members: dict[str, Link] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +68,7 @@ class Daemon:
     queued: set[int] = field(default_factory=set)
     unfit: set[int] = field(default_factory=set)
     classic: bool = False
+    dlm: bool = False
     ending: bool = False
 
 
@@ -83,6 +97,7 @@ class Node:
     paused: bool = False
     tree: dict[str, Directory] = field(default_factory=dict)
     regions: dict[str, dict[str, Link]] = field(default_factory=dict)
+    lockspaces: dict[str, Lockspace] = field(default_factory=dict)
     pins: dict[str, set[str]] = field(default_factory=dict)
     held: set[str] = field(default_factory=set)
     beats: dict[str, set[int]] = field(default_factory=dict)
@@ -98,6 +113,31 @@ class Node:
         """Whether what stands under this name is in the engine's configuration, by number and address."""
         it = self.tree.get(name)
         return it is not None and bool(it.number) and self.configured.get(it.number) == it.address
+
+    @property
+    def dlm(self) -> bool:
+        """Whether its daemons drive fs/dlm."""
+        return any(daemon.dlm for daemon in self.daemons.values())
+
+    def lockspace_call(self, fact: Fact) -> None:
+        """Go on by a fact of LOCKSPACE_CALLS."""
+        if not fact.done:
+            return
+        space = self.lockspaces.get(fact.fs, Lockspace())
+        match fact.kind:
+            case Kernel.ASK:
+                self.lockspaces[fact.fs], space.waits, space.asked = space, fact.text("what"), fact.order
+            case Kernel.ANSWER:
+                space.waits = ""
+            case Kernel.STOP:
+                space.running = False
+            case Kernel.START:
+                space.running, space.members = True, dict(self.regions.get(fact.fs, {}))
+            case Kernel.END:
+                self.lockspaces.pop(fact.fs, None)
+            case Kernel.CLOSE_MONITOR:
+                for each in self.lockspaces.values():
+                    each.running = False
 
     @property
     def dead(self) -> bool:

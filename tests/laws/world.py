@@ -12,7 +12,7 @@ from collections.abc import Callable
 from libo2cb.events import Event
 from protocol.identity import UNKNOWN_BOOT, Life
 from tests.laws.history import OCFS2, Client, Engine, Fact, Kernel, Process, Source
-from tests.laws.state import Daemon, Directory, Group, Link, Node, Told
+from tests.laws.state import LOCKSPACE_CALLS, Daemon, Directory, Group, Link, Node, Told
 
 _SHORT = 8
 """Characters of a boot id that str(Life) shows."""
@@ -47,6 +47,7 @@ class World:
             (Source.KERNEL, Kernel.RELEASED): self._held,
             (Source.KERNEL, Kernel.BEATS): self._beats,
             (Source.KERNEL, Kernel.SILENT): self._beats,
+            **{(Source.KERNEL, call): Node.lockspace_call for call in LOCKSPACE_CALLS},
             (Source.ENGINE, Engine.CONFIGURED): self._configured,
             (Source.ENGINE, Engine.BOOTED): self._booted,
             (Source.ENGINE, Engine.DIED): self._died,
@@ -146,7 +147,7 @@ class World:
 
     def _make_node(self, node: Node, fact: Fact) -> None:
         if fact.done:
-            node.tree[fact.text("name")] = Directory()
+            node.tree[fact.text("name")] = Directory(made=fact.order)
             node.departed.discard(fact.text("name"))
 
     def _set_node(self, node: Node, fact: Fact) -> None:
@@ -249,6 +250,7 @@ class World:
         for part in (
             node.tree,
             node.regions,
+            node.lockspaces,
             node.pins,
             node.held,
             node.busy,
@@ -318,6 +320,7 @@ class World:
         if now.ready or now.told is not None or not now.up:
             now = self._new(node, fact)
         now.classic = fact.text("driver") == "classic"
+        now.dlm = fact.text("driver") == "dlm"
 
     def _process_over(self, node: Node, fact: Fact) -> None:
         node.daemons[fact.daemon].up = False

@@ -26,7 +26,7 @@ from libo2cb.events import Event
 from libo2cb.sandbox.cli import _parser as sandbox_parser
 from libo2cb.status.verdict import EXITS
 from tests.keeper import kept
-from tests.laws import NOT_YET, NUMBER_OF_LAWS, RULES, WITHOUT_JUDGE
+from tests.laws import NUMBER_OF_LAWS, RULES
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -202,9 +202,6 @@ def test_every_law_is_listed_with_its_judge():
     assert set(table) == set(range(1, NUMBER_OF_LAWS + 1))
     for rule in RULES:
         assert f"`{rule.__name__}`" in table[rule.law][3], rule.law
-    for law in WITHOUT_JUDGE:
-        assert "`" not in table[law][3], law
-    assert all("not yet" in table[it.law][3] for it in NOT_YET)
 
 
 def test_every_story_of_lock_and_queue_is_linked() -> None:

@@ -12,12 +12,10 @@ from libo2cb.events import Event, log
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from tests.laws import (
     LAWS,
-    NOT_YET,
     NUMBER_OF_LAWS,
     O2CB,
     OCFS2,
     RULES,
-    WITHOUT_JUDGE,
     Breach,
     Client,
     Engine,
@@ -104,12 +102,9 @@ def test_each_hearing_of_a_judge_is_needed_by_a_story(rule: type[Rule]) -> None:
         assert [tuple(judged(Deaf, history)) for history in stories] != verdicts, f"nothing needs {key}"
 
 
-def test_every_law_has_a_judge_or_is_listed() -> None:
+def test_every_law_has_a_judge() -> None:
     laws = set(range(1, NUMBER_OF_LAWS + 1))
-    assert set(LAWS) | WITHOUT_JUDGE == laws
-    assert not set(LAWS) & WITHOUT_JUDGE
-    assert {19, 20} == WITHOUT_JUDGE
-    assert {it.law for it in NOT_YET} == {5, 19, 20, 21}
+    assert set(LAWS) == laws
     assert set(BREAKS) == set(LAWS)
     assert [rule.law for rule in RULES] == sorted(LAWS)
 
@@ -261,7 +256,6 @@ def test_a_recorded_breach_is_told_with_its_story(tmp_path: Path, capsys: pytest
     assert out.startswith("1 law broken")
     assert "law 1, no change of a node while a link to it stands" in out
     assert "remove_node name=n2 errno=16" in out
-    assert "not applicable yet: law 19" in out
 
 
 def test_a_home_with_gaps_says_so(tmp_path: Path) -> None:

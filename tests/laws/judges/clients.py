@@ -118,7 +118,7 @@ class KernelDecides(Rule):
                 held = self._holders.get((node.name, fs)) or (
                     self._waiting.get(node.name, -1) > self._gone.get((node.name, fs), daemon.order)
                 )
-                if fs not in node.mounts and not held:
+                if fs not in node.mounts and not (fs in node.lockspaces if node.dlm else held):
                     yield self.breach(
                         f"at rest {node.name} keeps region {fs}, which is not mounted and nobody holds",
                         daemon.told.order,

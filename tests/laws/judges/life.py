@@ -340,17 +340,21 @@ class LeavingIsPossible(Rule):
 
 
 class OwnResetOnly(Rule):
-    """Law 21, the part that applies: a node's own reset is a power-off of its own home, and it works.
+    """Law 21: no call that fs/dlm is known not to survive; a node's own reset is of its own home, and it works.
 
     From the kernel's journal and the engine's history. A reset may be the last thing that a journal has of a life.
+    Which calls do harm, the sandbox's fs/dlm knows. No driver opens /dev/ocfs2_control, so none can say DOWN.
     """
 
     law = 21
-    title = "a node resets itself, and nobody else"
+    title = "no call that takes the machine down; a node resets itself, and nobody else"
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._reset: Resets = {}
-        return {(Source.KERNEL, Kernel.POWER_OFF): self.power_off}
+        return {(Source.KERNEL, Kernel.POWER_OFF): self.power_off, (Source.KERNEL, Kernel.HARM): self.harm}
+
+    def harm(self, fact: Fact) -> Iterator[Breach]:
+        yield self.breach(f"on {fact.node} {fact.text('why')}", fact.order - 1, fact.order)
 
     def power_off(self, fact: Fact) -> Iterator[Breach]:
         node = self.world.node(fact.node or "")

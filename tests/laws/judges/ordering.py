@@ -224,6 +224,9 @@ class KernelIsRecord(Rule):
     lock for it, went while the node was away: it begins with that, and no line says so. Nor does the local node go
     while a region stands. Judged by law 8: the same, when it is the other end's daemon that is down. Judged elsewhere:
     that no state file is written (process tests).
+
+    With the driver dlm a live member's entry that nothing links may be made anew (law 3 sees that it is); and where a
+    service manager keeps descriptors, /dev/dlm-monitor is never closed under a running lockspace.
     """
 
     law = 5
@@ -232,7 +235,10 @@ class KernelIsRecord(Rule):
     def hears(self) -> Mapping[Key, Hearing]:
         self._under_way: set[tuple[str, int]] = set()
         self._queued: set[tuple[str, int]] = set()
+        self._stores: dict[str, int] = {}
         return {
+            (Source.KERNEL, Kernel.STORE): self.store,
+            (Source.KERNEL, Kernel.CLOSE_MONITOR): self.close_monitor,
             (Source.KERNEL, Kernel.UNLINK): self.unlink,
             (Source.KERNEL, Kernel.REMOVE_NODE): self.remove,
             (Source.DAEMON, Event.NODE_UNWANTED): self.unwanted,
@@ -243,6 +249,16 @@ class KernelIsRecord(Rule):
             (Source.DAEMON, Event.NODE_MADE): self.made,
             (Source.DAEMON, Event.STARTING): self.starting,
         }
+
+    def store(self, fact: Fact) -> Iterator[Breach]:
+        self._stores[fact.node or ""] = fact.order
+        return iter(())
+
+    def close_monitor(self, fact: Fact) -> Iterator[Breach]:
+        node = self.world.node(fact.node or "")
+        running = ", ".join(fs for fs, space in node.lockspaces.items() if space.running)
+        if running and self._stores.get(node.name, -1) > node.booted:
+            yield self.breach(f"the monitor of {node.name} was not parked, and its close stops {running}", fact.order)
 
     def unwanted(self, fact: Fact) -> Iterator[Breach]:
         self._under_way.add((fact.node or "", fact.number("number")))
@@ -316,7 +332,7 @@ class KernelIsRecord(Rule):
         daemon = node.daemons.get(O2CB)
         told = daemon.told if daemon else None
         peer = self.world.by_number.get(it.number)
-        if told is None or not node.in_use or peer is None or it.number not in told.members:
+        if node.dlm or told is None or not node.in_use or peer is None or it.number not in told.members:
             return
         if node.told is not None and it.number not in node.told.members:
             return  # the engine has told more than the lines of a killed daemon show

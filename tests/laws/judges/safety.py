@@ -20,6 +20,7 @@ class MounterHearsLast(Rule):
     living member links it. A member that has left meanwhile (not mounted there, and it did link this life before) owes
     no link any more. When a filesystem is seen mounted, any two living nodes that have it mounted link each other.
     A life that an operator has acknowledged as off is left out: a false word is the operator's.
+    With the driver dlm the answer to MOUNT is an admission, and the mount table alone counts.
 
     UNMOUNT by order alone: asked while the group is stopped, it is not answered only after that group's FINISH.
     """
@@ -50,7 +51,7 @@ class MounterHearsLast(Rule):
 
     def answered(self, fact: Fact) -> Iterator[Breach]:
         node, fs = self.world.node(fact.node or ""), fact.fs
-        if fact.number("code"):
+        if fact.number("code") or node.dlm:
             return
         group = node.groups.get(fs)
         told = f"{node.name} answers MOUNT of {fs} with 0"
