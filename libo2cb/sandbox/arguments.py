@@ -122,15 +122,3 @@ def check_written(config: Path) -> None:
     except ConfigError as error:
         said = (f"{_OPTIONS.get(problem.key, problem.key)}: {problem.text}" for problem in error.problems)
         raise SandboxError("; ".join(said)) from None
-
-
-def driver(config: Path) -> str:
-    """kernel.driver of a node.
-
-    Raises:
-        SandboxError: its configuration has a mistake.
-    """
-    try:
-        return load(config).kernel.driver
-    except ConfigError as error:
-        raise SandboxError(str(error)) from None

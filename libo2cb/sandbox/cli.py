@@ -379,7 +379,7 @@ def _umount(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 def _lockspace(sandbox: Sandbox, options: argparse.Namespace) -> int:
     node, name = sandbox.existing(options.node), options.lockspace
-    if arguments.driver(node.config) != "dlm":
+    if not node.has_dlm():
         raise SandboxError("this sandbox has no lockspaces; make one that has with: o2cb_sandbox up --driver dlm")
     register_process(node.root, options.word)
     programs.by_hand(node.root, options.word, name)

@@ -17,6 +17,7 @@ import json
 import os
 import sys
 import time
+import tomllib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -68,6 +69,18 @@ class NodeHome:
     def ordering(self) -> Path:
         """The socket of o2cb_controld."""
         return self.run / "ordering.sock"
+
+    @property
+    def store(self) -> Path:
+        """The socket of its descriptor store."""
+        return self.run / "store.sock"
+
+    def has_dlm(self) -> bool:
+        """Whether its configuration names the driver dlm. What is wrong with the file, the daemons say."""
+        try:
+            return bool(tomllib.loads(self.config.read_text())["kernel"]["driver"] == "dlm")
+        except (OSError, ValueError, KeyError, TypeError):
+            return False
 
     @property
     def mark(self) -> Path:

@@ -10,6 +10,8 @@ import fcntl
 import json
 import os
 import signal
+import socket
+import sys
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -18,6 +20,7 @@ from typing import Final
 import psutil
 
 from libo2cb.kernel.processes import Process
+from libo2cb.sandbox import store
 from libo2cb.sandbox.ask import HubAway, HubError, ask
 from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import PATIENCE, STEP, NodeHome, Sandbox, SandboxError, power_lock, read_record, write_record
@@ -60,7 +63,7 @@ def start(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequence[str
         try:
             ask(sandbox.hub, "engine", node=name, do="start")
             for daemon, command in daemons:
-                spawn(command, node.log / f"{daemon}.jsonl", node.processes / f"{daemon}.json", config=node.config)
+                start_daemon(node, daemon, command)
         except (HubError, SandboxError):
             _end(sandbox, node)
             raise
@@ -80,7 +83,7 @@ def start_again(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequen
         running = {program for program, _ in living(node)}
         ended = [(daemon, command) for daemon, command in daemons if daemon not in running]
         for daemon, command in ended:
-            spawn(command, node.log / f"{daemon}.jsonl", node.processes / f"{daemon}.json", config=node.config)
+            start_daemon(node, daemon, command)
     return [daemon for daemon, _ in ended]
 
 
@@ -131,7 +134,47 @@ def living(node: NodeHome) -> list[tuple[str, Process]]:
     return [(r["program"], p) for r, p in _records(node) if p.alive()]
 
 
-def spawn(command: Sequence[str], log: Path, record: Path, *, config: Path | None = None) -> Process:
+def start_daemon(node: NodeHome, daemon: str, command: Sequence[str], *, parks: bool = True) -> Process:
+    """Start a daemon of a node. With the driver dlm ocfs2_controld has a descriptor store, unless `parks` is false.
+
+    Raises:
+        SandboxError: it could not be started.
+    """
+    log, record = node.log / f"{daemon}.jsonl", node.processes / f"{daemon}.json"
+    if not (parks and daemon == "ocfs2_controld" and node.has_dlm()):
+        return spawn(command, log, record, config=node.config)
+    parked = _parked(node)
+    try:
+        names = ":".join(name for name, _ in parked)
+        told = (f"NOTIFY_SOCKET={node.store}", f"LISTEN_FDS={len(parked)}", f"LISTEN_FDNAMES={names}")
+        managed = ("env", *told, "/bin/sh", "-c", 'export LISTEN_PID=$$; exec "$@"', "sh", *command)
+        return spawn(managed, log, record, config=node.config, handed=[descriptor for _, descriptor in parked])
+    finally:
+        for _, descriptor in parked:
+            os.close(descriptor)
+
+
+def _parked(node: NodeHome) -> list[tuple[str, int]]:
+    """What the node's store keeps. Starts one where none runs."""
+    record = node.processes / "store.json"
+    try:
+        if (running := read_record(record)) is not None and running.alive():
+            return store.fetch(str(node.store), PATIENCE)
+        node.store.unlink(missing_ok=True)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+            sock.bind(str(node.store))
+            command = (sys.executable, "-I", "-S", store.__file__)
+            spawn(command, node.log / "store.jsonl", record, config=node.config, handed=[sock.fileno()])
+    except OSError as error:
+        raise SandboxError(
+            f"the descriptor store of {node.name} cannot be used ({error}); if the node is paused, resume it"
+        ) from error
+    return []
+
+
+def spawn(
+    command: Sequence[str], log: Path, record: Path, *, config: Path | None = None, handed: Sequence[int] = ()
+) -> Process:
     """Start a process in a session of its own, and record it before it does anything.
 
     Args:
@@ -139,6 +182,7 @@ def spawn(command: Sequence[str], log: Path, record: Path, *, config: Path | Non
         log: where its output is appended.
         record: where it is recorded.
         config: for the environment, so that the tools it starts find the same configuration.
+        handed: descriptors that it gets, as numbers 3, 4 and so on.
 
     Raises:
         SandboxError: it could not be started.
@@ -148,12 +192,16 @@ def spawn(command: Sequence[str], log: Path, record: Path, *, config: Path | Non
         environ["OCFS2_CONTROLD_CONFIG"] = str(config)
     log.parent.mkdir(parents=True, exist_ok=True)
     read, write = os.pipe()
+    copies: list[int] = []
     try:
+        # Above the numbers that they get, so that none is overwritten before its turn.
+        copies.extend(fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, store.FIRST + len(handed)) for each in handed)
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
         actions = (
             (os.POSIX_SPAWN_DUP2, read, 0),
             (os.POSIX_SPAWN_OPEN, 1, str(log), flags, 0o600),
             (os.POSIX_SPAWN_DUP2, 1, 2),
+            *((os.POSIX_SPAWN_DUP2, copy, number) for number, copy in enumerate(copies, store.FIRST)),
         )
         shell = ("/bin/sh", "-c", _WHEN_RECORDED, "sh", *command)
         ignored = (signal.SIGPIPE, signal.SIGXFSZ)  # Python ignores them, and exec would hand that on
@@ -166,8 +214,8 @@ def spawn(command: Sequence[str], log: Path, record: Path, *, config: Path | Non
     except OSError as error:
         raise SandboxError(f"cannot start {' '.join(command)}: {error.strerror}") from error
     finally:
-        os.close(read)
-        os.close(write)
+        for descriptor in (read, write, *copies):
+            os.close(descriptor)
     return process
 
 

@@ -132,11 +132,12 @@ class Node:
 
     # Processes.
 
-    def start(self, daemon: Daemon) -> Process:
-        """Start one daemon; it need not be ready when this returns."""
+    def start(self, daemon: Daemon, *, parks: bool = True) -> Process:
+        """Start one daemon; it need not be ready when this returns. Without `parks` nobody keeps its descriptors."""
         command = (*self.lab.prefix(self.name), sys.executable, "-m", daemon, "--config", str(self.home.config))
-        record = self.home.processes / f"{daemon}.json"
-        process = power.spawn(command, self.log(daemon), record, config=self.home.config)
+        process = power.start_daemon(self.home, daemon, command, parks=parks)
+        if store := read_record(self.home.processes / "store.json"):
+            self.lab.keep(store)
         self.lab.keep(process)
         return process
 

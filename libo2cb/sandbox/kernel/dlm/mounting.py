@@ -6,11 +6,13 @@ lockspace ends up standing if the mount table shows the volume, and is left if n
 
 import errno
 import fcntl
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from libo2cb.kernel.superblock import Superblock
+from libo2cb.sandbox.homes import STEP
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.mounts import SandboxMount, SandboxMounts
@@ -29,8 +31,8 @@ def mount(home: Path, device: str, directory: str, volume: Superblock) -> None:
         if kernel.mounted(volume.uuid):
             table.enter(device, directory, volume.uuid)
             return
-        with programs.joining(home, volume.uuid, volume.cluster, volume.stack, new_only=True) as members:
-            if members > volume.slots:
+        with programs.joining(home, volume.uuid, volume.cluster, volume.stack, new_only=True):
+            if _recovered(home, volume.uuid) > volume.slots:
                 raise refuse(errno.EINVAL)
             table.enter(device, directory, volume.uuid)
 
@@ -49,6 +51,20 @@ def umount(home: Path, directory: str) -> SandboxMount:
             return table.leave(directory, hold=True)
         with programs.leaving(home, uuid):
             return table.leave(directory, hold=True)
+
+
+def _recovered(home: Path, uuid: str) -> int:
+    """Wait until all members run the lockspace with this node, as a kernel's first recovery does; how many they are."""
+    ours = DlmHome(home)
+    homes = [DlmHome(config.parents[1]) for config in home.parent.glob("*/config/controld.toml")]
+    while True:
+        kernel = ours.look()
+        members = {member.number for member in kernel.spaces[uuid].members}
+        kernels = (kernel, *(each.load().kernel for each in homes if each.number()))
+        spaces = (each.spaces.get(uuid) for each in kernels if each.number in members)
+        if all(space and space.running and {member.number for member in space.members} == members for space in spaces):
+            return len(members)
+        time.sleep(4 * STEP)
 
 
 @contextmanager

@@ -43,8 +43,8 @@ def join(home: Path, lockspace: str, cluster: str | None = None, stack: str = ""
 
 
 @contextmanager
-def joining(home: Path, lockspace: str, cluster: str | None, stack: str, *, new_only: bool) -> Iterator[int]:
-    """Join as `join` does, and give the number of members. If what is done within fails, leave again."""
+def joining(home: Path, lockspace: str, cluster: str | None, stack: str, *, new_only: bool) -> Iterator[None]:
+    """Join as `join` does. If what is done within fails, leave again."""
     at = DlmHome(home)
     name = lockspace.replace("/", "!")
     _call(at, "join", name, cluster=cluster, stack=stack, new_only=new_only)
@@ -56,7 +56,7 @@ def joining(home: Path, lockspace: str, cluster: str | None, stack: str, *, new_
         at.change("end", name)
         raise refuse(-space.result)
     try:
-        yield len(space.members)
+        yield
     except Exception:
         leave(home, lockspace)
         raise

@@ -1,0 +1,66 @@
+"""The descriptor store of a sandbox node: what systemd does for ocfs2_controld on a real one (sd_notify(3), FDSTORE).
+
+It is a process of the node, so it outlives the daemon and ends with the power. It gets its socket as descriptor 3, and
+writes one JSON line when it begins. Whoever starts the daemon fetches the descriptors, and hands them on.
+"""
+
+import os
+import socket
+import time
+from typing import Final
+
+FIRST: Final = 3
+"""Number of the first descriptor that a process is handed."""
+MOST: Final = 64
+_FETCH: Final = b"FETCH=1"
+_BYTES: Final = 1 << 16
+
+
+def serve(sock: socket.socket) -> None:
+    """Keep what is parked, and close every other descriptor that comes along. Never returns."""
+    kept: list[tuple[bytes, int]] = []
+    while True:
+        text, descriptors, _, _ = socket.recv_fds(sock, _BYTES, MOST)
+        lines = text.splitlines()
+        name = next((line.removeprefix(b"FDNAME=") for line in lines if line.startswith(b"FDNAME=")), b"stored")
+        if b"FDSTORE=1" in lines and len(kept) + len(descriptors) <= MOST:
+            kept += [(name, descriptor) for descriptor in descriptors]
+            continue
+        if b"FDSTOREREMOVE=1" in lines:
+            descriptors += [descriptor for called, descriptor in kept if called == name]
+            kept = [each for each in kept if each[0] != name]
+        elif _FETCH in lines and descriptors:
+            _hand_out(descriptors.pop(), kept)
+        for descriptor in descriptors:
+            os.close(descriptor)
+
+
+def _hand_out(to: int, kept: list[tuple[bytes, int]]) -> None:
+    try:
+        with socket.socket(fileno=to) as asker:
+            socket.send_fds(asker, [b":".join(name for name, _ in kept)], [descriptor for _, descriptor in kept])
+    except OSError:
+        return  # who asked was killed
+
+
+def fetch(path: str, patience: float) -> list[tuple[str, int]]:
+    """Name and a copy of each descriptor in the store at this socket. The caller closes them.
+
+    Raises:
+        OSError: it does not answer.
+    """
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with ours, theirs, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+        for each in (ours, sock):
+            each.settimeout(patience)
+        sock.connect(path)
+        socket.send_fds(sock, [_FETCH], [theirs.fileno()])
+        names, descriptors, _, _ = socket.recv_fds(ours, _BYTES, MOST)
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, False)
+    return list(zip(names.decode().split(":"), descriptors, strict=False))
+
+
+if __name__ == "__main__":
+    os.write(1, b'{"mono":%d,"call":"begin"}\n' % time.monotonic_ns())
+    serve(socket.socket(fileno=FIRST))
