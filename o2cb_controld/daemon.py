@@ -33,8 +33,9 @@ from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.program import troubles
 from libo2cb.daemon.shell import Shell
 from libo2cb.daemon.threads import Worker
-from libo2cb.engine.port import Configured, EngineUp, MembershipEvent, MembershipPort
-from libo2cb.events import Log
+from libo2cb.engine.advice import about_cut
+from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, MembershipEvent, MembershipPort
+from libo2cb.events import Event, Log, log
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
@@ -108,6 +109,8 @@ class Daemon(Shell[told.MindEvent, do.Action]):
         """Hear the engine."""
         self._remarks = await troubles("fencing.command", self._fencing)
         self._serving = asyncio.create_task(self._documents.serve(), name="documents")
+        if self._state.lives is not None and isinstance(self._ports.membership, CutsPort):
+            self._ports.membership.watch_cuts(self._of_cuts)
         await self._ports.membership.start(self._of_engine)
 
     async def close(self) -> None:
@@ -133,6 +136,17 @@ class Daemon(Shell[told.MindEvent, do.Action]):
         if isinstance(event, EngineUp | Configured):
             event = replace(event, notes=(*event.notes, *self._remarks))
         self.tell(event)
+
+    def _of_cuts(self, cuts: frozenset[Cut]) -> None:
+        """For status and log. The mind decides nothing by them."""
+        known = self._documents.cuts
+        if cuts == known.keys():
+            return
+        for cut in sorted(cuts - known.keys()):
+            what, why, remedy = about_cut(self._state.name_of(cut.node), cut.link, cut.address)
+            self.logger.write(log(Event.NOTE, "error", cause=f"{what}: {why}; do: {remedy}"))
+        self._documents.cuts = {cut: known.get(cut, self.now()) for cut in cuts}
+        self._manager.stir()
 
     async def take(self) -> list[told.MindEvent]:
         """One at a time."""

@@ -19,6 +19,7 @@ from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.threads import Worker
+from libo2cb.engine.port import Cut
 from libo2cb.status import schema
 from libo2cb.status.process import Process
 from o2cb_controld.hands import Hands
@@ -66,6 +67,7 @@ class Documents:
 
     Attributes:
         server: the ordering socket's.
+        cuts: those of the DLM's link, each with when it was first seen.
     """
 
     server: RecordServer
@@ -73,6 +75,7 @@ class Documents:
     def __init__(
         self, hands: Hands, logger: Logger, worker: Worker, state: Callable[[], State], now: Callable[[], float]
     ) -> None:
+        self.cuts: Mapping[Cut, float] = {}
         self._hands = hands
         self._logger = logger
         self._worker = worker
@@ -107,6 +110,7 @@ class Documents:
             peers={c.id: f"{c.program} pid {c.pid}" for c in self.server.connections.values()},
             violations={v.value: n for v, n in self.server.violations.items()},
             silent=call if call is not None and call[1] >= SILENT_SECONDS else None,
+            cuts=self.cuts,
         )
         return build(self._state(), self._now(), facts)
 

@@ -62,7 +62,7 @@ def _busy(s: Step, _: Cue, reason: str) -> None:
 def _look(s: Step, *_: object) -> None:
     """The lock is ours: look for whom needs us."""
     s.state.ending = Ending.INSPECTING
-    s.do(LookForUse(None if s.state.tree is Tree.UNREAD else s.state.engine.cluster))
+    look_for_use(s)
 
 
 def _needed(s: Step, _: Cue, reason: str) -> None:
@@ -238,8 +238,27 @@ def wish(s: Step, wish: Wish) -> None:
     tell(s, Cue.WISH)
 
 
+def looks_unlocked(state: State) -> bool:
+    """Whether to look for uses though the service lock is busy.
+
+    With the driver dlm ocfs2_controld holds it for its whole run, since any program can make a lockspace meanwhile.
+    That keeps the nodes standing. The engine is needed by lockspaces alone: without it a join is refused.
+    """
+    return state.lives is not None and state.ending is Ending.CLAIMING
+
+
+def look_for_use(s: Step) -> None:
+    """Ask what needs us."""
+    s.do(LookForUse(None if s.state.tree is Tree.UNREAD else s.state.engine.cluster))
+
+
 def found(s: Step, uses: tuple[str, ...]) -> None:
     """What LookForUse has found."""
+    if looks_unlocked(s.state):
+        if not uses:
+            _agree(s)
+        tell(s, Cue.BUSY, "; ".join(uses) or "ocfs2_controld runs, and needs this node in the kernel: stop it first")
+        return
     tell(s, Cue.NEEDED if uses else Cue.FREE, "; ".join(uses))
 
 

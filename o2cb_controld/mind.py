@@ -119,6 +119,8 @@ def _hear(s: Step, event: MindEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             ledger.closed(s, connection)
         case Signal(name):
             ending.wish(s, Wish(signal=name))
+        case ServiceLock(ok=False) if ending.looks_unlocked(s.state):
+            ending.look_for_use(s)
         case ServiceLock(ok):
             ending.tell(s, ending.Cue.TAKEN if ok else ending.Cue.BUSY, HOLDS_SERVICE)
         case UseFound(uses):

@@ -19,9 +19,12 @@ def for_tree(state: State) -> str:
     """What to do while the tree cannot be read or made. What to do about the engine, status knows."""
     if not state.engine.up or state.tree is Tree.STANDS or not state.errno:
         return ""
-    if state.errno == ENOENT and state.driver != "sandbox":
+    if state.errno == ENOENT and state.driver != "sandbox" and state.setup.real_kernel:
         modules = "ocfs2_nodemanager" if state.lives is None else "-a dlm ocfs2_stack_user"
-        return f"modprobe {modules}, with configfs mounted on /sys/kernel/config"
+        other = "" if state.lives is None else "; a cloud kernel has neither: boot the standard one"
+        return f"modprobe {modules}, with configfs mounted on /sys/kernel/config{other}"
+    if state.errno == EBUSY and state.lives is not None:
+        return "unmount this node's volumes, and stop its LVM lockspaces"
     return state.setup.for_errno(state.errno)
 
 

@@ -5,9 +5,10 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from libo2cb.engine.advice import for_quorum
+from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.process import Process
-from libo2cb.status.schema import EngineState, Identity, LockRequest, O2cbReport, TreeNode, Wait
+from libo2cb.status.schema import CutLink, EngineState, Identity, LockRequest, O2cbReport, TreeNode, Wait
 from libo2cb.wording import shown
 from o2cb_controld.reasons import lock_of, what, why
 from o2cb_controld.state import State
@@ -30,6 +31,7 @@ class Facts:
         peers: connections by id, as a person knows them: "ocfs2_controld pid 4711".
         violations: of connections, by kind.
         silent: a call from which the kernel has not returned for long, and since how many seconds; None for none.
+        cuts: those of the DLM's link, each with when it was first seen, on the mind's clock.
     """
 
     process: Process
@@ -39,6 +41,7 @@ class Facts:
     peers: Mapping[int, str] = field(default_factory=dict)
     violations: Mapping[str, int] = field(default_factory=dict)
     silent: tuple[str, float] | None = None
+    cuts: Mapping[Cut, float] = field(default_factory=dict)
 
 
 def build(state: State, now: float, facts: Facts) -> O2cbReport:
@@ -85,6 +88,11 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
                 why=r.reason or "it was asked this moment",
             )
             for r in state.requests.values()
+        ),
+        cut_links=tuple(
+            CutLink(name=state.name_of(c.node), number=c.node, link=c.link, address=c.address, seconds=now - since)
+            for c, since in sorted(facts.cuts.items())
+            if c.node in members
         ),
         staying="; ".join(facts.uses) or None,
         notes=(*engine.notes, *_old_names(state, difference)),

@@ -6,10 +6,12 @@ from typing import Final, Literal, TypeAlias
 
 from libo2cb.status.process import Process
 from libo2cb.status.schema import (
+    Admission,
     Change,
     Condition,
     EngineState,
     Fencing,
+    ForgottenCondition,
     Group,
     Holder,
     Joiner,
@@ -18,6 +20,7 @@ from libo2cb.status.schema import (
     Member,
     Ocfs2Report,
     PeerDaemon,
+    RefusedJoin,
     Wait,
     utc_text,
 )
@@ -106,7 +109,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         violations=_violations(state, facts),
         notes=facts.notes,
         driver=facts.driver,
-        freezes=False,
+        freezes=state.settings.dlm,
         fencing=_FENCING[state.settings.fencing],
         o2cb=state.locks.connected,
         groups=_groups(state, now, facts),
@@ -114,7 +117,24 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         unfenced=tuple(_lost(state, x, now, facts) for x in (state.table.unseen if state.table else ())),
         last_death=_last_death(state, now, facts),
         live_regions=sum(local.region for local in state.locals.values()),
+        admissions=tuple(_admission(state, state.sessions[c].fs, x.deadline, now) for c, x in state.mounters.items()),
+        refused_joins=tuple(
+            RefusedJoin(
+                lockspace=x.fs,
+                errno=x.errno,
+                why=x.why,
+                do=x.do or None,
+                ago=now - x.at,
+                at=utc_text(facts.made - now + x.at),
+            )
+            for x in reversed(state.refused_joins)
+        ),
     )
+
+
+def _admission(state: State, fs: str, deadline: float, now: float) -> Admission:
+    why, do = explain.admission_wait(state, fs, now), remedies.for_group(state, fs, now)
+    return Admission(fs=fs, why=why, do=do or None, gives_up=max(0.0, deadline - now))
 
 
 def life_text(life: Life) -> str:
@@ -171,6 +191,8 @@ def _group(state: State, fs: str, now: float, facts: Facts) -> Group:
     how = _state(state, fs, g, local)
     running = how == "running"
     stopped_at = None if local is None or running else local.stopped_at
+    conditions = () if running else explain.conditions(state, fs, now)
+    forgotten = (ForgottenCondition(ok=c.ok, why=c.why or None) for c in conditions if c.name == "forgotten")
     return Group(
         fs=fs,
         label=local.label if local else "",
@@ -182,7 +204,8 @@ def _group(state: State, fs: str, now: float, facts: Facts) -> Group:
         mount_points=local.mount_points if local else (),
         holders=_holders(local),
         change=_change(state, g),
-        conditions=() if running else _conditions(state, fs, now),
+        conditions=_conditions(conditions),
+        forgotten=next(forgotten, None),
         stopped_for=None if stopped_at is None else max(0.0, now - stopped_at),
         waits_for=None if running else _waits_for(state, fs, now, local) or None,
         queue=_queue(state, fs, now, facts),
@@ -275,11 +298,9 @@ def _change(state: State, g: TableGroup) -> Change | None:
     )
 
 
-def _conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
+def _conditions(conditions: Iterable[explain.Condition]) -> tuple[Condition, ...]:
     return tuple(
-        Condition(name=_CONDITIONS[c.name], ok=c.ok, why=c.why or None)
-        for c in explain.conditions(state, fs, now)
-        if c.name in _CONDITIONS
+        Condition(name=_CONDITIONS[c.name], ok=c.ok, why=c.why or None) for c in conditions if c.name in _CONDITIONS
     )
 
 

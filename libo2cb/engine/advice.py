@@ -90,3 +90,12 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int]) -> 
             f" {votes.expected}, and all nodes together have {votes.of(nodes)} votes"
         )
     return "no node is missing: see what the cluster engine waits for (corosync-quorumtool -s)"
+
+
+def about_cut(name: str, link: int, address: str) -> tuple[str, str, str]:
+    """What is the matter when the DLM's link to a member is down, why, and what to do."""
+    return (
+        f"link {link} to {name} is cut: locks and mounts that need {name} wait",
+        f"the DLM talks to {address} only; corosync goes on over another link, so {name} is not lost, and not fenced",
+        f"mend the network to {address} (corosync-cfgtool -n shows the links); or switch off the node that is cut off",
+    )

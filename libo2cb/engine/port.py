@@ -11,7 +11,7 @@ first (measured on corosync: up to 2.3 ms apart, 55 ms on a clean stop).
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from libo2cb.engine.votes import ONE_EACH, Votes
 from protocol.identity import Ring
@@ -141,6 +141,29 @@ class MembershipPort(Protocol):
 
     async def close(self) -> None:
         """Stop; nothing more is delivered."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Cut:
+    """A node that the engine reaches over other links only, and not at its address in ConfiguredNode.
+
+    Attributes:
+        node: its number.
+        link: number of the engine's link that is down.
+        address: the node's on that link.
+    """
+
+    node: int
+    link: int
+    address: str
+
+
+@runtime_checkable
+class CutsPort(Protocol):
+    """The membership of an engine that can have several network links to a node."""
+
+    def watch_cuts(self, sink: Callable[[frozenset[Cut]], None]) -> None:
+        """Have sink told all present cuts after each look, from the running loop. To be called before `start`."""
 
 
 class Reason(StrEnum):

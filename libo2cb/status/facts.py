@@ -5,6 +5,7 @@ Pure: how it is found out, common.py knows; what is the matter, verdict.py says;
 
 from dataclasses import dataclass, field
 
+from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
 from libo2cb.status.setup import PLAIN, Setup
 
@@ -65,6 +66,7 @@ class Facts:
         kernel: read only when a daemon is silent.
         mistakes: what is wrong in the configuration file, a sentence each: no daemon starts with it.
         setup: what the node runs with.
+        lockspaces: with the driver dlm, what the kernel says of each group.
     """
 
     o2cb: O2cbReport | None = None
@@ -73,6 +75,7 @@ class Facts:
     kernel: KernelView | None = field(default=None)
     mistakes: tuple[str, ...] = ()
     setup: Setup = PLAIN
+    lockspaces: tuple[LockspaceUse, ...] = ()
 
     @property
     def groups(self) -> tuple[Group, ...]:
@@ -89,8 +92,24 @@ class Facts:
         """Whether the kernels say on the disk who lives: without links, quorum and ocfs2_controld."""
         return self.o2cb is not None and self.o2cb.driver == "classic"
 
+    @property
+    def dlm(self) -> bool:
+        """Whether groups are lockspaces."""
+        return (self.ocfs2 or self.o2cb or self.setup).driver == "dlm"
+
+    def use(self, group: Group) -> LockspaceUse:
+        """What the kernel says of a lockspace; where it was not asked, what the name says."""
+        found = next((use for use in self.lockspaces if use.name == group.fs), None)
+        return found or LockspaceUse(group.fs, owner(group.fs), group.mount_points)
+
+    def short(self, fs: str) -> str:
+        """The start of a UUID; the whole name of any other lockspace."""
+        return fs if self.dlm and not is_volume(fs) else fs[:8]
+
     def group(self, fs: str) -> Group | None:
-        """The group of a filesystem, by UUID."""
+        """The group of a filesystem, by UUID; of another lockspace by its exact name."""
+        if self.dlm and not is_volume(fs.upper()):
+            return next((group for group in self.groups if group.fs == fs), None)
         return next((group for group in self.groups if group.fs.upper() == fs.upper()), None)
 
     def peer(self, number: int) -> PeerDaemon | None:
@@ -101,6 +120,6 @@ class Facts:
         """Label of a filesystem, or the start of its UUID; both where two labels are the same."""
         group = self.group(fs)
         if group is None or not group.label:
-            return fs[:8]
+            return self.short(fs)
         alone = sum(other.label == group.label for other in self.groups) == 1
         return group.label if alone else f"{group.label}/{fs[:8]}"

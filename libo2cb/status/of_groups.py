@@ -26,7 +26,7 @@ def blocked(facts: Facts, group: Group) -> str | None:
     failing = [condition for condition in group.conditions if not condition.ok]
     if failing:
         return failing[0].why or failing[0].name
-    return group.waits_for
+    return (group.forgotten and group.forgotten.why) or group.waits_for
 
 
 def _away(facts: Facts, number: int, name: str) -> str:

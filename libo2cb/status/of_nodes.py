@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from libo2cb.engine.advice import about_cut
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
 from libo2cb.status.human import moment
@@ -63,6 +64,9 @@ def of_unreached(facts: Facts) -> Iterator[Finding]:
         if node.unreached and node.tree == "ok":  # else its change says what is the matter
             head = f"other nodes do not reach {node.name}, and cannot mount what it has mounted"
             yield Finding(Verdict.ACTION, head, lines=(("why", node.unreached), ("do", node.do or "")))
+    for cut in facts.o2cb.cut_links if facts.o2cb else ():
+        head, why, do = about_cut(cut.name, cut.link, cut.address)
+        yield Finding(Verdict.ACTION, head, cut.seconds, (("why", why), ("do", do)))
 
 
 def of_nodes(facts: Facts) -> Iterator[Finding]:
@@ -130,7 +134,7 @@ def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
         return f"its START waits for {waiting}"
     if any(member.number == node.number for member in group.members):
         return f"{node.name} is a live member there; its change waits until it has unmounted"
-    return f"{fs[:8]} is {group.state}"
+    return f"{facts.short(fs)} is {group.state}"
 
 
 def _then(facts: Facts, node: TreeNode) -> str:

@@ -17,7 +17,7 @@ from typing import Final, Literal, TypeVar
 
 from pydantic import ConfigDict, Field, ValidationError
 
-from libo2cb.status.schema_dlm import PosixLocks, RefusedJoin
+from libo2cb.status.schema_dlm import Admission, CutLink, ForgottenCondition, PosixLocks, RefusedJoin
 from libo2cb.status.schema_groups import (
     Change,
     Condition,
@@ -35,11 +35,14 @@ from libo2cb.status.schema_parts import Part, Seconds, Text
 
 __all__ = [
     "SCHEMA",
+    "Admission",
     "Change",
     "Condition",
+    "CutLink",
     "EngineState",
     "FenceTest",
     "Fencing",
+    "ForgottenCondition",
     "Group",
     "Holder",
     "Identity",
@@ -249,6 +252,7 @@ class O2cbReport(_Report):
         nodes: all that are wanted or stand, by number.
         requests: lock requests that wait, oldest first.
         staying: why it would not end now if asked to (law 15); None when it would.
+        cut_links: with the driver dlm, the members that the kernel cannot reach.
     """
 
     daemon: Literal["o2cb_controld"] = "o2cb_controld"
@@ -256,6 +260,7 @@ class O2cbReport(_Report):
     nodes: tuple[TreeNode, ...] = ()
     requests: tuple[LockRequest, ...] = ()
     staying: Text | None = None
+    cut_links: tuple[CutLink, ...] = ()
 
 
 class Ocfs2Report(_Report):
@@ -272,6 +277,7 @@ class Ocfs2Report(_Report):
         unfenced: lives in no group's list that block the first mount after a cluster start.
         last_death: the last recovered death.
         live_regions: heartbeat regions standing in this node's kernel; with the driver dlm, lockspaces.
+        admissions: with the driver dlm, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: of each lockspace that has any.
     """
@@ -286,6 +292,7 @@ class Ocfs2Report(_Report):
     unfenced: tuple[Lost, ...] = ()
     last_death: LastDeath | None = None
     live_regions: int = 0
+    admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()
 

@@ -10,6 +10,7 @@ class RefusedJoin(Part):
         lockspace: its name; of an OCFS2 volume the UUID.
         errno: what the program's system call failed with.
         why: the reason.
+        do: what to do about it; None where another try will do.
         ago: seconds.
         at: UTC text.
     """
@@ -17,6 +18,7 @@ class RefusedJoin(Part):
     lockspace: Text
     errno: int
     why: Text
+    do: Text | None = None
     ago: Seconds
     at: Text
 
@@ -35,3 +37,49 @@ class PosixLocks(Part):
     held: int = 0
     waiting: int = 0
     files: int = 0
+
+
+class Admission(Part):
+    """A MOUNT that waits outside of the kernel until its join would go through.
+
+    Attributes:
+        fs: UUID.
+        why: what it waits for, as it follows "waits for".
+        do: what an operator can do; None when it goes on by itself.
+        gives_up: seconds until it is answered 110.
+    """
+
+    fs: Text
+    why: Text
+    do: Text | None = None
+    gives_up: Seconds
+
+
+class ForgottenCondition(Part):
+    """The condition *forgotten* of a START: the kernel's entries of lost members are gone, or were made anew.
+
+    Attributes:
+        ok: whether it holds.
+        why: what it waits for, or None.
+    """
+
+    ok: bool
+    why: Text | None = None
+
+
+class CutLink(Part):
+    """A member that the engine reaches, but not over the network link that the DLM uses.
+
+    Attributes:
+        name: node name.
+        number: node number.
+        link: the engine's number of that link.
+        address: the node's on it.
+        seconds: since it was noticed.
+    """
+
+    name: Text
+    number: int
+    link: int
+    address: Text
+    seconds: Seconds

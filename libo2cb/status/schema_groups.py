@@ -2,6 +2,7 @@
 
 from typing import Literal
 
+from libo2cb.status.schema_dlm import ForgottenCondition
 from libo2cb.status.schema_parts import Part, Seconds, Text
 
 
@@ -156,7 +157,7 @@ class Group(Part):
     """One filesystem's group.
 
     Attributes:
-        fs: UUID.
+        fs: UUID; with the driver dlm the name of any lockspace.
         label: the volume's label; empty when it has none or nobody here could read it.
         device: the device here, if mounted or joining here.
         here: whether this node is a member, joins, or leaves.
@@ -173,6 +174,7 @@ class Group(Part):
         queue: joiners, in their order.
         links: numbers of the nodes that are linked here.
         note: a fact worth a line beside the state ("n3 never had it mounted").
+        forgotten: with the driver dlm, one more condition of the next START; None while running.
     """
 
     fs: Text
@@ -191,6 +193,7 @@ class Group(Part):
     queue: tuple[Joiner, ...] = ()
     links: tuple[int, ...] = ()
     note: Text | None = None
+    forgotten: ForgottenCondition | None = None
 
 
 class PeerDaemon(Part):

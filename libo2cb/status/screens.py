@@ -7,8 +7,10 @@ list of lines without line ends; `paint` adds colour for a terminal that wants i
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
+from libo2cb.status import screens_dlm
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.human import clean, columns, counted, names, short, since, took, until
+from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings
 from protocol.client import MOUNT_SERVICE
@@ -21,7 +23,7 @@ _COLOURS = {
     Verdict.STOPPED: "1;31",
     Verdict.FROZEN: "1;31",
 }
-_BOLD = ("NODE ", "FILESYSTEM ", "REGION ", "DEVICE ")
+_BOLD = ("NODE ", "FILESYSTEM ", "LOCKSPACE ", "REGION ", "DEVICE ")
 
 
 def status(facts: Facts) -> list[str]:
@@ -34,10 +36,10 @@ def status(facts: Facts) -> list[str]:
     if found and facts.ocfs2:
         lines.append(_summary(facts))
     lines += _nodes(facts)
-    lines += _filesystems(facts)
+    lines += _lockspaces(facts) if facts.dlm else _filesystems(facts)
     lines += _foot(facts)
     if facts.kernel is not None:
-        lines += _kernel(facts.kernel)
+        lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")
     return lines
 
 
@@ -62,15 +64,17 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
     lines = [f"{fs}: {refs} refs"] if isinstance(refs, int) else [f"{fs}: ? refs", f"  {clean(refs)}"]
     found = findings(facts)
     lines += [f"  {silent.daemon} does not answer: {clean(silent.why)}" for silent in facts.silent]
+    lines += [f"  {line}" for line in screens_dlm.refused_joins(facts, fs)]
     if group is None:
+        region = "lockspace" if facts.dlm else "region"
         lines += ["  no node here holds it"] if facts.ocfs2 else []
         if facts.kernel:
             linked = dict(facts.kernel.regions).get(fs)
             lines += _unreadable(facts.kernel)
             if linked is not None:
-                lines.append(f"  region in the kernel, links: {names(linked)}")
+                lines.append(f"  {region} in the kernel, links: {names(linked)}")
             elif not facts.kernel.trouble:
-                lines.append("  no region")
+                lines.append(f"  no {region}")
         return lines
     lines += [line for finding in found if finding.group == group.fs for line in _finding(finding)]
     rows = [
@@ -81,6 +85,8 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
         ["  holders", ", ".join(_holder(h.service, h.pid, h.program) for h in group.holders) or "-"],
         ["  waiting", ", ".join(f"{j.name} {since(j.seconds)}" for j in group.queue) or "-"],
     ]
+    if facts.dlm:
+        rows += [["  owner", facts.use(group).owner], ["  locks", screens_dlm.locks(facts, group)]]
     return lines + columns(rows)
 
 
@@ -138,6 +144,8 @@ def _joiner(facts: Facts, fs: str) -> tuple[str, float | None]:
     if report is None:
         why = next((silent.why for silent in facts.silent if silent.daemon == "ocfs2_controld"), "no reason known")
         return f"ocfs2_controld, which gives no report: {clean(why)}", None
+    if admission := next((each for each in report.admissions if each.fs == fs), None):
+        return clean(admission.why), admission.gives_up
     if group:
         mine = next((joiner for joiner in group.queue if joiner.number == report.local), None)
         if mine:
@@ -182,7 +190,9 @@ def _summary(facts: Facts) -> str:
     if report and not facts.classic:
         parts.append("quorate" if report.engine.quorate else "no quorum")
     if facts.ocfs2:
-        parts.append(counted(len(facts.groups), "filesystem"))
+        others = sum(not is_volume(group.fs) for group in facts.groups) if facts.dlm else 0
+        parts.append(counted(len(facts.groups) - others, "filesystem"))
+        parts += [counted(others, "other lockspace")] if others else []
         parts.append(f"fencing: {_fencing(facts.ocfs2)}")
     elif facts.classic:
         parts.append("classic driver: nodes by configuration, who is alive by heartbeat on disk")
@@ -214,6 +224,7 @@ def _change(facts: Facts, group: Group) -> str:
         f"ring {'WAIT' if 'ring' in failing else 'OK'}",
         f"quorum {clean(votes) + ' ' if votes else ''}{'WAIT' if 'quorum' in failing else 'OK'}",
         fencing,
+        *([f"forgotten {'OK' if group.forgotten.ok else 'WAIT'}"] if group.forgotten else []),
         *(["locks WAIT"] if "locks" in failing else []),
         "start " + _answers(change.start, change.start_owing),
         "finish " + ("OK" if change.finished else "-"),
@@ -307,10 +318,20 @@ def _filesystems(facts: Facts) -> list[str]:
     return columns(rows)
 
 
+def _lockspaces(facts: Facts) -> list[str]:
+    rows = [["LOCKSPACE", "OWNER", "UUID", "STATE", "MEMBERS", "LOCKS", "MOUNTED HERE"]]
+    for group in facts.groups:
+        use = facts.use(group)
+        name, uuid = (group.label or "-", group.fs[:8]) if is_volume(group.fs) else (group.fs, "-")
+        locks = screens_dlm.locks(facts, group)
+        rows.append([name, use.owner, uuid, group.state, names(_members(group)), locks, names(use.mount_points)])
+    return [*(columns(rows) if facts.groups else ()), *screens_dlm.refused_joins(facts)]
+
+
 def _foot(facts: Facts) -> list[str]:
     lines = []
     if facts.ocfs2:
-        line = f"live regions: {facts.ocfs2.live_regions}"
+        line = f"{'lockspaces here' if facts.dlm else 'live regions'}: {facts.ocfs2.live_regions}"
         if death := facts.ocfs2.last_death:
             line += f"     last death: {clean(death.node)}, {since(death.ago)} ago,"
             line += f" group stopped for {took(death.stopped_for)}"
@@ -331,7 +352,7 @@ def _unreadable(view: KernelView) -> list[str]:
     return [f"  not readable: {clean(trouble)}" for trouble in view.trouble]
 
 
-def _kernel(view: KernelView) -> list[str]:
+def _kernel(view: KernelView, region: str) -> list[str]:
     """What stands without the daemons' word."""
     lines = [f"kernel tree: {f'cluster {names(view.clusters)}' if view.clusters else 'no cluster'}"]
     lines += _unreadable(view)
@@ -342,7 +363,7 @@ def _kernel(view: KernelView) -> list[str]:
         ]
         lines += columns(rows)
     if view.regions:
-        lines += columns([["REGION", "LINKS"], *([fs, names(linked)] for fs, linked in view.regions)])
+        lines += columns([[region, "LINKS"], *([fs, names(linked)] for fs, linked in view.regions)])
     if view.mounts:
         lines += columns([["DEVICE", "MOUNTED ON"], *(list(mount) for mount in view.mounts)])
     else:

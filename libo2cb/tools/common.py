@@ -16,7 +16,6 @@ from libo2cb.config import Config, find_config, load
 from libo2cb.errors import NotThere, O2cbError
 from libo2cb.kernel.dlm.calls import CLUSTER, Calls, DlmFs
 from libo2cb.kernel.dlm.node_tree import LABELS, DlmTree
-from libo2cb.kernel.dlm.real import RealDlm
 from libo2cb.kernel.mounts import MountTable
 from libo2cb.kernel.superblock import Superblock, relabel_command, relabel_offline_command
 from libo2cb.kernel.tree import TreeKernel
@@ -236,12 +235,8 @@ def dlm_fs(config: Config) -> DlmFs:
     Raises:
         Failure: the sandbox home is not there.
     """
-    home = sandbox_home(config)
-    if home is None:
-        return RealDlm()
-    from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (a real mount does not wait for its import)
-
-    return SandboxDlm(home)
+    sandbox_home(config)
+    return choose.choose_dlm(config)
 
 
 def kernel_view(config: Config) -> KernelView:

@@ -18,6 +18,7 @@ from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common, watch
 from libo2cb.tools.common import Failure
+from libo2cb.tools.lockspaces import with_uses
 from libo2cb.tools.salvage import without_mistakes
 
 
@@ -68,8 +69,12 @@ def _facts(option: str | None) -> Callable[[], Facts]:
         if left is None and not error.path.exists():
             raise
         mistakes = tuple(str(error).splitlines())
-        return lambda: replace(common.facts(left, common.REPORT_TIMEOUT) if left else Facts(), mistakes=mistakes)
-    return lambda: common.facts(config, common.REPORT_TIMEOUT)
+        return lambda: replace(_ask(left) if left else Facts(), mistakes=mistakes)
+    return lambda: _ask(config)
+
+
+def _ask(config: Config) -> Facts:
+    return with_uses(config, common.facts(config, common.REPORT_TIMEOUT))
 
 
 def _everything(ask: Callable[[], Facts]) -> watch.Picture:
@@ -78,7 +83,7 @@ def _everything(ask: Callable[[], Facts]) -> watch.Picture:
 
 
 def _filesystem(config: Config, fs: str) -> watch.Picture:
-    facts = common.facts(config, common.REPORT_TIMEOUT)
+    facts = _ask(config)
     ours = tuple(f for f in findings(facts) if f.group == fs or f.verdict is Verdict.SILENT)
     return screens.filesystem(facts, fs, _references(config, fs)), exit_code(ours)
 
@@ -95,7 +100,7 @@ def document(facts: Facts) -> str:
     """The facts of `-I` for programs: one JSON object.
 
     Its keys: schema (as the reports'), verdict, exit, findings, silent, and as "o2cb", "ocfs2" and "kernel" the
-    reports and what stands by itself, each null when there is none.
+    reports and what stands by itself, each null when there is none; with the driver dlm also "lockspaces".
     """
     found = findings(facts)
     verdict = min((f.verdict for f in found), key=SEVERITY.index, default=Verdict.OK)
@@ -110,6 +115,7 @@ def document(facts: Facts) -> str:
             "o2cb": json.loads(dump(facts.o2cb)) if facts.o2cb else None,
             "ocfs2": json.loads(dump(facts.ocfs2)) if facts.ocfs2 else None,
             "kernel": asdict(facts.kernel) if facts.kernel else None,
+            **({"lockspaces": [asdict(use) for use in facts.lockspaces]} if facts.dlm else {}),
         }
     )
 

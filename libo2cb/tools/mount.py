@@ -40,6 +40,7 @@ from libo2cb.kernel.mounts import NoDevice, SandboxMounts, identify
 from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.kernel.verbose import Scope, told
 from libo2cb.status.human import clean
+from libo2cb.status.schema import Admission, Wait
 from libo2cb.tools import common, helper, mount_dlm, mount_options
 from libo2cb.tools.common import Failure
 from libo2cb.tools.helper import Interrupted
@@ -251,7 +252,8 @@ def _refusal(name: str, directory: str, refusal: DaemonRefused, waiting: Waiting
     """What happened, in the daemon's words, and what to do, where status knew it."""
     sentence = f"{name} was not mounted on {directory}: {refusal.said} ({errno_words(refusal.status)})"
     report = waiting.last.ocfs2 if waiting.last else None
-    do = next((wait.do for wait in (report.waits if report else ()) if wait.fs == fs and wait.do), None)
+    waits: tuple[Wait | Admission, ...] = (*report.waits, *report.admissions) if report else ()
+    do = next((wait.do for wait in waits if wait.fs == fs and wait.do), None)
     return f"{sentence}; {do}" if do else sentence
 
 

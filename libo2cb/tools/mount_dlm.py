@@ -93,7 +93,7 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
     volume, report = failed.volume, facts.ocfs2
     for refused in report.refused_joins if report else ():
         if (refused.lockspace, refused.errno) == (volume.uuid, failed.errno) and refused.ago <= failed.seconds:
-            return f"ocfs2_controld refused the join: {refused.why}", "mount again when ocfs2_hb_ctl -I says OK"
+            return f"ocfs2_controld refused the join: {refused.why}", refused.do or "mount again"
     if failed.errno == errno.EINVAL and (full := _no_slot(failed, facts)):
         return full
     tools = "fsck.ocfs2, tunefs.ocfs2 or mkfs.ocfs2"

@@ -90,6 +90,9 @@ cs_error_t corosync_cfg_kill_node(corosync_cfg_handle_t, unsigned int, const cha
 typedef struct { int address_length; char address[28]; } corosync_cfg_node_address_t;
 cs_error_t corosync_cfg_get_node_addrs(corosync_cfg_handle_t, unsigned int, size_t, int *,
     corosync_cfg_node_address_t *);
+struct cfg_link { uint8_t enabled, connected, dynamic; unsigned int mtu; char from[256]; char to[256]; };
+struct cfg_node_status { int version; unsigned int nodeid; uint8_t flags[6]; struct cfg_link links[8]; };
+cs_error_t corosync_cfg_node_status_get(corosync_cfg_handle_t, unsigned int, int, struct cfg_node_status *);
 """
 
 

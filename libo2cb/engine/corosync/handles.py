@@ -319,6 +319,12 @@ class Cfg(Handle[Shutdown]):
             raise CorosyncError("corosync_cfg_get_node_addrs", error)
         return tuple(filter(None, map(_address, found[0 : min(count[0], LINKS)])))
 
+    def links(self, node: int) -> tuple[tuple[int, str, bool], ...]:
+        """Each link to a node: its number, the node's address, and whether it is up. Raises CorosyncError."""
+        status = FFI.new("struct cfg_node_status *")
+        insist(self._library, "corosync_cfg_node_status_get", self._number, node, MODEL_V1, status)
+        return tuple((n, _text(FFI.string(x.to)), bool(x.connected)) for n, x in enumerate(status.links) if x.enabled)
+
 
 def _address(said: Any) -> str:
     """The text of a socket address; empty when it is of neither kind."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Final, TypeVar
 
-from libo2cb.engine.corosync import nodelist
+from libo2cb.engine.corosync import cuts, nodelist
 from libo2cb.engine.corosync.answer import answer
 from libo2cb.engine.corosync.assembler import QuorumNews
 from libo2cb.engine.corosync.errors import ENDED, CorosyncError, NoQuorumProvider
@@ -18,9 +18,10 @@ from libo2cb.engine.corosync.process import ProcessEnd, shows_the_end
 from libo2cb.engine.corosync.resolver import Resolver, has_address
 from libo2cb.engine.corosync.said import SHUTDOWN_REQUEST, KeyChanged, NodeList, Quorate, Shutdown
 from libo2cb.engine.corosync.session import Connection, Connector, Hear, Source
-from libo2cb.engine.port import Configured, EngineDown, EngineUp, MembershipEvent, ShutdownAsked
+from libo2cb.engine.port import Configured, Cut, EngineDown, EngineUp, MembershipEvent, ShutdownAsked
 
 H = TypeVar("H", Quorum, Cmap, Cfg)
+T = TypeVar("T")
 
 MANY: Final = 100_000
 """More changes of keys than one reload makes."""
@@ -45,6 +46,7 @@ class CorosyncMembership:
         libraries()
         self._resolver = Resolver(enter)
         self._questions = count(1)
+        self._of_cuts: Callable[[frozenset[Cut]], None] | None = None
         self._link: _MembershipLink | None = None
         self._session: Connector[MembershipEvent] = Connector(
             f"corosync for {listener}", self._make_link, EngineDown, enter
@@ -53,6 +55,10 @@ class CorosyncMembership:
     async def start(self, sink: Callable[[MembershipEvent], None]) -> None:
         """Begin to deliver events to sink, from the running loop."""
         await self._session.start(sink)
+
+    def watch_cuts(self, sink: Callable[[frozenset[Cut]], None]) -> None:
+        """Have sink told all present cuts after each look. With one link nothing is looked at."""
+        self._of_cuts = sink
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
         """Answer a ShutdownAsked. A late answer does nothing. corosync has no word for the reason."""
@@ -73,6 +79,7 @@ class CorosyncMembership:
 
     def _make_link(self) -> "_MembershipLink":
         self._link = _MembershipLink(self._session, self._resolver, self._questions)
+        self._link.of_cuts = self._of_cuts
         return self._link
 
 
@@ -95,6 +102,8 @@ class _MembershipLink(Connection):
         self._attached = False
         self._unread = False
         self._timer: asyncio.TimerHandle | None = None
+        self._watch: asyncio.Task[None] | None = None
+        self.of_cuts: Callable[[frozenset[Cut]], None] | None = None
 
     # on the worker
 
@@ -153,6 +162,7 @@ class _MembershipLink(Connection):
         self._attached = True
         now = self._configuration
         self._session.tell(EngineUp(now.cluster, self._local, *now.told))
+        self._watch_cuts()
         self._ask_again()
 
     def detached(self) -> None:
@@ -160,6 +170,7 @@ class _MembershipLink(Connection):
         self._attached = False
         self._question = None
         self._ask_later(None)
+        self._watch_cuts()
 
     async def drained(self, patience: float) -> None:
         """Nothing is sent here."""
@@ -225,6 +236,7 @@ class _MembershipLink(Connection):
         before, self._configuration = self._configuration, now
         if now.told != before.told:
             self._session.tell(Configured(*now.told))
+        self._watch_cuts()
         self._ask_again()
 
     def _as_before(self, error: CorosyncError) -> Configuration:
@@ -253,11 +265,26 @@ class _MembershipLink(Connection):
         self._session.pause(self._cfg)
         self._reread()
 
-    def _call_cfg(self, function: Callable[[], None]) -> None:
-        self._session.pause(self._cfg)
-        self._session.worker.call(function).add_done_callback(self._have_called)
+    def _watch_cuts(self) -> None:
+        """Begin or end the watch: a reload can add a link, or take one away."""
+        wanted = self._attached and self._configuration.redundant
+        if wanted and self._watch is None and self.of_cuts is not None:
+            self._watch = asyncio.create_task(cuts.watch(self._look_for_cuts, self.of_cuts), name="cuts")
+        elif not wanted and self._watch is not None:
+            self._watch.cancel()
+            self._watch = None
 
-    def _have_called(self, call: "asyncio.Future[None]") -> None:
+    def _look_for_cuts(self) -> "asyncio.Future[frozenset[Cut]]":
+        peers = [node for node in self._configuration.nodes if node.number not in {0, self._local}]
+        return self._call_cfg(lambda: cuts.find(self._cfg, peers))
+
+    def _call_cfg(self, function: Callable[[], T]) -> "asyncio.Future[T]":
+        self._session.pause(self._cfg)
+        call = self._session.worker.call(function)
+        call.add_done_callback(self._have_called)
+        return call
+
+    def _have_called(self, call: "asyncio.Future[T]") -> None:
         if not call.cancelled():
             call.exception()  # best effort: that corosync is away shows on the descriptor
         if self._attached:

@@ -40,6 +40,7 @@ class Configuration:
         unresolved: host names that stand in the way of a node's address. They are worth asking for again.
         votes: how they are counted.
         renumbered: see EngineUp.
+        redundant: there is more than one link.
     """
 
     cluster: str
@@ -49,6 +50,7 @@ class Configuration:
     unresolved: frozenset[str] = frozenset()
     votes: Votes = ONE_EACH
     renumbered: int = 0
+    redundant: bool = False
 
     @property
     def told(self) -> tuple[tuple[ConfiguredNode, ...], bool, tuple[str, ...], Votes, int]:
@@ -129,6 +131,7 @@ def read(
         unresolved=frozenset(unresolved),
         votes=votes.votes(keys),
         renumbered=renumbered,
+        redundant=any(len(entry.addresses) > 1 for entry in entries.values()),
     )
 
 

@@ -1,0 +1,71 @@
+"""Whose a lockspace is, and its locks in short. Pure."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+_LOCK: Final = re.compile(rb"[0-9a-f]+ -?\d+ [0-9a-f]+ \d+ \d+ [0-9a-f]+ (?P<flags>[0-9a-f]+) (?P<status>[123]) ")
+"""A line of LOCKSPACE_locks in debugfs. Status 1 waits, 2 is granted, 3 waits for another mode."""
+_MASTER_COPY: Final = 0x10000
+"""The flag of another node's lock, of a resource that this node masters."""
+
+
+@dataclass(frozen=True, slots=True)
+class LockCount:
+    """This node's DLM locks in one lockspace.
+
+    Attributes:
+        granted: how many it holds.
+        waiting: how many it waits for.
+        whole: False when there was no time to count all.
+    """
+
+    granted: int
+    waiting: int
+    whole: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class LockspaceUse:
+    """What this node's kernel says of a lockspace.
+
+    Attributes:
+        name: the `fs` of its group.
+        owner: see `owner`.
+        mount_points: here.
+        locks: None where they cannot be read: it does not stand here, or debugfs is closed to this user.
+    """
+
+    name: str
+    owner: str
+    mount_points: tuple[str, ...] = ()
+    locks: LockCount | None = None
+
+
+def is_volume(name: str) -> bool:
+    """Whether this is the name of an OCFS2 volume's lockspace."""
+    return re.fullmatch("[0-9A-F]{32}", name) is not None
+
+
+def owner(name: str, *, gfs2: bool = False, program: bool = False) -> str:
+    """OCFS2, GFS2, LVM, tool (fsck.ocfs2, dlm_tool, any other program) or unknown.
+
+    Args:
+        name: of the lockspace.
+        gfs2: GFS2 has it on this node.
+        program: a program has made it on this node, and no mount.
+    """
+    if gfs2:
+        return "GFS2"
+    if name.startswith("lvm_"):
+        return "LVM"
+    return "tool" if program else "OCFS2" if is_volume(name) else "unknown"
+
+
+def counted_on(count: LockCount, lines: Iterable[bytes]) -> LockCount:
+    """The count after some more lines of debugfs."""
+    locks = filter(None, map(_LOCK.match, lines))
+    ours = [lock["status"] for lock in locks if not int(lock["flags"], 16) & _MASTER_COPY]
+    granted = ours.count(b"2")
+    return LockCount(count.granted + granted, count.waiting + len(ours) - granted, count.whole)

@@ -1,0 +1,33 @@
+"""The lines of the status that only the driver dlm has. Pure."""
+
+from libo2cb.status.facts import Facts
+from libo2cb.status.human import clean, since
+from libo2cb.status.schema import Group
+from libo2cb.wording import errno_name
+
+
+def locks(facts: Facts, group: Group) -> str:
+    """A lockspace's locks in short: "312, 2 wait; POSIX 4". A plus: there was no time to count all."""
+    parts = []
+    if count := facts.use(group).locks:
+        parts.append(f"{count.granted}{'' if count.whole else '+'}{_waiting(count.waiting)}")
+    posix = next((x for x in facts.ocfs2.posix_locks if x.lockspace == group.fs), None) if facts.ocfs2 else None
+    if posix and (posix.held or posix.waiting):
+        parts.append(f"POSIX {posix.held}{_waiting(posix.waiting)}")
+    return "; ".join(parts) or "-"
+
+
+def _waiting(count: int) -> str:
+    return f", {count} {'waits' if count == 1 else 'wait'}" if count else ""
+
+
+def refused_joins(facts: Facts, only: str | None = None) -> list[str]:
+    """Why joins were refused, of all lockspaces or of one. They are past, so they are no findings."""
+    return [
+        clean(
+            f"join of {facts.fs_name(join.lockspace)} refused {since(join.ago)} ago,"
+            f" {errno_name(join.errno)}: {join.why}"
+        )
+        for join in (facts.ocfs2.refused_joins if facts.ocfs2 else ())
+        if only in {None, join.lockspace}
+    ]

@@ -1,0 +1,77 @@
+"""Asks the kernel whose each lockspace is, and counts its locks.
+
+The tool does this, and no daemon: a volume can have millions of locks, and reading them can wait in the kernel.
+"""
+
+import os
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config
+from libo2cb.kernel.mounts import parse_mountinfo
+from libo2cb.status.facts import Facts
+from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, owner
+from libo2cb.status.schema import Group
+
+COUNTING: Final = 0.5
+"""Seconds for the locks of all lockspaces together."""
+_CHUNK: Final = 1 << 16
+
+
+def with_uses(config: Config, facts: Facts) -> Facts:
+    """The facts, with what the kernel says of the lockspaces. What cannot be read is left out."""
+    if not facts.dlm:
+        return facts
+    return replace(facts, lockspaces=tuple(_of_sandbox(facts.groups) if in_sandbox(config) else uses(facts.groups)))
+
+
+def _of_sandbox(groups: Sequence[Group]) -> Iterator[LockspaceUse]:
+    """Its kernel has no locks, and hides no mount."""
+    for group in groups:
+        program = group.here and not group.mount_points and group.state not in {"joining", "leaving"}
+        yield LockspaceUse(group.fs, owner(group.fs, program=program), group.mount_points)
+
+
+def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNTING) -> Iterator[LockspaceUse]:
+    """What a real kernel says, whose /sys and /proc lie below root."""
+    gfs2 = dict(_gfs2(root))
+    counts: dict[str, LockCount] = {}
+    here = [group.fs for group in groups if group.here]
+    counter = threading.Thread(target=_count, args=(root / "sys/kernel/debug/dlm", here, seconds, counts), daemon=True)
+    counter.start()
+    counter.join(2 * seconds)
+    for group in groups:
+        name = group.fs
+        # libdlm's lockspaces have a device. So has that of a mount while tunefs.ocfs2 shares it.
+        program = not group.mount_points and os.path.lexists(root / f"sys/class/misc/dlm_{name}")
+        whose = owner(name, gfs2=name in gfs2, program=program)
+        yield LockspaceUse(name, whose, gfs2.get(name, group.mount_points), counts.get(name))
+
+
+def _gfs2(root: Path) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Lockspace and mount points of each GFS2: its directory is called CLUSTER:LOCKSPACE, and `id` is its device."""
+    for table in (root / "sys/fs/gfs2").glob("*:*"):
+        points: tuple[str, ...] = ()
+        with suppress(OSError, ValueError):
+            device = os.makedev(*map(int, (table / "id").read_text().split(":")))
+            mounts = parse_mountinfo((root / "proc/self/mountinfo").read_bytes(), ("gfs2",))
+            points = tuple(mount.mount_point for mount in mounts if mount.device.device == device)
+        yield table.name.partition(":")[2], points
+
+
+def _count(debugfs: Path, names: Sequence[str], seconds: float, counts: dict[str, LockCount]) -> None:
+    """Fill counts. Each lockspace has an equal share of the time that is left."""
+    end = time.monotonic() + seconds
+    for done, name in enumerate(names):
+        until = (now := time.monotonic()) + (end - now) / (len(names) - done)
+        with suppress(OSError), (debugfs / f"{name}_locks").open("rb") as file:
+            count = counted_on(LockCount(0, 0), file.readlines(_CHUNK))
+            while file.peek() and time.monotonic() < until:
+                count = counted_on(count, file.readlines(_CHUNK))
+            counts[name] = replace(count, whole=not file.peek())
