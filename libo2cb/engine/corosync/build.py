@@ -46,6 +46,7 @@ cs_error_t cpg_dispatch(cpg_handle_t, int);
 cs_error_t cpg_local_get(cpg_handle_t, unsigned int *);
 cs_error_t cpg_join(cpg_handle_t, const struct cpg_name *);
 cs_error_t cpg_leave(cpg_handle_t, const struct cpg_name *);
+cs_error_t cpg_membership_get(cpg_handle_t, struct cpg_name *, struct cpg_address *, int *);
 cs_error_t cpg_mcast_joined(cpg_handle_t, int, const struct iovec *, unsigned int);
 
 typedef uint64_t quorum_handle_t;

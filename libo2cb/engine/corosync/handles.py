@@ -36,6 +36,7 @@ DISPATCH_ONE_NONBLOCKING: Final = 4
 MODEL_V1: Final = 1
 DELIVER_INITIAL_TOTEM_CONF: Final = 1
 TYPE_AGREED: Final = 2
+GROUP_MEMBERS: Final = 128
 TRACK_CURRENT: Final = 1
 TRACK_CHANGES: Final = 2
 QUORUM_FREE: Final = 0
@@ -159,6 +160,12 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
         """Leave the group. The connection is of no more use then, and is to be closed."""
         insist(self._library, "cpg_leave", self._number, _group(group))
 
+    def members(self, group: bytes) -> tuple[ChannelMember, ...]:
+        """Who is in a group, which need not be this connection's. Raises CorosyncError."""
+        found, count = FFI.new("struct cpg_address[]", GROUP_MEMBERS), FFI.new("int *", GROUP_MEMBERS)
+        insist(self._library, "cpg_membership_get", self._number, _group(group), found, count)
+        return _members(found, count[0])
+
     def mcast(self, payload: bytes) -> bool:
         """Send a message to the group; False: not now. Never waits.
 
@@ -177,6 +184,12 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
         if error not in (OK, TRY_AGAIN):
             raise CorosyncError("cpg_mcast_joined", error)
         return bool(error == OK)
+
+
+def group_members(group: bytes) -> tuple[ChannelMember, ...]:
+    """Who is in a group, over a connection of its own. The members notice nothing."""
+    with Cpg.open() as cpg:
+        return cpg.members(group)
 
 
 class Quorum(Handle[NodeList | Quorate]):

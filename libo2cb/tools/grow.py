@@ -1,0 +1,177 @@
+"""`ocfs2_grow`: extend a shared logical volume, have every node refresh it, then grow the filesystem.
+
+lvextend changes the device of its own node alone. A grows the filesystem before B has refreshed: B sees the new space
+at once, and its writes there fail.
+"""
+
+import argparse
+import os
+import shutil
+import stat
+import subprocess
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from libo2cb.choose import in_sandbox
+from libo2cb.client.connection import Connection
+from libo2cb.config import Config
+from libo2cb.errors import O2cbError
+from libo2cb.kernel.mount_port import Mount
+from libo2cb.kernel.mounts import KernelMounts
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.status.human import clean
+from libo2cb.tools import common, helper
+from libo2cb.tools.common import Failure
+from protocol import client, framing, grow
+
+COMMAND: Final = "ocfs2_grow"
+USAGE: Final = f"""\
+usage: ocfs2_grow [-L SIZE | -l EXTENTS] [--config FILE] (MOUNTPOINT | DEVICE)
+       grows an OCFS2 or GFS2 filesystem on a shared logical volume; type it on one node that has it mounted
+       -L, --size, -l, --extents: as for lvextend, such as -L +10G or -l +100%FREE
+       without them: grow the filesystem to the size that the logical volume has already
+{helper.VERBOSE}"""
+_GROWERS: Final = {"ocfs2": ("tunefs.ocfs2", "ocfs2-tools"), "gfs2": ("gfs2_grow", "gfs2-utils")}
+_LOCKSPACE_BYTES: Final = 64
+_FINISH: Final = f"{COMMAND} without a size finishes the job"
+
+
+def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = common.Arguments(COMMAND)
+    size = parser.add_mutually_exclusive_group()
+    size.add_argument("-L", "--size", dest="extend", type=lambda text: f"--size={common.given(text, 'SIZE')}")
+    size.add_argument("-l", "--extents", dest="extend", type=lambda text: f"--extents={common.given(text, 'EXTENTS')}")
+    parser.add_argument("-v", dest="verbose", action="store_true")
+    parser.add_argument("--config")
+    parser.add_argument("target", metavar="MOUNTPOINT", type=lambda text: common.given(text, "MOUNTPOINT"))
+    return parser.parse_args(arguments)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command; its exit code."""
+    return helper.main(COMMAND, USAGE, _parsed, _run, argv, failed=1, interrupted=(f"interrupted; {_FINISH}", 1))
+
+
+def _run(options: argparse.Namespace) -> int:
+    config = common.configuration(options.config)
+    if in_sandbox(config):
+        raise Failure("the sandbox has no logical volumes")
+    if config.kernel.driver != "dlm":
+        raise Failure(f'kernel.driver is "{config.kernel.driver}", and shared logical volumes need "dlm"')
+    if os.geteuid():
+        raise Failure("only root may grow a volume")
+    mount = _mount_of(options.target)
+    volume, device = _logical_volume(mount)
+    lvm, grower = _program("lvm", "lvm2"), _program(*_GROWERS[mount.fstype])
+    group, name, size = _describe(lvm, device)
+    request = grow.Refresh(volume, size, _lockspace(mount, device), f"lvm_{group}"[:_LOCKSPACE_BYTES])
+    state = "nothing was grown"
+    try:
+        # Also before lvextend, which cannot be taken back under a mount: who cannot refresh says so now.
+        nodes = _refresh(config, request)
+        if options.extend:
+            _call(lvm, "lvextend", options.extend, name)
+            state = f"the logical volume is extended, the filesystem is not and can be used as before; {_FINISH}"
+            size = _describe(lvm, device)[2]
+            common.answer(f"{name}: extended from {_mib(request.size)} to {_mib(size)}")
+            nodes = _refresh(config, replace(request, size=size))
+        common.answer(f"{name}: up to date on {clean(nodes)}")
+        state = f"every node has the logical volume at {_mib(size)}; {_FINISH}"
+        if mount.fstype == "ocfs2":
+            # To the size that all have confirmed: somebody else may have extended it again meanwhile.
+            _call(grower, "-S", device, str(size // read_superblock(device).block_size))
+        else:
+            _call(grower, mount.mount_point)
+    except (Failure, O2cbError) as error:
+        raise Failure(f"{name}: {error}\n{state}") from error
+    now = os.statvfs(mount.mount_point)
+    common.answer(f"{clean(mount.mount_point)}: the filesystem has {_mib(now.f_blocks * now.f_frsize)}")
+    return 0
+
+
+def _mib(size: int) -> str:
+    return f"{size >> 20} MiB"
+
+
+def _numbers(mount: Mount) -> str:
+    return f"{os.major(mount.device.device)}:{os.minor(mount.device.device)}"
+
+
+def _mount_of(target: str) -> Mount:
+    """The mount that a mount point, a device or VG/LV names."""
+    path = next((each for each in (Path(target), Path("/dev", target)) if each.exists()), Path(target))
+    found = path.stat()
+    device = found.st_rdev if stat.S_ISBLK(found.st_mode) else found.st_dev
+    mounts = [mount for mount in KernelMounts(_GROWERS).mounts() if mount.device.device == device]
+    if not mounts:
+        raise Failure(f"{target} is no mounted OCFS2 or GFS2 filesystem: mount it, or grow it on a node that has")
+    if os.statvfs(mounts[0].mount_point).f_flag & os.ST_RDONLY:
+        raise Failure(f"{target} is mounted read-only here: grow it on a node that may write")
+    return mounts[0]
+
+
+def _logical_volume(mount: Mount) -> tuple[str, str]:
+    """Its UUID in the device mapper, and its device."""
+    mapped = Path("/sys/dev/block", _numbers(mount), "dm")
+    volume = (mapped / "uuid").read_text().strip() if mapped.is_dir() else ""
+    if not grow.VOLUME.fullmatch(volume):
+        by_hand = f"tunefs.ocfs2 -S {mount.source}" if mount.fstype == "ocfs2" else f"gfs2_grow {mount.mount_point}"
+        raise Failure(f"{mount.source} is no logical volume: enlarge it, rescan it on every node, then `{by_hand}`")
+    return volume, f"/dev/mapper/{(mapped / 'name').read_text().strip()}"
+
+
+def _lockspace(mount: Mount, device: str) -> str:
+    if mount.fstype == "ocfs2":
+        return read_superblock(device).uuid
+    tables = (
+        each.name for each in Path("/sys/fs/gfs2").iterdir() if (each / "id").read_text().strip() == _numbers(mount)
+    )
+    return next(tables, "").partition(":")[2]
+
+
+def _program(name: str, package: str) -> str:
+    found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
+    if found is None:
+        raise Failure(f"there is no {name} on this node: install {package}")
+    return found
+
+
+def _call(*command: str) -> str:
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (no shell)
+    if done.returncode:
+        said = " ".join(os.fsdecode(done.stderr or done.stdout).split()) or f"exit code {done.returncode}"
+        raise Failure(f"`{Path(command[0]).name} {' '.join(command[1:])}` failed: {said}")
+    return os.fsdecode(done.stdout)
+
+
+def _describe(lvm: str, device: str) -> tuple[str, str, int]:
+    """Volume group, VG/LV and bytes, as the metadata on the disk has them."""
+    form = ("--reportformat=basic", "--noheadings", "--nosuffix", "--units=b", "--separator= ")
+    said = _call(lvm, "lvs", *form, "--options=vg_name,lv_full_name,lv_size", device)
+    match said.split():
+        case [*_, group, name, size] if size.isdecimal():
+            return group, name, int(size)
+    raise Failure(f'lvs does not tell the size of {device}, but says "{said.strip()}"')
+
+
+def _refresh(config: Config, request: grow.Refresh) -> str:
+    """Have all nodes refresh; their names."""
+
+    def waiting(seconds: float) -> None:
+        common.say(COMMAND, f"waiting for lvchange --refresh on all nodes, {seconds:.0f} of {grow.SECONDS} s")
+
+    with Connection(str(config.sockets.run / grow.SOCKET)) as connection:
+        connection.send(framing.encode(grow.text(request)))
+        answer = connection.wait("REFRESH", grow.SECONDS + common.REPORT_TIMEOUT, waiting, config.status.waiting)
+    if not isinstance(answer, client.Status):
+        raise Failure(f"ocfs2_controld answered {answer.word} where STATUS was due")
+    if answer.code:
+        raise Failure(answer.text)
+    return answer.text
+
+
+if __name__ == "__main__":
+    sys.exit(main())

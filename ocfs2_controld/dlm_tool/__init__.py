@@ -1,0 +1,1 @@
+"""The answers to dlm_tool, and to whoever else uses libdlmcontrol."""

@@ -1,0 +1,48 @@
+"""Refreshing a logical volume on this node. It may wait without limit: for a thread."""
+
+import contextlib
+import os
+import subprocess
+from pathlib import Path
+from typing import Final
+
+from libo2cb.wording import os_words
+from protocol.grow import Refresh
+
+BLOCK: Final = Path("/sys/block")
+_SECTOR: Final = 512
+# Through the shell, since the daemon stands still until the exec: see fence_command.
+_REFRESH: Final = ("/bin/sh", "-c", 'PATH="$PATH:/usr/sbin:/sbin"; exec lvm lvchange --refresh "$1"', "sh")
+
+
+def refresh(request: Refresh, *, mounted: bool) -> str:
+    """Refresh the volume if it is active here; what is wrong, or nothing."""
+    try:
+        device = _find(request.volume)
+        if device is None:
+            return "it has the filesystem mounted, but not from this logical volume" if mounted else ""
+        name = os.fsdecode((device / "dm/name").read_bytes().rstrip(b"\n"))
+        # No time-out, and no SIGPIPE when this daemon ends: killed half-way, lvchange leaves the device suspended.
+        done = subprocess.run(  # noqa: S603 (a fixed command, on a name that this node's kernel gave)
+            (*_REFRESH, f"/dev/mapper/{name}"),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            check=False,
+            start_new_session=True,
+            restore_signals=False,
+        )
+        if done.returncode:
+            said = " ".join(os.fsdecode(done.stderr).split()) or f"exit code {done.returncode}"
+            return f"lvchange --refresh: {said}"
+        size = int((device / "size").read_bytes()) * _SECTOR
+    except OSError as error:
+        return os_words(error)
+    return "" if size >= request.size else f"after lvchange --refresh it has {size} bytes there, not {request.size}"
+
+
+def _find(volume: str) -> Path | None:
+    for device in BLOCK.glob("dm-*"):
+        with contextlib.suppress(FileNotFoundError):  # it was removed meanwhile
+            if (device / "dm/uuid").read_bytes().strip() == volume.encode():
+                return device
+    return None

@@ -1,0 +1,131 @@
+"""The records of libdlmcontrol 4.1 to 4.3, the library of dlm_tool. They are in the machine's byte order."""
+
+import struct
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import IntEnum, IntFlag
+from typing import Final, NamedTuple
+
+from protocol.framing import BadMessage, to_bytes, to_text
+
+SOCKETS: Final = ("@dlmc_query_sock", "@dlmc_sock")
+HEADER: Final = struct.Struct("=5IiII64s")
+"""Magic, version, command, option, length with the header, argument or result, flags, unused, name."""
+MAGIC: Final = 0xD13CD13C
+VERSION: Final = 0x00010001
+MOST_BODY: Final = 4096
+MOST_TEXT: Final = (1 << 20) - 1
+"""Bytes of a dump. Of a longer one the library shows nothing."""
+MOST_NODES: Final = 64
+"""In status. With more the library writes past its arrays."""
+
+_LOCKSPACE: Final = struct.Struct("=18I65s3x")
+_MEMBER: Final = struct.Struct("=II32x")
+_STATUS: Final = struct.Struct("=I4xI8xI4x")
+
+
+class ToolCommand(IntEnum):
+    """The commands that are served."""
+
+    DUMP = 1
+    PLOCKS = 2
+    LOCKSPACE = 3
+    NODE = 4
+    LOCKSPACES = 5
+    NODES = 6
+    FENCE_ACK = 12
+    STATUS = 13
+    CONFIG = 14
+
+
+class NodeSet(IntEnum):
+    """The option of NODES."""
+
+    ALL = 1
+    MEMBERS = 2
+    NEXT = 3
+
+
+class LockspaceFlag(IntFlag):
+    """What a lockspace is doing on this node."""
+
+    JOINING = 1
+    LEAVING = 2
+    STOPPED = 4
+
+
+class WaitCondition(IntEnum):
+    """What a change waits for before its members speak."""
+
+    NONE = 0
+    RING = 1
+    QUORUM = 2
+    FENCING = 3
+
+
+class StatusKind(IntEnum):
+    """What a record of STATUS is about."""
+
+    DAEMON = 1
+    NODE = 2
+    UNSEEN = 3
+
+
+class ChangeCounts(NamedTuple):
+    """A change of a lockspace's members. With `sequence` 0 there is none."""
+
+    members: int = 0
+    joined: int = 0
+    removed: int = 0
+    failed: int = 0
+    condition: int = 0
+    messages: int = 0
+    sequence: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ToolRequest:
+    """A request's header. `body` is the number of bytes that follow it."""
+
+    command: int
+    option: int = 0
+    data: int = 0
+    name: str = ""
+    body: int = 0
+
+
+def parse(header: bytes) -> ToolRequest:
+    """The request of a header.
+
+    Raises:
+        BadMessage: it is none.
+    """
+    magic, version, command, option, length, data, _, _, name = HEADER.unpack(header)
+    if magic != MAGIC or version >> 16 != VERSION >> 16:
+        raise BadMessage("it is no request of libdlmcontrol, version 1")
+    if not 0 <= length - HEADER.size <= MOST_BODY:
+        raise BadMessage(f"no request has {length} bytes")
+    return ToolRequest(command, option, data, to_text(name.partition(b"\0")[0]), length - HEADER.size)
+
+
+def reply(request: ToolRequest, result: int, body: bytes = b"") -> bytes:
+    """An answer. The result is a count, or minus an errno."""
+    length = HEADER.size + len(body)
+    return HEADER.pack(MAGIC, VERSION, request.command, 0, length, result, 0, 0, to_bytes(request.name)) + body
+
+
+def lockspace(name: str, number: int, flags: int, last: ChangeCounts, under_way: ChangeCounts) -> bytes:
+    """The record of a lockspace."""
+    return _LOCKSPACE.pack(*last, last.sequence, *under_way, under_way.sequence, flags, number, to_bytes(name)[:64])
+
+
+def member(node: int, *, alive: bool, started: bool, unfenced: bool) -> bytes:
+    """The record of a node in a lockspace."""
+    return _MEMBER.pack(node, alive | started << 1 | unfenced << 3)
+
+
+def status(kind: StatusKind, node: int, fields: Mapping[str, int | str]) -> bytes:
+    """A record of STATUS. The library takes the first key that contains the one it wants, so their order matters."""
+    pairs = (f"{key}={value if isinstance(value, str) else int(value)} " for key, value in fields.items())
+    text = "".join(pairs).encode() + b"\0"
+    return _STATUS.pack(kind, node, len(text)) + text

@@ -1,0 +1,27 @@
+"""The words for growing."""
+
+import pytest
+
+from protocol import framing, grow
+
+REQUEST = grow.Refresh("LVM-" + "a" * 64, 2**64 - 1, "f" * 64, "g" * 64)
+
+
+def test_the_longest_request_fits_a_record():
+    (text,) = framing.Decoder().feed(framing.encode(grow.text(REQUEST)))
+    assert grow.parse_request(text) == REQUEST
+
+
+@pytest.mark.parametrize(
+    "word", [grow.RefreshAsked(7, REQUEST), grow.Refreshed(1, 2, 3, ""), grow.Refreshed(1, 2, 3, "no such disk")]
+)
+def test_a_word_comes_back_and_not_in_another_version(word):
+    assert grow.parse(grow.text(word)) == word
+    with pytest.raises(framing.BadMessage):
+        grow.parse(b"2" + grow.text(word)[1:])
+
+
+@pytest.mark.parametrize("volume", ["vg/lv", "--help", "", REQUEST.volume + "-real", REQUEST.volume + "\n"])
+def test_a_peer_can_name_nothing_but_a_logical_volumes_uuid(volume):
+    with pytest.raises(framing.BadMessage, match="no UUID"):
+        grow.parse(f"1 REFRESH 1 {volume} 1 vm lvm_vg".encode())
