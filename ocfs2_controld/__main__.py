@@ -7,8 +7,9 @@ with lean():
     import os
     import sys
     import uuid
-    from collections.abc import Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from dataclasses import replace
+    from functools import partial
     from typing import Final
 
     from libo2cb import choose
@@ -27,8 +28,10 @@ with lean():
     from ocfs2_controld.devices import volumes_of
     from ocfs2_controld.dlm.hands import DlmHands
     from ocfs2_controld.dlm.presence import Presence
+    from ocfs2_controld.events import Event
     from ocfs2_controld.hands import Hands
     from ocfs2_controld.ports import Ports
+    from ocfs2_controld.sides import Side
 
 NAME: Final = "ocfs2_controld"
 NOT_NEEDED: Final = 3
@@ -82,7 +85,8 @@ def _serve(config: Config, end: LastEnd) -> int:
     try:
         if config.kernel.driver == "dlm":
             ports = _with_dlm(config, ports, logger)
-        return asyncio.run(memory.level(Daemon(config, ports, logger).run()))
+        sides = partial(_sides, config, ports, logger)
+        return asyncio.run(memory.level(Daemon(config, ports, logger, sides).run()))
     finally:
         logger.close()
 
@@ -96,6 +100,14 @@ def _with_dlm(config: Config, ports: Ports, logger: Logger) -> Ports:
     presence = Presence(lockspaces, ports.locks, logger.write)
     hands = DlmHands(ports.hands.kernel, lockspaces, DlmNodes(fs), config.cluster.port, presence.pause)
     return replace(ports, hands=hands, dlm=presence)
+
+
+def _sides(config: Config, _ports: Ports, logger: Logger, _tell: Callable[[Event], None]) -> Iterator[Side]:
+    """Each is imported only where the configuration has a use for it."""
+    if config.kernel.driver == "dlm" and not choose.in_sandbox(config):
+        from ocfs2_controld.plocks.side import CHANNEL, PlockSide  # noqa: PLC0415
+
+        yield PlockSide(choose.channel(config, CHANNEL), config.sockets.run, logger.origin.boot, logger.write)
 
 
 if __name__ == "__main__":

@@ -30,7 +30,7 @@ from ocfs2_controld.neighbour import Neighbour
 from ocfs2_controld.ports import Ports, settings
 from ocfs2_controld.questions import Questions
 from ocfs2_controld.sessions import REPLACED
-from ocfs2_controld.sides import Side
+from ocfs2_controld.sides import MakeSides
 from ocfs2_controld.voice import Voice
 
 
@@ -41,9 +41,10 @@ class Daemon(Shell[told.Event, Deed]):
         config: the configuration.
         ports: what it works with.
         logger: its log; its origin names boot and incarnation.
+        sides: makes what runs beside the mind, given the way to tell the mind something.
     """
 
-    def __init__(self, config: Config, ports: Ports, logger: Logger) -> None:
+    def __init__(self, config: Config, ports: Ports, logger: Logger, sides: MakeSides = lambda _: ()) -> None:
         super().__init__(config.kernel.driver, logger, told.Tick())
         self._ports = ports
         self._state = begin(settings(config, logger))
@@ -78,8 +79,7 @@ class Daemon(Shell[told.Event, Deed]):
             self._manager,
         )
         self._doing = Doing(ports, parts, logger, self._result, self.end)
-        self._sides: list[Side] = []
-        self._questions.sides = self._sides
+        self._sides = self._questions.sides = tuple(sides(self.tell))
 
     # Its life.
 

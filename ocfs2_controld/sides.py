@@ -1,7 +1,9 @@
 """What runs beside the mind: it reads the mind's state, and changes nothing in it."""
 
-from typing import Protocol
+from collections.abc import Callable, Iterable
+from typing import Protocol, TypeAlias
 
+from ocfs2_controld.events import Event
 from ocfs2_controld.state import State
 
 
@@ -20,3 +22,6 @@ class Side(Protocol):
 
     async def close(self) -> None:
         """End, and leave standing what a successor needs. Also called where `start` failed, or was not reached."""
+
+
+MakeSides: TypeAlias = Callable[[Callable[[Event], None]], Iterable[Side]]
