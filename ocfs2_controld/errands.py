@@ -18,7 +18,7 @@ from ocfs2_controld import fence_command
 from ocfs2_controld.actions import RunFence
 from ocfs2_controld.devices import Volumes
 from ocfs2_controld.events import DeviceAnswer, FenceDone, KernelFound
-from ocfs2_controld.hands import Hands
+from ocfs2_controld.hands import KernelHands
 from ocfs2_controld.holders import tools_at_work
 from protocol.frozen import FrozenMap
 
@@ -55,7 +55,7 @@ class Errands:
         self._begin(self._check_device(fs, path, device))
 
     def fence(self, fence: RunFence) -> None:
-        """Run the fence command."""
+        """Run the fence command, or the agents."""
         self._begin(self._fence(fence))
 
     def leave(self, channel: ChannelPort) -> None:
@@ -87,9 +87,8 @@ class Errands:
         self._tell(answer)
 
     async def _fence(self, fence: RunFence) -> None:
-        command, timeout = self._fencing.command, self._fencing.timeout
         try:
-            outcome = await in_thread(lambda: fence_command.run(command, fence, timeout), f"fence {fence.name}")
+            outcome = await in_thread(lambda: fence_command.as_configured(self._fencing, fence), f"fence {fence.name}")
         except OSError as error:
             outcome = fence_command.FenceResult(None, "", 0.0, f"the fence command cannot be run: {error}")
         self._logger.write(
@@ -118,14 +117,14 @@ class Errands:
             await asyncio.sleep(POWER_OFF_SECONDS)
 
 
-async def found(worker: Worker, hands: Hands, volumes: Volumes, refs: RegionRefs) -> KernelFound:
+async def found(worker: Worker, hands: KernelHands, volumes: Volumes, refs: RegionRefs) -> KernelFound:
     """What an earlier run has left in the kernel, and who uses it.
 
     Raises:
         O2cbError, OSError: it cannot be read. It is not to be taken for nothing.
     """
     regions = await worker.do(hands.found)
-    if not regions.regions:
+    if not regions.regions and not regions.lockspaces:
         return regions
     sources = await worker.do(volumes.sources)
     held = await worker.do(lambda: {fs: refs.count(fs) for fs in regions.regions})

@@ -14,6 +14,7 @@ from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
+from libo2cb.fence.two_nodes import survivor
 from ocfs2_controld.actions import RunFence
 from ocfs2_controld.events import FenceDone
 from ocfs2_controld.state import Fence, FencePhase, FencingKind, State, Step
@@ -127,7 +128,25 @@ def due_at(state: State, life: Life, now: float) -> float:
         due = max(due, state.engine.appeared.get(life.node, now) + state.settings.grace_seconds)
     if life.unknown and state.engine.quorate_since is not None:
         due = max(due, state.engine.quorate_since + state.settings.join_delay_seconds)
-    return due
+    return max(due, _after_delay(state, life, now))
+
+
+def _after_delay(state: State, life: Life, now: float) -> float:
+    """When the survivor's head start is over; now for every other node.
+
+    The cable between A and B goes. With two_node each has quorum and switches the other off, and both are off. So B
+    waits. If A lives, B is off before the wait ends. It counts from when A may begin, so it follows the join delay.
+    """
+    engine, settings = state.engine, state.settings
+    if not (settings.fence_delay_seconds and engine.two_node) or life.node in engine.members:
+        return now
+    if life.node != survivor({n.number: n.name for n in engine.nodes}, settings.survivor):
+        return now
+    fence = state.fences.get(life)
+    begins = max(now if fence is None else fence.since, engine.gone_at.get(life.node, 0.0))
+    if life.unknown and engine.quorate_since is not None:
+        begins = max(begins, engine.quorate_since + settings.join_delay_seconds)
+    return begins + settings.fence_delay_seconds
 
 
 def settle(s: Step) -> None:
@@ -162,12 +181,17 @@ def _elsewhere(state: State, life: Life) -> bool:
     return by not in (NOBODY, state.member)
 
 
+def _spared(state: State, life: Life) -> bool:
+    """B has never been seen by A's daemon because it runs dlm_controld. It is well, and A may join nothing anyway."""
+    return life.unknown and state.barred is not None
+
+
 def _follow(s: Step, life: Life, fence: Fence, asked: tuple[Life, ...]) -> None:
     """What is said of one fencing, until all have heard it; and the look just before the device acts."""
     state = s.state
     heard = state.table is not None and state.table.begun.get(life) == state.member
     match fence.phase:
-        case FencePhase.ANNOUNCED if heard and state.good:
+        case FencePhase.ANNOUNCED if heard and state.good and not _spared(state, life):
             due = due_at(state, life, s.now)
             if due <= s.now and life.node not in _busy(s, besides=life):
                 _prod(s, life, Prod.HEARD)
@@ -196,7 +220,7 @@ def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
     busy = _busy(s)
     # Known lives first: a node that was seen off has no unknown life either.
     for life in sorted(asked, key=lambda x: (x.unknown, x)):
-        if _elsewhere(s.state, life):
+        if _elsewhere(s.state, life) or _spared(s.state, life):
             continue
         due = due_at(s.state, life, s.now)
         is_new = life not in s.state.fences

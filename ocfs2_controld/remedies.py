@@ -3,6 +3,7 @@
 from typing import Final
 
 from libo2cb.engine.advice import for_quorum
+from ocfs2_controld.dlm.forgetting import unforgotten
 from ocfs2_controld.explain import named, unfenced, unheard
 from ocfs2_controld.state import FencePhase, FencingKind, State
 from protocol.identity import Life, NodeIdentity
@@ -36,6 +37,8 @@ def for_fence(state: State, life: Life) -> str:
     """While a lost life is not fenced."""
     if not state.good:
         return for_engine(state)
+    if life.unknown and state.barred is not None:
+        return ""  # it may be well, under another lock manager's daemon
     fence = state.fences.get(life)
     failed = fence is not None and fence.phase is FencePhase.FAILED
     if failed or state.settings.fencing is FencingKind.MANUAL:
@@ -54,7 +57,8 @@ def for_group(state: State, fs: str, now: float) -> str:
     if do := for_engine(state):
         return do
     local, locks = state.local(fs), state.locks
-    if not locks.connected and local.needs:
+    asks = any(state.sessions[connection].fs == fs for connection in state.mounters)
+    if not locks.connected and (local.needs or asks or (state.settings.dlm and unforgotten(state, fs))):
         return state.settings.setup.start("o2cb_controld")
     if any(x.key in locks.refused for x in local.needs):
         return AS_SAID

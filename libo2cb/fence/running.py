@@ -1,0 +1,151 @@
+"""One run of a fence command or a fence agent.
+
+It runs in a session of its own, and is killed with that session's process group at its timeout. One that runs when the
+daemon ends goes on: to stop a power switch half-way helps nobody.
+"""
+
+import os
+import select
+import signal
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Final
+
+KEPT_BYTES: Final = 4096
+"""Of the output, its end."""
+TEXT_CHARACTERS: Final = 200
+"""Of the output, in status."""
+DEATH_SECONDS: Final = 5.0
+"""For a killed command to be gone."""
+
+# Until the exec of a new process nothing of the daemon runs, not even its loop: were the command on a file server that
+# has just died, all would wait for it. So that exec is the shell's.
+_EXEC: Final = ("/bin/sh", "-c", 'exec "$@"', "sh")
+
+
+@dataclass(frozen=True, slots=True)
+class FenceResult:
+    """What came of a fence command.
+
+    Attributes:
+        code: its exit code; negative: minus the signal that ended it; None when it was given up, or never ran.
+        output: the end of what it printed.
+        seconds: how long it took.
+        problem: why it was given up, or never ran; else empty.
+    """
+
+    code: int | None
+    output: str
+    seconds: float
+    problem: str = ""
+
+    @property
+    def ok(self) -> bool:
+        """Whether the node was seen off."""
+        return self.code == 0
+
+    @property
+    def text(self) -> str:
+        """One line for status."""
+        lines = [" ".join(line.split()) for line in self.output.splitlines()]
+        said = next((line for line in reversed(lines) if line), "")[:TEXT_CHARACTERS]
+        if self.problem:
+            return f"{self.problem}: {said}" if said else self.problem
+        if self.ok:
+            return said or "the fence command says that it is off"
+        how = f"exit code {self.code}" if self.code is None or self.code > 0 else f"ended by signal {-self.code}"
+        return f"{said} ({how})" if said else how
+
+
+def execute(
+    title: str,
+    command: Sequence[str],
+    timeout: float,
+    *,
+    environment: Mapping[str, str] | None = None,
+    given: bytes = b"",
+    kept: int = KEPT_BYTES,
+) -> FenceResult:
+    """Run a program to its end. Blocks for as long as it takes: for a thread.
+
+    Args:
+        title: what messages call it.
+        command: program and arguments.
+        timeout: seconds.
+        environment: in place of ours.
+        given: its input. It lies in memory, where a program that does not read it holds nobody up.
+        kept: bytes of its output, from the end.
+    """
+    begun = time.monotonic()
+    with ExitStack() as ours, ExitStack() as theirs:
+        try:
+            reading, writing = os.pipe()
+            ours.callback(os.close, reading)
+            theirs.callback(os.close, writing)
+            stdin = subprocess.DEVNULL
+            if given:
+                stdin = os.memfd_create("options")
+                theirs.callback(os.close, stdin)
+                os.pwrite(stdin, given, 0)
+            process = subprocess.Popen(  # noqa: S603 (the operator's own command)
+                (*_EXEC, *command), stdin=stdin, stdout=writing, stderr=writing, env=environment, start_new_session=True
+            )
+        except (OSError, ValueError) as error:
+            return FenceResult(None, "", time.monotonic() - begun, f"{title} cannot be run: {error}")
+        theirs.close()
+        output, ended = _listen(process, reading, begun + timeout, kept)
+        problem = "" if ended else _give_up(process, timeout, title)
+        code = process.wait() if ended else None
+    return FenceResult(code, output.decode("utf-8", "backslashreplace"), time.monotonic() - begun, problem)
+
+
+def _listen(process: subprocess.Popen[bytes], reading: int, deadline: float, kept: int) -> tuple[bytes, bool]:
+    """The end of the output, and whether the command has ended in time.
+
+    The end of the output is not waited for: a child that the command left behind may hold the pipe for ever.
+    """
+    output = b""
+    os.set_blocking(reading, False)
+    ending = os.pidfd_open(process.pid)
+    try:
+        poll = select.poll()
+        for each in (reading, ending):
+            poll.register(each, select.POLLIN)
+        ended = False
+        while not ended and (left := deadline - time.monotonic()) > 0:
+            ready = {fd for fd, _ in poll.poll(left * 1000)}
+            ended = ending in ready
+            if reading in ready:
+                more = _read(reading)
+                output = (output + more)[-kept:]
+                if not more:
+                    poll.unregister(reading)
+        while ended and (more := _read(reading)):
+            output = (output + more)[-kept:]
+            if time.monotonic() > deadline:
+                break
+        return output, ended
+    finally:
+        os.close(ending)
+
+
+def _read(reading: int) -> bytes:
+    try:
+        return os.read(reading, 65536)
+    except BlockingIOError:
+        return b""
+
+
+def _give_up(process: subprocess.Popen[bytes], timeout: float, title: str) -> str:
+    said = f"{title} did not end within {timeout:g} s"
+    try:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait(DEATH_SECONDS)
+    except ProcessLookupError:
+        process.wait()
+    except subprocess.TimeoutExpired:
+        return f"{said}, nor was it gone {DEATH_SECONDS:g} s after SIGKILL"
+    return said

@@ -1,0 +1,72 @@
+"""A device's file of secrets: lines NAME=VALUE. No message quotes anything of it."""
+
+import os
+import re
+import shlex
+import stat
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.config_fencing import option_name
+from libo2cb.config_text import decode
+
+MOST_BYTES: Final = 16 * 1024
+
+
+class DeviceTrouble(Exception):
+    """A fence device cannot be used. The text says why.
+
+    Attributes:
+        do: what to do about it.
+    """
+
+    def __init__(self, why: str, do: str) -> None:
+        super().__init__(why)
+        self.do = do
+
+
+class Secret(NamedTuple):
+    """An option of an agent, and its line in the file."""
+
+    name: str
+    value: str
+    line: int
+
+
+def read_secrets(path: Path) -> list[Secret]:
+    """The options in the file.
+
+    Raises:
+        DeviceTrouble: it cannot be read, others can read or change it, or a line is no option.
+    """
+    found = []
+    for number, line in enumerate(re.split(r"\r\n?|\n", _text(path)), 1):
+        if not line.strip() or line.lstrip().startswith("#"):
+            continue
+        typed, _, value = line.partition("=")
+        name, value = option_name(typed), re.sub(r"""^(["'])(.*)\1$""", r"\2", value.strip())
+        if not value or not re.fullmatch(r"\w+", name) or name == "action":
+            raise DeviceTrouble(f"{path} line {number} is no option", "write it as  password=VALUE")
+        found.append(Secret(name, value, number))
+    return found
+
+
+def _text(path: Path) -> str:
+    quoted = shlex.quote(str(path))
+    try:
+        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
+            status = os.fstat(file.fileno())
+            if not stat.S_ISREG(status.st_mode) or status.st_size > MOST_BYTES:
+                raise DeviceTrouble(f"{path} is no file of up to {MOST_BYTES} bytes", "name the right one in secrets")
+            if status.st_uid not in {0, os.geteuid()}:
+                raise DeviceTrouble(f"{path} belongs to user {status.st_uid}", f"chown root {quoted}")
+            if status.st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+                raise DeviceTrouble(f"{path} is open to other users", f"chmod 600 {quoted}")
+            return decode(file.read())
+    except PermissionError as error:
+        raise DeviceTrouble(f"{path} cannot be read: {error.strerror}", "do it as root") from None
+    except OSError as error:
+        do = "write it on every node, with a line password=VALUE and mode 600"
+        raise DeviceTrouble(f"{path} cannot be read: {error.strerror}", do) from None
+    except UnicodeDecodeError:
+        raise DeviceTrouble(f"{path} is UTF-16, and breaks off", "save it as UTF-8") from None

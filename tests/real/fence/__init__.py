@@ -1,0 +1,1 @@
+"""Debian's fence agents, as far as they work without hardware."""

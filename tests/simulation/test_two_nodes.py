@@ -1,0 +1,99 @@
+"""Two nodes are cut apart, and each has quorum. A device that was asked acts, also when who asked is off by then."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from tests.cluster.lawful import Lawful
+from tests.cluster.world import uuid
+
+DELAY = 20.0
+
+
+class TwoNodes(Lawful):
+    def __init__(self, seed, delay=DELAY, survivor=""):
+        super().__init__(2, two_node=True, careful=True)
+        self.chance = random.Random(seed)  # noqa: S311 (a seed is a history)
+        self.manual_fences = True
+        self.join_delay = 30.0
+        self.chosen = {"fence_delay_seconds": delay, "survivor": survivor}
+        self.acts_at = {}
+        for number in self.nodes:
+            self.power_on(number)
+        self.settle()
+
+    def start_ocfs2(self, number):
+        super().start_ocfs2(number)
+        state = self.nodes[number].ocfs2
+        state.settings = replace(state.settings, **self.chosen)
+
+    def mount(self):
+        for number in self.nodes:
+            self.client(number, "F")
+        self.settle()
+
+    def run(self, seconds):
+        """Everything in an order of chance; a device takes 3 to 12 s. Returns who is on."""
+        end = self.now + seconds
+        while self.now < end:
+            while found := self.choices():
+                self.do(self.chance.choice(found))
+                self.judge()
+            for asked in self.fences:
+                self.acts_at.setdefault(asked, self.now + self.chance.uniform(3, 12))
+            self.now = min(at for at in (end, *self.wakes(), *self.acts_at.values()) if at > self.now)
+            for asked in [asked for asked, at in self.acts_at.items() if at <= self.now]:
+                del self.acts_at[asked]
+                self.fence_done(self.fences.index(asked), ok=True)
+            self.tick()
+        return [number for number, node in self.nodes.items() if node.power]
+
+    def cut(self):
+        """One of the two hears of it up to 2 s later."""
+        self.held = {f"n{self.chance.choice((1, 2))} ocfs2_controld"}
+        self.engine.cut([[1], [2]])
+        self.run(self.chance.uniform(0, 2))
+        self.held = set()
+
+
+@pytest.mark.slow
+def test_exactly_one_survives_each_of_a_hundred_cuts():
+    for seed in range(100):
+        named, number = [("", 1), ("n2", 2), ("N2", 2), ("nobody", 1)][seed % 4]
+        world = TwoNodes(seed, survivor=named)
+        world.mount()
+        world.cut()
+        assert world.run(60) == [number], seed
+        assert world.nodes[number].ocfs2.local(uuid("F")).running, seed
+
+
+def test_without_the_delay_both_go_off():
+    world = TwoNodes(0, delay=0.0)
+    world.mount()
+    world.cut()
+    assert world.run(60) == []
+
+
+def test_a_survivor_that_dies_is_fenced_after_the_delay():
+    world = TwoNodes(0)
+    world.mount()
+    world.power_off(1)
+    world.run(DELAY - 1)
+    assert not world.fences
+    assert not world.nodes[2].ocfs2.local(uuid("F")).running
+    world.run(15)
+    assert world.nodes[2].ocfs2.local(uuid("F")).running
+
+
+@pytest.mark.parametrize("later", [1, 100])
+def test_one_survives_of_two_daemons_that_start_apart(later):
+    world = TwoNodes(0)
+    for number in (1, 2):
+        world.kill_ocfs2(number)
+    world.cut()
+    for number in (1, 2):
+        world.start_ocfs2(number)
+    world.run(later)
+    world.mount()
+    assert world.run(90) == [1]

@@ -1,0 +1,44 @@
+"""Table [fencing] with devices: a mistake is named with its line, and no password is repeated."""
+
+import pytest
+
+from libo2cb.config import ConfigError, parse
+
+HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\n'
+DEVICE = '[[fencing.device]]\nnode = "n1"\nagent = "fence_apc"\n'
+AGENTS = f'{HEAD}kind = "Agents"\n{DEVICE}{DEVICE}'
+
+
+def test_options_as_a_manual_page_spells_them():
+    table = parse(AGENTS + 'options = { --SSL-insecure = true, ssh = false, Plug = 0, ip = " a " }').fencing
+    assert dict(table.device[1].options) == {"ssl_insecure": "1", "plug": "0", "ip": "a"}
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        (AGENTS + "levl = 2", 'line 13: fencing.device.1.levl: unknown key (did you mean "level"?)'),
+        (AGENTS + '[fencing.device.options]\nPassword = "hush"', "line 14: fencing.device.1.options.Password: every"),
+        (AGENTS + "options = { password = hush }", "line 13: is no TOML"),
+        (AGENTS + 'secrets = "password=hush"', "line 13: fencing.device.1.secrets"),
+        (AGENTS + 'options = "password=hush"', "is a table"),
+        (AGENTS + 'options = { action = "reboot" }', "remove it"),
+        (AGENTS + 'options = { ip = "a\\nb" }', "one line"),
+        (AGENTS + 'secrets = "/s"\noptions = { verbose = true }', "may write its secrets to a log"),
+        (AGENTS.replace("apc", "heuristics_ping"), "switches nothing off"),
+        (HEAD + DEVICE, 'say kind = "agents"'),
+        (HEAD + 'kind = "agents"', "each node needs a table"),
+        (HEAD + 'kind = "agents"\n[fencing.device]\nnode = "n1"', "two brackets"),
+    ],
+)
+def test_a_mistake_is_named(text, said):
+    with pytest.raises(ConfigError) as caught:
+        parse(text)
+    assert said in str(caught.value)
+    assert "hush" not in str(caught.value)
+
+
+def test_a_command_has_no_delay_unless_it_is_asked_for():
+    command = HEAD + 'kind = "command"\ncommand = ["x"]\n'
+    texts = (AGENTS, command, command + 'survivor = "n2"', command + "delay = 3", HEAD + "delay = 3")
+    assert [parse(text).fencing.head_start for text in texts] == [20, 0, 20, 3, 0]
