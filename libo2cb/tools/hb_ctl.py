@@ -12,6 +12,10 @@ and these are new:
     ocfs2_hb_ctl -I [--json | --count]    is anything stopped, why, what to do; exit 0, 1, 2 or 3 as verdict.EXITS says
     ocfs2_hb_ctl -I --watch [SECONDS]     the same drawn again and again until Ctrl-C, also with -d or -u
     ocfs2_hb_ctl --fenced NODE            an operator's word that a lost node is off; asked twice
+    ocfs2_hb_ctl --check [--json]         can this node mount, and recover; exit 2 if anything is wrong
+    ocfs2_hb_ctl --fence-test [NODE]      do the fence devices answer; exit 2 if one does not
+    ocfs2_hb_ctl --unfence                let this node in to the storage after a boot
+    ocfs2_hb_ctl --convert [FILE]         what replaces a cluster.conf
     ocfs2_hb_ctl --replace [DAEMON]       a daemon leaves everything standing for its successor
     ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID), --node-down ...    for external managers (libo2cb.client.manager)
 
@@ -47,6 +51,7 @@ __all__ = ["document", "main"]
 COMMAND: Final = "ocfs2_hb_ctl"
 MOUNT_SERVICE: Final = client.MOUNT_SERVICE
 _OF_A_REGION: Final = frozenset({"start", "kill", "node_up", "node_down"})
+_OF_THE_SETUP: Final = frozenset({"check", "fence_test", "unfence", "convert"})
 USAGE: Final = f"""\
 usage: ocfs2_hb_ctl -S (-d DEVICE | -u UUID) SERVICE     start to hold a region
        ocfs2_hb_ctl -K (-d DEVICE | -u UUID) SERVICE     stop to hold it (with -u: SERVICE or "ocfs2")
@@ -54,6 +59,10 @@ usage: ocfs2_hb_ctl -S (-d DEVICE | -u UUID) SERVICE     start to hold a region
        ocfs2_hb_ctl -I [-d DEVICE | -u UUID] --watch [SECONDS]   drawn again and again until Ctrl-C
        ocfs2_hb_ctl -I --json | -I --count               the same facts for programs; number of live regions
        ocfs2_hb_ctl --fenced NODE [--yes-i-am-sure]      say that a lost node has been switched off
+       ocfs2_hb_ctl --check [--json]                     check this node: kernel, peers, ports, fencing, volumes
+       ocfs2_hb_ctl --fence-test [NODE]                  ask the fence devices; nobody is fenced
+       ocfs2_hb_ctl --unfence                            with storage fencing: let this node in after a boot
+       ocfs2_hb_ctl --convert [FILE]                     print what replaces /etc/ocfs2/cluster.conf
        ocfs2_hb_ctl --replace [ocfs2_controld | o2cb_controld]
        ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID)     for external managers: a node shall be alive there,
        ocfs2_hb_ctl --node-down NODE (-d DEVICE | -u UUID)   or no longer; refused where it would not be so
@@ -69,6 +78,10 @@ def _parser() -> common.Arguments:
     action.add_argument("-I", dest="action", action="store_const", const="info")
     action.add_argument("-P", dest="action", action="store_const", const="priority")
     action.add_argument("--fenced", metavar="NODE")
+    action.add_argument("--check", dest="action", action="store_const", const="check")
+    action.add_argument("--fence-test", metavar="NODE", nargs="?", const="")
+    action.add_argument("--unfence", dest="action", action="store_const", const="unfence")
+    action.add_argument("--convert", metavar="FILE", nargs="?", const="/etc/ocfs2/cluster.conf")
     action.add_argument("--replace", nargs="?", const="both", choices=("both", O2CB, OCFS2))
     action.add_argument("--node-up", metavar="NODE")
     action.add_argument("--node-down", metavar="NODE")
@@ -89,16 +102,18 @@ def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
     """The command line, or UsageError."""
     options = _parser().parse_args(arguments)
     action = options.action
-    for words in ("fenced", "replace", "node_up", "node_down"):
+    for words in ("fenced", "replace", "node_up", "node_down", "fence_test", "convert"):
         if getattr(options, words) is not None:
             action = options.action = words
     if action is None:
-        raise UsageError("nothing to do")
+        meant = (options.service or "").replace("-", "_") in _OF_THE_SETUP
+        raise UsageError(f"write --{options.service}" if meant else "nothing to do")
     for text, what in (
         (options.device, "DEVICE"),
         (options.uuid, "UUID"),
         (options.service, "SERVICE"),
         (options.fenced, "NODE"),
+        (options.convert, "FILE"),
         (options.node_up, "NODE"),
         (options.node_down, "NODE"),
     ):
@@ -116,8 +131,8 @@ def _check_names(options: argparse.Namespace) -> None:
         raise UsageError("one of -d DEVICE and -u UUID is needed")
     if action == "info" and named == 2:  # noqa: PLR2004 (both of them)
         raise UsageError("-d and -u name the same thing: one of them")
-    if action in {"fenced", "replace"} and named:
-        raise UsageError(f"--{action} is of no one filesystem: without -d and -u")
+    if action in {"fenced", "replace", *_OF_THE_SETUP} and named:
+        raise UsageError(f"--{action.replace('_', '-')} is of no one filesystem: without -d and -u")
     if action in {"start", "kill"}:
         if options.service is None and not (action == "kill" and options.uuid):
             raise UsageError("a SERVICE is needed")
@@ -128,8 +143,9 @@ def _check_names(options: argparse.Namespace) -> None:
 def _check_forms(options: argparse.Namespace) -> None:
     """How status is to be shown, and what belongs to one action alone."""
     alone = options.action == "info" and options.device is None and options.uuid is None
-    if (options.json or options.count) and (not alone or (options.json and options.count)):
-        raise UsageError("--json and --count belong to -I alone, one of them")
+    json = options.json and options.action != "check"
+    if (json or options.count) and (not alone or (json and options.count)):
+        raise UsageError("--json and --count belong to -I alone, one of them; --json also to --check")
     if options.watch is not None and (options.action != "info" or options.json or options.count):
         raise UsageError("--watch belongs to -I, without --json and --count")
     if options.sure and options.action != "fenced":
@@ -146,7 +162,12 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace) -> int:
     if options.action == "info":
         return info.show(COMMAND, options)
-    config = common.configuration(options.config)
+    if options.action in _OF_THE_SETUP:
+        return _setup(options)
+    return _act(common.configuration(options.config), options)
+
+
+def _act(config: Config, options: argparse.Namespace) -> int:
     if options.action in {*_OF_A_REGION, "priority"}:
         common.check_driver(config, COMMAND)
     if options.action == "priority":
@@ -165,6 +186,20 @@ def _run(options: argparse.Namespace) -> int:
         case "node_up" | "node_down":
             return _manage(config, options)
     raise AssertionError(options.action)
+
+
+def _setup(options: argparse.Namespace) -> int:
+    """What an operator types while setting a node up."""
+    from libo2cb.tools import check, convert, fence_devices  # noqa: PLC0415 (no umount waits for their import)
+
+    if options.action == "check":
+        return check.check(options.config, as_json=options.json)
+    if options.action == "convert":
+        return convert.convert(Path(options.convert))
+    config = common.configuration(options.config)
+    if options.action == "unfence":
+        return fence_devices.unfence(config)
+    return fence_devices.try_devices(config, options.fence_test)
 
 
 def _start(config: Config, options: argparse.Namespace) -> int:

@@ -1,0 +1,98 @@
+"""The cluster as its engine tells it, also where no daemon runs; and what the daemons say."""
+
+import asyncio
+from collections.abc import Iterator
+
+from libo2cb import choose
+from libo2cb.check import words
+from libo2cb.check.line import CheckLine, fine, note, wrong
+from libo2cb.config import Config
+from libo2cb.engine.advice import BRING_UP, for_quorum
+from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
+from libo2cb.errors import O2cbError
+from libo2cb.kernel.limits import REMEDIES, bad_cluster_name, check_identity
+from libo2cb.status.facts import Facts
+from libo2cb.status.of_nodes import of_engine, of_unreached
+from libo2cb.status.verdict import Verdict, findings
+from protocol.identity import NodeIdentity
+
+
+async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
+    """Configuration and members, or why the engine does not tell them."""
+    setup = choose.choose_setup(config)
+    events: asyncio.Queue[MembershipEvent] = asyncio.Queue()
+    try:
+        port = choose.membership(config, words.CHANNEL)
+    except O2cbError as error:
+        return wrong("engine", error.head(), error.do)
+    await port.start(events.put_nowait)
+    engine = None
+    try:
+        async with asyncio.timeout(words.ANSWER_SECONDS):
+            while True:
+                match event := await events.get():
+                    case EngineDown():
+                        return wrong("engine", event.reason, setup.start_engine)
+                    case EngineUp():
+                        engine = event
+                    case Members() if engine:
+                        return engine, event
+                    case ShutdownAsked():
+                        port.answer_shutdown(event.question, True, "")
+    except TimeoutError:
+        return wrong(
+            "engine", f"{config.engine.kind} gives no answer in {words.ANSWER_SECONDS:g} s", setup.revive_engine
+        )
+    finally:
+        await port.close()
+
+
+def of_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
+    """Whether the kernel can hold the cluster's name and its nodes."""
+    remedies, kind, found = REMEDIES[config.engine.kind], config.engine.kind, []
+    if why := bad_cluster_name(engine.cluster):
+        found.append(wrong("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
+    elif config.cluster.name not in {None, engine.cluster}:
+        what = f"{kind} serves cluster {engine.cluster}, and cluster.name is {config.cluster.name}"
+        found.append(wrong("names", what, f"correct cluster.name in controld.toml, or {remedies.cluster_key}"))
+    if all(node.number != engine.local for node in engine.nodes):
+        found.append(wrong("names", f"this node, id {engine.local}, is not in the nodelist", "write it there"))
+    for node in engine.nodes:
+        try:
+            check_identity(NodeIdentity(node.number, node.address, config.cluster.port, node.name), remedies)
+        except O2cbError as error:
+            found.append(wrong("names", f"{error.head()}: {error.why}", error.do))
+        if node.unreached:
+            found.append(wrong("names", f"other nodes do not reach {node.name}: {node.unreached}", node.do))
+    me = words.nodelist(engine.nodes).get(str(engine.local))
+    yield from found or [fine("names", f"this is {me} in cluster {engine.cluster}")]
+    yield from (note("names", said) for said in engine.notes)
+
+
+def of_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
+    """Whether enough nodes are here, and all."""
+    missing = " ".join(node.name for node in engine.nodes if node.number not in members.members)
+    here = f"{len(members.members)} of {len(engine.nodes)} nodes" + (f", missing: {missing}" if missing else "")
+    if members.quorate:
+        return wrong("quorum", f"quorate with {here}", BRING_UP) if missing else fine("quorum", f"quorate with {here}")
+    do = for_quorum(engine.votes, members.members, (node.number for node in engine.nodes))
+    return (note if config.kernel.driver == "classic" else wrong)("quorum", f"no quorum with {here}", do)
+
+
+def of_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
+    """What status finds, without what other lines of the check say.
+
+    Args:
+        facts: the daemons' reports.
+        engine_told: a line has said that the engine is away, or without quorum.
+    """
+    told = {*of_unreached(facts), *(of_engine(facts) if engine_told else ())}
+    found = [finding for finding in findings(facts) if finding not in told]
+    for finding in found:
+        said = dict(reversed(finding.lines))
+        what = f"{finding.head}: {said['why']}" if "why" in said else finding.head
+        yield (note if finding.verdict is Verdict.CHANGING else wrong)(
+            "daemons", what, said.get("do", "ocfs2_hb_ctl -I")
+        )
+    if not found:
+        yield fine("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

@@ -1,0 +1,66 @@
+"""The kernel's modules and devices. No device is opened: the last close of dlm-monitor stops all lockspaces."""
+
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.check.line import CheckLine, fine, wrong
+from libo2cb.config import Kernel
+
+_MODULES: Final = {
+    "dlm": ("dlm", "ocfs2", "ocfs2_stack_user"),
+    "links": ("ocfs2_nodemanager", "ocfs2"),
+    "classic": ("ocfs2_nodemanager", "ocfs2_stack_o2cb", "ocfs2_dlmfs", "ocfs2"),
+}
+_DEVICES: Final = ("dlm-control", "dlm-monitor", "dlm_plock")
+_RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm trigger --subsystem-match=misc"
+
+
+def of_kernel(kernel: Kernel) -> Iterator[CheckLine]:
+    """Whether a real kernel has what this driver needs."""
+    needed = _MODULES[kernel.driver]
+    yield from [*_modules(needed), *_filesystems(kernel)] or [fine("kernel", f"{', '.join(needed)} are loaded")]
+    if kernel.driver == "dlm" and Path("/sys/class/misc/dlm-control").exists():
+        yield from [*_devices()] or [fine("devices", f"{', '.join(_DEVICES)} are there")]
+
+
+def _listed(file: str) -> set[str]:
+    """The modules in one of the running kernel's lists."""
+    with suppress(OSError):
+        lines = Path("/lib/modules", os.uname().release, file).read_text("ascii", "replace").splitlines()
+        return {line.partition(".ko")[0].rpartition("/")[2] for line in lines}
+    return set()
+
+
+def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
+    absent = [m for m in needed if not Path("/sys/module", m).exists() and m not in _listed("modules.builtin")]
+    if not absent:
+        return
+    known = _listed("modules.dep")
+    if known and (lacking := [m for m in absent if m not in known]):
+        do = "boot a kernel that has OCFS2 (a cloud kernel has not): apt-get install linux-image-generic"
+        yield wrong("kernel", f"kernel {os.uname().release} has no module {', '.join(lacking)}", do)
+    else:
+        yield wrong("kernel", f"not loaded: {', '.join(absent)}", f"modprobe -a {' '.join(absent)}")
+
+
+def _filesystems(kernel: Kernel) -> Iterator[CheckLine]:
+    needed = {"configfs": kernel.tree} | ({"debugfs": Path("/sys/kernel/debug")} if kernel.driver == "classic" else {})
+    for name, place in needed.items():
+        if not os.path.ismount(place):
+            yield wrong("kernel", f"{name} is not mounted", f"mount -t {name} {name} {place}")
+
+
+def _devices() -> Iterator[CheckLine]:
+    for name in _DEVICES:
+        path = Path("/dev", name)
+        if not path.is_char_device():
+            numbers = Path("/sys/class/misc", name, "dev").read_text("ascii").strip().replace(":", " ")
+            yield wrong("devices", f"{path} is missing", f"mknod -m 600 {path} c {numbers}")
+        elif name != "dlm-control" and path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH):
+            yield wrong("devices", f"every user can open {path}, and disturb the locks", f"chmod 600 {path}; {_RULES}")
+    if not Path("/dev/misc/dlm-control").exists():
+        yield wrong("devices", "/dev/misc/dlm-control is missing, which fsck.ocfs2 and LVM need", _RULES)

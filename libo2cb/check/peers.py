@@ -1,0 +1,161 @@
+"""The other nodes: how they see names and addresses, and whether the kernels' port is reached both ways."""
+
+import asyncio
+import os
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import ExitStack, closing, suppress
+
+import psutil
+
+from libo2cb import choose
+from libo2cb.check import words
+from libo2cb.check.knock import Knocker
+from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
+from libo2cb.check.words import CheckWord
+from libo2cb.config import Config
+from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
+from libo2cb.wording import os_words
+
+
+class Inquiry:
+    """The check's end of the channel.
+
+    Args:
+        config: the configuration.
+        local: this node's number.
+    """
+
+    def __init__(self, config: Config, local: int) -> None:
+        self.channel = choose.channel(config, words.CHANNEL)
+        self._me = (local, os.getpid())
+        self._events: asyncio.Queue[ChannelEvent] = asyncio.Queue()
+        self._present: set[int] | None = None
+
+    async def join(self) -> None:
+        """Join, and learn on which nodes somebody can answer."""
+        await self.channel.start(self._events.put_nowait)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(words.ANSWER_SECONDS):
+                while self._present is None:
+                    await self._next()
+
+    async def ask(self, word: str, nodes: Collection[int]) -> dict[int, CheckWord]:
+        """The answers of those of these nodes that give one in time."""
+        asker = "/".join(map(str, self._me))
+        answers: dict[int, CheckWord] = {}
+        self.channel.send(CheckWord(word, asker).encode())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(words.ANSWER_SECONDS):
+                while any(n in nodes and n not in answers for n in self._present or ()):
+                    if isinstance(event := await self._next(), Delivered):
+                        said = CheckWord.decode(event.payload)
+                        if said and (said.word, said.asker) == (f"{word}!", asker):
+                            answers[event.sender.node] = said
+        return answers
+
+    async def _next(self) -> ChannelEvent:
+        event = await self._events.get()
+        if isinstance(event, ChannelMembers):
+            self._present = {m.node for m in event.members if (m.node, m.pid) != self._me}
+        return event
+
+
+async def of_peers(config: Config, engine: EngineUp, members: Collection[int]) -> list[CheckLine]:
+    """Ask the daemons of all members, and knock at each."""
+    nodes = {node.number: node for node in engine.nodes if node.number in members}
+    here, port = nodes.get(engine.local), config.cluster.port
+    if here is None:
+        return [skipped("peers", "this node is not in the nodelist")]
+    lines = [*_taken(here, port)]
+    knockers: dict[int, Knocker] = {}
+    with ExitStack() as stack:
+        for peer in (node for node in nodes.values() if node is not here):
+            try:
+                knockers[peer.number] = stack.enter_context(closing(Knocker(here.address, peer.address, port)))
+            except PermissionError:
+                lines.append(skipped("ports", f"to try {peer.name} needs a raw socket", "run the check as root"))
+            except OSError as error:
+                what = f"no packet goes from {here.address} to {peer.name} at {peer.address}: {os_words(error)}"
+                lines.append(wrong("ports", what, "correct the address in corosync.conf, or the route"))
+        inquiry = Inquiry(config, engine.local)
+        try:
+            await inquiry.join()
+            views = await inquiry.ask("look", nodes)
+            answered = await asyncio.gather(*(knocker.knock() for knocker in knockers.values()))
+            heard = await inquiry.ask("heard", views)
+        finally:
+            await inquiry.channel.close()
+        for (number, knocker), there in zip(knockers.items(), answered, strict=True):
+            view = views.get(number)
+            if view and number in heard and _can_witness(view, port, here, nodes[number]):
+                lines += _ports(here, nodes[number], port, there and heard[number].yes, view.yes and knocker.heard)
+            else:
+                lines += _ports(here, nodes[number], port, there, None)
+    seen = _views(config, engine, nodes, views) if words.has_witness(config) else ()
+    return [*seen, *lines]
+
+
+def _can_witness(view: CheckWord, port: int, *ends: ConfiguredNode) -> bool:
+    """A peer that has another port or address in mind has knocked elsewhere, and no firewall is to blame."""
+    same = all(str(view.nodes.get(str(end.number))).endswith(f" {end.address}") for end in ends)
+    return same and not view.trouble and view.settings.get("cluster.port") == str(port)
+
+
+def _ports(
+    here: ConfiguredNode, peer: ConfiguredNode, port: int, there: bool, back: bool | None
+) -> Iterator[CheckLine]:
+    for source, target, reached in ((here, peer, there), (peer, here, back)):
+        if reached is False:
+            do = f"let TCP from {source.address} to {target.address} port {port} through the firewalls of both"
+            yield wrong("ports", f"{source.name} does not reach {target.name} at TCP port {port}", do)
+    if there and back:
+        yield fine("ports", f"TCP port {port} is reached from here to {peer.name}, and back")
+    elif there and back is None:
+        what = f"{peer.name}, or its firewall, answers at TCP port {port}; the way back was not tried"
+        yield note("ports", what, f"ocfs2_hb_ctl --check on {peer.name}")
+
+
+def _taken(here: ConfiguredNode, port: int) -> Iterator[CheckLine]:
+    """The kernel's own socket belongs to no process."""
+    ours = {(address, port) for address in (here.address, "0.0.0.0", "::")}  # noqa: S104 (nothing is bound)
+    with suppress(psutil.Error):
+        listening = (c for c in psutil.net_connections("tcp") if c.status == psutil.CONN_LISTEN)
+        for pid in {c.pid for c in listening if c.pid and tuple(c.laddr) in ours}:
+            what = f"{psutil.Process(pid).name()} (pid {pid}) listens at TCP port {port}, which the kernel needs"
+            yield wrong("ports", what, "end that program, or set another cluster.port in controld.toml on all nodes")
+
+
+def _views(
+    config: Config, engine: EngineUp, nodes: Mapping[int, ConfiguredNode], views: Mapping[int, CheckWord]
+) -> Iterator[CheckLine]:
+    listed, ours = words.nodelist(engine.nodes), words.settings(config, engine.nodes, two_node=engine.two_node)
+    for number, node in nodes.items():
+        view, name = views.get(number), node.name
+        if view is None:
+            if number != engine.local:
+                do = f"on {name}: systemctl restart ocfs2_controld; update it if it is older than here"
+                yield wrong("peers", f"ocfs2_controld on {name} does not answer", do)
+            continue
+        found = [
+            wrong(
+                "peers",
+                f"nodeid {key} is {view.nodes.get(key, 'unknown')} on {name}, and {listed.get(key, 'unknown')} here",
+                "make the nodelist in corosync.conf, and /etc/hosts, the same on all nodes; corosync-cfgtool -R",
+            )
+            for key in sorted(listed.keys() | view.nodes.keys())
+            if listed.get(key) != view.nodes.get(key)
+        ]
+        found += [
+            wrong(
+                "peers",
+                f"{name} runs with {key} {view.settings[key]}, and the file here has {value}",
+                "make controld.toml the same on all nodes; where it was changed: ocfs2_hb_ctl --replace",
+            )
+            for key, value in ours.items()
+            if view.settings.get(key, value) != value
+        ]
+        yield from found
+        if view.trouble:
+            yield skipped("ports", f"{name} cannot try the way to this node: {view.trouble}")
+        if not found and number != engine.local:
+            yield fine("peers", f"{name} has the same names, addresses and settings")

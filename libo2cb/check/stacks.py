@@ -1,0 +1,72 @@
+"""Other cluster stacks that would drive the same kernel. As a program it needs no configuration: for an installer."""
+
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as ET
+
+import psutil
+
+from libo2cb.check.line import EXIT_WRONG, CheckLine, wrong
+
+_THEN: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
+
+
+def in_the_way(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
+    """Each stack that is found, with the way over.
+
+    Args:
+        driver: kernel.driver. Only "dlm" takes the place of dlm_controld.
+        root: of the files that are looked at.
+    """
+    found = [*_o2cb(driver, root)]
+    if driver == "dlm":
+        found += [*_pacemaker(root)] or _dlm_controld()  # Pacemaker would start its dlm_controld again
+    return found
+
+
+def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
+    online = sorted(root.glob("sys/kernel/config/cluster/*/node")) if driver == "dlm" else []
+    wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
+    enabled = any(path.name == "o2cb.service" for path in root.glob("etc/systemd/system/*.wants/o2cb.*"))
+    do = "ocfs2_hb_ctl --convert prints the steps from cluster.conf to corosync"
+    if online:
+        yield wrong("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
+    elif wanted and enabled:
+        off = "systemctl disable --now ocfs2 o2cb"
+        yield wrong("stacks", "the service o2cb is enabled", f"{off}; {do}" if driver == "dlm" else off)
+
+
+def _pacemaker(root: Path) -> Iterator[CheckLine]:
+    try:
+        cib = ET.fromstring(_text(root / "var/lib/pacemaker/cib/cib.xml"))  # noqa: S314 (Pacemaker's own file)
+    except ET.ParseError:
+        return
+    for resource in cib.iter("primitive"):
+        if resource.get("type") == "controld":
+            name = resource.get("id")
+            do = f"unmount on all nodes; pcs resource delete {name} (or: crm configure delete {name}); {_THEN}"
+            yield wrong("stacks", f"Pacemaker has the DLM resource {name}, which starts dlm_controld", do)
+
+
+def _dlm_controld() -> Iterator[CheckLine]:
+    for process in psutil.process_iter(["name", "status"]):
+        if process.info["name"] == "dlm_controld" and process.info["status"] != psutil.STATUS_ZOMBIE:
+            do = f"unmount, and stop LVM's lockspaces, on all nodes; systemctl disable --now dlm; {_THEN}"
+            yield wrong("stacks", f"dlm_controld runs, with pid {process.pid}", do)
+            return
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text("utf-8", "replace")
+    except OSError:
+        return ""
+
+
+if __name__ == "__main__":
+    lines = in_the_way()
+    sys.stdout.writelines(f"{line.what}: {line.do}\n" for line in lines)
+    sys.exit(EXIT_WRONG if lines else 0)

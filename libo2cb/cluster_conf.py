@@ -1,0 +1,148 @@
+"""The classic stack's /etc/ocfs2/cluster.conf, as o2cb writes it and as people edit it.
+
+A stanza is a line "cluster:", "node:" or "heartbeat:" with lines "key = value" below it. Indentation, blank lines,
+comments, quotes and the case of keys do not matter here.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, NoReturn
+
+from libo2cb.config_problems import ConfigError, Problem
+from libo2cb.config_text import decode, plain
+from libo2cb.engine.corosync.addresses import is_ipv4
+from libo2cb.kernel.limits import LAST_PORT, bad_cluster_name
+from libo2cb.wording import shown
+from protocol.identity import NodeIdentity
+
+MOST_BYTES: Final = 1 << 20
+LAST_NUMBER: Final = 254
+_KEYS: Final = {
+    "cluster": ("name", "node_count", "heartbeat_mode"),
+    "node": ("name", "cluster", "number", "ip_address", "ip_port"),
+    "heartbeat": ("cluster", "region"),
+}
+
+
+@dataclass(slots=True)
+class OldCluster:
+    """A cluster of the file.
+
+    Attributes:
+        name: as its stanza has it.
+        counted: its node_count, where it has one.
+        global_heartbeat: whether it beats on devices of its own.
+        nodes: in the file's order; numbers begin with 0.
+    """
+
+    name: str
+    counted: int | None
+    global_heartbeat: bool
+    nodes: list[NodeIdentity] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Stanza:
+    path: Path
+    kind: str
+    line: int
+    values: dict[str, str] = field(default_factory=dict)
+    lines: dict[str, int] = field(default_factory=dict)
+
+    def refuse(self, key: str, why: str) -> NoReturn:
+        raise ConfigError(self.path, (Problem(key, why, self.lines.get(key, self.line)),))
+
+    def text(self, key: str) -> str:
+        return self.values.get(key) or self.refuse(key, f"this {self.kind} has none: write  {key} = VALUE")
+
+    def name(self) -> str:
+        if not re.fullmatch(r"[\w.+-]{1,64}", name := self.text("name")):
+            self.refuse("name", f'"{shown(name)}" is not 1 to 64 letters, digits, dots, _ and -')
+        return name
+
+    def number(self, key: str, least: int, most: int) -> int:
+        text = self.text(key)
+        if not re.fullmatch(r"\d{1,9}", text) or not least <= int(text) <= most:
+            self.refuse(key, f'"{shown(text)}" is no number from {least} to {most}')
+        return int(text)
+
+
+def read_cluster_conf(path: Path) -> list[OldCluster]:
+    """The clusters that have nodes.
+
+    Raises:
+        ConfigError: names line and key of the first mistake.
+    """
+    stanzas = [*_stanzas(path)]
+    clusters: dict[str, OldCluster] = {}
+    for stanza in (s for s in stanzas if s.kind == "cluster"):
+        name = stanza.name()
+        if why := "it stands in the file twice" if name in clusters else bad_cluster_name(name):
+            stanza.refuse("name", f"cluster {name}: {why}")
+        counted = stanza.number("node_count", 0, LAST_NUMBER + 1) if "node_count" in stanza.values else None
+        clusters[name] = OldCluster(name, counted, stanza.values.get("heartbeat_mode", "").lower() == "global")
+    for stanza in (s for s in stanzas if s.kind == "node"):
+        name = stanza.text("cluster")
+        cluster = clusters.get(name) or next((c for c in clusters.values() if c.name.lower() == name.lower()), None)
+        if cluster is None:
+            stanza.refuse("cluster", f'no stanza "cluster:" has the name {shown(name)}')
+        cluster.nodes.append(_node(stanza, cluster.nodes))
+    return [c for c in clusters.values() if c.nodes] or _refuse(path, 'has no stanza "node:": is it the right file?')
+
+
+def _node(stanza: _Stanza, others: list[NodeIdentity]) -> NodeIdentity:
+    # The kernel reads 010 as ten, and corosync would read eight.
+    address = re.sub(r"\b0+(?=\d)", "", stanza.text("ip_address"))
+    if not is_ipv4(address):
+        stanza.refuse("ip_address", f'"{shown(stanza.text("ip_address"))}" is no IPv4 address')
+    port = stanza.number("ip_port", 1, LAST_PORT) if "ip_port" in stanza.values else 7777
+    node = NodeIdentity(stanza.number("number", 0, LAST_NUMBER), address, port, stanza.name())
+    for other in others:
+        for key, same in (
+            ("name", other.name.lower() == node.name.lower()),
+            ("number", other.number == node.number),
+            ("ip_address", other.address == address),
+        ):
+            if same:
+                stanza.refuse(key, f"node {other.name} has it too: give each its own")
+    return node
+
+
+def _stanzas(path: Path) -> Iterator[_Stanza]:
+    stanza = None
+    for number, typed in enumerate(_text(path).split("\n"), 1):
+        line = re.split(r"[#;]", typed)[0].strip()
+        if not line:
+            continue
+        key, _, value = (part.strip() for part in line.partition("=" if "=" in line else ":"))
+        key = key.lower()
+        if key in _KEYS and not value and "=" not in line:
+            yield (stanza := _Stanza(path, key, number))
+        elif stanza is None:
+            _refuse(path, f'"{shown(line)}" stands before the first stanza, "cluster:" or "node:"', number)
+        elif key not in _KEYS[stanza.kind]:
+            known = ", ".join(_KEYS[stanza.kind])
+            _refuse(path, f'"{shown(line)}" is no stanza, and no KEY = VALUE of a {stanza.kind}: {known}', number)
+        elif key in stanza.values:
+            _refuse(path, f'{key} stands in line {stanza.lines[key]} too: is a line "node:" missing?', number)
+        else:
+            stanza.values[key], stanza.lines[key] = value.strip("\"'"), number
+
+
+def _text(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            raw = file.read(MOST_BYTES + 1)
+        if len(raw) > MOST_BYTES:
+            _refuse(path, f"is larger than {MOST_BYTES} bytes: is it the right file?")
+        return plain(decode(raw))
+    except OSError as error:
+        _refuse(path, f"cannot be read: {error.strerror}")
+    except UnicodeDecodeError:
+        _refuse(path, "is UTF-16, and breaks off: save it anew, as UTF-8")
+
+
+def _refuse(path: Path, why: str, line: int | None = None) -> NoReturn:
+    raise ConfigError(path, (Problem("", why, line),))

@@ -1,0 +1,111 @@
+"""`ocfs2_hb_ctl --check`: gathers the lines of libo2cb.check, and prints each as soon as it is known."""
+
+import asyncio
+import json
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import asdict, replace
+from pathlib import Path
+
+from libo2cb.check import cluster, fencing, volumes
+from libo2cb.check.kernel import of_kernel
+from libo2cb.check.line import EXIT_WRONG, CheckLine, Grade, fine, skipped, wrong
+from libo2cb.check.peers import of_peers
+from libo2cb.check.stacks import in_the_way
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config, ConfigError, find_config
+from libo2cb.engine.port import EngineUp
+from libo2cb.errors import O2cbError
+from libo2cb.status.facts import Facts
+from libo2cb.tools import common, fence_devices
+from libo2cb.tools.salvage import without_mistakes
+
+
+def check(option: str | None, *, as_json: bool) -> int:
+    """Check this node; the exit code.
+
+    Args:
+        option: --config.
+        as_json: one JSON object in place of the lines.
+    """
+    lines = []
+    for line in _lines(option):
+        lines.append(line)
+        if not as_json:
+            common.answer(str(line))
+    code = EXIT_WRONG if any(line.grade is Grade.WRONG for line in lines) else 0
+    if as_json:
+        common.answer(json.dumps({"schema": 1, "exit": code, "lines": [asdict(line) for line in lines]}))
+    return code
+
+
+def _lines(option: str | None) -> Iterator[CheckLine]:
+    try:
+        config = common.configuration(option)
+    except ConfigError as error:
+        yield from (wrong("config", mistake, f"edit {error.path}") for mistake in str(error).splitlines())
+        if (left := without_mistakes(error)) is None:
+            yield skipped("config", "all else needs the configuration")
+            return
+        config = left
+    else:
+        yield fine("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
+    if in_sandbox(config):
+        yield skipped("kernel", f"the directory {config.kernel.root} of a sandbox stands for it")
+    elif os.geteuid() != 0:
+        raise common.Failure("only root can ask corosync and read the disks: run the check as root")
+    else:
+        yield from of_kernel(config.kernel)
+        yield from in_the_way(config.kernel.driver) or [fine("stacks", "no other cluster stack is in the way")]
+    yield from _of_cluster(config)
+
+
+def _of_cluster(config: Config) -> Iterator[CheckLine]:
+    asked = asyncio.run(cluster.ask_engine(config))
+    if isinstance(asked, CheckLine):
+        engine, known = None, None
+        yield asked
+        yield skipped("peers", "names, quorum and ports need the engine")
+    else:
+        engine, members = known = asked
+        yield from cluster.of_nodelist(config, engine)
+        yield cluster.of_quorum(config, engine, members)
+        if config.engine.kind == "corosync":
+            yield from asyncio.run(of_peers(config, engine, members.members))
+    yield from cluster.of_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
+    if config.kernel.driver == "classic":
+        yield fine("fencing", "with disk heartbeat a node that is cut off resets itself")
+    else:
+        yield from fencing.of_kind(config.fencing)
+        yield from fence_devices.device_lines(config, known) if config.fencing.kind == "agents" else ()
+        yield from fencing.of_cut(config.fencing, engine) if engine else ()
+    yield from _of_volumes(config, engine)
+
+
+def _facts(config: Config) -> Facts:
+    """Without the daemon's tests of the fence devices: the check makes its own."""
+    facts = common.facts(config)
+    if facts.ocfs2 is None:
+        return facts
+    untested = facts.ocfs2.fencing.model_copy(update={"tests": ()})
+    return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"fencing": untested}))
+
+
+def _of_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
+    try:
+        mounted = [device for device, _ in common.mounted(config)]
+    except (O2cbError, OSError, common.Failure) as error:
+        yield skipped("volumes", str(error))
+        return
+    paths, fstab = list(mounted), []
+    if not in_sandbox(config):
+        with suppress(FileNotFoundError):
+            fstab = volumes.parse_fstab(os.fsdecode(Path("/etc/fstab").read_bytes()))
+        paths += [*(line.source for line in fstab if line.source.startswith("/")), *volumes.block_devices()]
+    elif not mounted:
+        yield skipped("volumes", "a sandbox has no disks to look at, and nothing is mounted")
+        return
+    name, count = (engine.cluster, len(engine.nodes)) if engine else (config.cluster.name or "", 0)
+    seen = asyncio.run(volumes.read_all(paths))
+    yield from volumes.of_volumes(seen, fstab, mounted, driver=config.kernel.driver, cluster=name, nodes=count)

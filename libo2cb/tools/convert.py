@@ -1,0 +1,103 @@
+"""`ocfs2_hb_ctl --convert`: prints what replaces a cluster.conf, and the steps there. It changes nothing."""
+
+from collections.abc import Iterator
+from itertools import count
+from pathlib import Path
+from statistics import mode
+
+from libo2cb.check.volumes import FSTAB_OPTIONS
+from libo2cb.cluster_conf import OldCluster, read_cluster_conf
+from libo2cb.engine.advice import TWO
+from libo2cb.engine.corosync.nodelist import SEATS
+from libo2cb.kernel.superblock import relabel_offline_command
+from libo2cb.tools import common
+
+
+def convert(path: Path) -> int:
+    """Print the files and steps for each cluster of the file; the exit code."""
+    clusters = read_cluster_conf(path)
+    for cluster in clusters:
+        if len(cluster.nodes) > SEATS:
+            raise common.Failure(f"cluster {cluster.name} has {len(cluster.nodes)} nodes, and corosync serves {SEATS}")
+    if len(clusters) > 1:
+        common.answer(f"# A machine is in one cluster: take the part for {' or '.join(c.name for c in clusters)}.\n")
+    common.answer("\n\n".join(map(_plan, clusters)))
+    return 0
+
+
+def _plan(cluster: OldCluster) -> str:
+    numbers = {node.number for node in cluster.nodes}
+    # Node 0 wins a tie with o2cb, and the lowest id wins one here: so all move up, where there is room.
+    free = next(number for number in count() if number not in numbers)
+    ids = {node.number + (node.number < free): node for node in cluster.nodes}
+    port = mode(node.port for node in cluster.nodes)
+    nodelist = "".join(
+        f"    node {{\n        nodeid: {number}\n        name: {it.name}\n        ring0_addr: {it.address}\n    }}\n"
+        for number, it in sorted(ids.items())
+    )
+    two_node = "    two_node: 1\n" if len(ids) == TWO else ""
+    remarks = "".join(f"# {remark}\n" for remark in _remarks(cluster, port))
+    return f"""\
+# Cluster {cluster.name}. Nothing has been changed.
+{remarks}# Where corosync runs already, keep its file and key, and use its cluster_name for {cluster.name} below.
+
+### /etc/corosync/corosync.conf
+totem {{
+    version: 2
+    cluster_name: {cluster.name}
+    transport: knet
+    crypto_cipher: aes256
+    crypto_hash: sha256
+}}
+quorum {{
+    provider: corosync_votequorum
+{two_node}}}
+nodelist {{
+{nodelist}}}
+logging {{
+    to_syslog: yes
+}}
+
+### /etc/ocfs2/controld.toml
+[cluster]
+name = "{cluster.name}"
+port = {port}
+
+[engine]
+kind = "corosync"
+
+[kernel]
+driver = "dlm"
+
+# A lost node no longer resets itself. Its volumes wait for you, until you set up fence agents.
+[fencing]
+kind = "manual"
+
+### Steps
+# 1. On all nodes, before step 2 on any:
+umount -a -t ocfs2
+systemctl disable --now ocfs2 o2cb
+# 2. On one node, for each DEVICE that `mounted.ocfs2 -d` lists. The files stay as they are:
+{relabel_offline_command("DEVICE", common.STACK, cluster.name)}
+# 3. On one node; then copy /etc/corosync/authkey to the others:
+corosync-keygen
+# 4. On all nodes: write the two files above, and give the volumes in /etc/fstab the options
+#    {FSTAB_OPTIONS}
+modprobe -a dlm ocfs2 ocfs2_stack_user
+systemctl daemon-reload
+systemctl restart corosync
+systemctl enable --now o2cb_controld ocfs2_controld
+# 5. On all nodes:
+ocfs2_hb_ctl --check
+mount -a -t ocfs2"""
+
+
+def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:
+    if any(node.number == 0 for node in cluster.nodes):
+        yield "corosync has no node 0, so the first numbers move up by one. An unmounted volume remembers none."
+    if cluster.counted not in {None, len(cluster.nodes)}:
+        yield f"node_count is {cluster.counted}, but the file has {len(cluster.nodes)}: see that no node is missing."
+    if any(node.port != port for node in cluster.nodes):
+        yield f"The nodes have different ports. From now on all use {port}."
+    if cluster.global_heartbeat:
+        yield "Devices that hold nothing but the global heartbeat are needed no more."

@@ -1,0 +1,105 @@
+"""`ocfs2_hb_ctl --fence-test` and `--unfence`. Both run the agents themselves, as the file is now."""
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+
+from libo2cb.check.cluster import ask_engine
+from libo2cb.check.fencing import of_test
+from libo2cb.check.line import EXIT_WRONG, CheckLine, Grade, note
+from libo2cb.config import Config
+from libo2cb.engine.port import EngineUp, Members
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.trial import SOCKET, FenceTester
+from libo2cb.status.schema import FenceTest
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+
+
+def try_devices(config: Config, node: str) -> int:
+    """Test the devices of a node, or with "" of all other nodes; the exit code."""
+    _needs_agents(config)
+    asked = asyncio.run(ask_engine(config))
+    code = 0
+    for line in device_lines(config, None if isinstance(asked, CheckLine) else asked, node):
+        common.answer(str(line))
+        code = EXIT_WRONG if line.grade is Grade.WRONG else code
+    return code
+
+
+def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only: str = "") -> Iterator[CheckLine]:
+    """A line for each device. Where ocfs2_controld has another result it tests anew, so that status follows.
+
+    Args:
+        config: the configuration.
+        cluster: None while the engine is away: then all devices of the file are tested.
+        only: a node's name; empty for all other nodes.
+    """
+    names, running = [device.node for device in config.fencing.device], set()
+    if cluster is not None:
+        engine, members = cluster
+        names = [n.name for n in engine.nodes if n.number != engine.local or not config.fencing.devices_of(n.name)]
+        only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
+        running = {n.name.casefold() for n in engine.nodes if n.number in members.members}
+    tester = FenceTester(config.fencing)
+    tests: list[FenceTest] = []
+    for name in [only] if only else dict.fromkeys(names):
+        found = tester.test(name, runs=name.casefold() in running)
+        tests += found
+        yield from map(of_test, found)
+    if not tests:
+        yield note("fencing", "there is no other node to fence")
+    if _daemon_differs(config, tests):
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as daemon:
+            daemon.settimeout(config.fencing.timeout)
+            daemon.connect(str(config.sockets.run / SOCKET))
+            daemon.recv(1)
+        if _daemon_differs(config, tests):
+            do = "if controld.toml was changed since its start: ocfs2_hb_ctl --replace"
+            yield note("fencing", "ocfs2_controld does not have these results", do)
+
+
+def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:
+    report = common.group_facts(config, common.REPORT_TIMEOUT).ocfs2
+    if report is None or not report.engine.up:
+        return False
+    ours = {(test.node, test.agent, test.ok) for test in tests if test.node != report.local_name}
+    nodes = {node for node, _, _ in ours}
+    return ours != {(test.node, test.agent, test.ok) for test in report.fencing.tests if test.node in nodes}
+
+
+def unfence(config: Config) -> int:
+    """Let this node in to the storage, by those of its devices that cut it off from there.
+
+    Raises:
+        Failure: a filesystem is live here, or a device fails.
+    """
+    _needs_agents(config)
+    # A was cut off from the storage, and B has replayed its journal. What A holds in memory must never be written.
+    view = common.kernel_view(config)
+    if view.trouble:
+        raise Failure(f"it cannot be seen whether a filesystem is live here: {view.trouble[0]}")
+    if view.mounts or view.regions:
+        raise Failure("a filesystem is live on this node, so nothing is switched on: if the node was fenced, reboot it")
+    asked = asyncio.run(ask_engine(config))
+    if isinstance(asked, CheckLine):
+        raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")
+    name = next((node.name for node in asked[0].nodes if node.number == asked[0].local), "this node")
+    try:
+        agents = [FenceAgent(device, config.fencing.timeout) for device in config.fencing.devices_of(name)]
+        agents = [agent for agent in agents if agent.unfences]
+        for agent in agents:
+            agent.switch("on")
+            common.answer(f"{agent.name}: {name} is on")
+    except DeviceTrouble as trouble:
+        raise Failure(f"{trouble}; {trouble.do}") from trouble
+    if not agents:
+        common.answer(f"no device of {name} needs to be switched on")
+    return 0
+
+
+def _needs_agents(config: Config) -> None:
+    if config.fencing.kind != "agents":
+        raise Failure(f'fencing.kind is "{config.fencing.kind}", and only "agents" has devices that can be asked')

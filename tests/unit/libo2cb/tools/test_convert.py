@@ -1,0 +1,102 @@
+"""From a cluster.conf to corosync: what is read, and that what is printed works."""
+
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from libo2cb.config import parse
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.tools import hb_ctl
+
+NODE = "node:\n\tip_port = 7100\n\tip_address = 10.99.0.{1}\n\tnumber = {0}\n\tname = n{1}\n\tcluster = demo\n\n"
+CONF = NODE.format(0, 1) + NODE.format(1, 2) + "cluster:\n\tnode_count = 2\n\tname = demo\n"
+needs_tools = pytest.mark.skipif(not shutil.which("o2cluster"), reason="ocfs2-tools is not installed")
+
+
+def parts(printed):
+    """corosync.conf, controld.toml, and the steps."""
+    return re.split(r"^### .*\n", printed, flags=re.MULTILINE)[1:]
+
+
+@pytest.fixture
+def convert(tmp_path, capsys):
+    def run(text, encoding="utf-8", code=0):
+        (tmp_path / "cluster.conf").write_text(text, encoding)
+        assert hb_ctl.main(["--convert", str(tmp_path / "cluster.conf")]) == code
+        return "".join(capsys.readouterr())
+
+    return run
+
+
+def test_nodelist_and_configuration(convert):
+    corosync, controld, _ = parts(convert(CONF + NODE.format(7, 3)))
+    nodes = re.findall(r"nodeid: (\d+)\s+name: (\S+)\s+ring0_addr: (\S+)", corosync)
+    assert nodes == [("1", "n1", "10.99.0.1"), ("2", "n2", "10.99.0.2"), ("7", "n3", "10.99.0.3")]
+    assert "two_node" not in corosync
+    assert "two_node: 1" in convert(CONF)
+    assert "node_count is 2, but the file has 3" in convert(CONF + NODE.format(7, 3))
+    config = parse(controld)
+    assert (config.cluster.name, config.cluster.port, config.kernel.driver) == ("demo", 7100, "dlm")
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("\t", ""),
+        ("\t", "\u00a0 "),
+        ("\n", " # it's so\r\n"),
+        ("\n\n", "\n"),
+        (" = ", ": "),
+        ("node:", "# node:\nNode :"),
+        ("ip_address", "IP_Address"),
+        ("cluster = demo", 'cluster="DEMO"'),
+        (".99.", ".099."),
+    ],
+)
+def test_as_people_edit_it(convert, old, new):
+    assert convert(CONF.replace(old, new), "utf-8-sig") == convert(CONF.replace(old, new), "utf-16") == convert(CONF)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "said"),
+    [
+        ("number = 1", "number = 0", "line 11: number: node n1 has it too"),
+        ("number = 1", "number = 255", "no number from 0 to 254"),
+        ("10.99.0.2", "n2", 'line 10: ip_address: "n2" is no IPv4'),
+        ("\nnode:", "\n", "line 9: ip_port stands in line 2 too"),
+        ("\tname = n2\n", "", "line 8: name: this node has none"),
+        ("name = demo", "name = prod", 'no stanza "cluster:" has the name demo'),
+        ("ip_port", "port", "line 2"),
+        pytest.param(CONF, "", "is it the right file", id="empty"),
+        pytest.param(CONF, "#" * 2**21, "larger than", id="large"),
+        pytest.param("cluster:", "".join(NODE.format(n, n) for n in range(3, 255)) + "cluster:", "128", id="many"),
+    ],
+)
+def test_a_mistake_is_named(convert, old, new, said):
+    assert said in convert(CONF.replace(old, new), code=1)
+
+
+@needs_tools
+def test_as_o2cb_writes_it(convert, tmp_path):
+    nodes = (f"add-node demo n{n} --ip 10.99.0.{n} --port 7100" for n in (1, 2))
+    for words in ("add-cluster demo", *nodes):
+        subprocess.run(["o2cb", f"--config-file={tmp_path}/written", *words.split()], check=True)
+    assert convert((tmp_path / "written").read_text()) == convert(CONF)
+
+
+@needs_tools
+@pytest.mark.slow
+@pytest.mark.parametrize("more", [(), ("--global-heartbeat",)])
+def test_the_printed_line_relabels_a_volume(convert, tmp_path, more):
+    image = tmp_path / "image"
+    with image.open("wb") as file:
+        file.truncate(64 << 20)
+    make = ("mkfs.ocfs2", "-Fq", "-N2", "-Jsize=4M", "--cluster-stack=o2cb", "--cluster-name=demo", *more, image)
+    subprocess.run(make, check=True, input=b"y\n")
+    before = read_superblock(image)
+    line = re.search(r"^(o2cluster .*) DEVICE$", convert(CONF), re.MULTILINE)[1]
+    subprocess.run([*line.split(), image], check=True, input=b"y\n")
+    after = read_superblock(image)
+    assert (after.stack, after.cluster, after.global_heartbeat, after.uuid) == ("cman", "demo", False, before.uuid)
