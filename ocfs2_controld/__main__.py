@@ -13,6 +13,7 @@ with lean():
     from typing import Final
 
     from libo2cb import choose
+    from libo2cb.check.words import has_witness
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
     from libo2cb.daemon import cli, memory
@@ -102,12 +103,25 @@ def _with_dlm(config: Config, ports: Ports, logger: Logger) -> Ports:
     return replace(ports, hands=hands, dlm=presence)
 
 
-def _sides(config: Config, _ports: Ports, logger: Logger, _tell: Callable[[Event], None]) -> Iterator[Side]:
+def _sides(config: Config, ports: Ports, logger: Logger, tell: Callable[[Event], None]) -> Iterator[Side]:
     """Each is imported only where the configuration has a use for it."""
-    if config.kernel.driver == "dlm" and not choose.in_sandbox(config):
+    if config.kernel.driver == "dlm":
+        from ocfs2_controld.dlm_tool.sides import for_dlm_users  # noqa: PLC0415
         from ocfs2_controld.plocks.side import CHANNEL, PlockSide  # noqa: PLC0415
 
-        yield PlockSide(choose.channel(config, CHANNEL), config.sockets.run, logger.origin.boot, logger.write)
+        plocks = None
+        if not choose.in_sandbox(config):  # which has no files to lock
+            plocks = PlockSide(choose.channel(config, CHANNEL), config.sockets.run, logger.origin.boot, logger.write)
+            yield plocks
+        yield from for_dlm_users(config, logger, tell=tell, evict=ports.membership.evict, plocks=plocks)
+    if config.fencing.kind == "agents":
+        from ocfs2_controld.fence_watch import FenceWatch  # noqa: PLC0415
+
+        yield FenceWatch(config, logger.write)
+    if has_witness(config):
+        from ocfs2_controld.witness import Witness  # noqa: PLC0415
+
+        yield Witness(config)
 
 
 if __name__ == "__main__":

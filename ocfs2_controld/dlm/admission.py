@@ -60,6 +60,6 @@ def _judge(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
 def _have_unseen_fenced(s: Step, fs: str) -> None:
     """A node that was never seen is fenced once a group waits for it. A join that is taken back leaves such a group."""
     state = s.state
-    unseen = state.complete and state.barred is None and state.table is not None and state.table.unseen
+    unseen = state.complete and state.good and state.barred is None and state.table and state.table.unseen
     if unseen and state.group(fs).idle and fs not in state.locals and s.say(Join(fs)):
         s.say(Withdraw(fs))
