@@ -16,7 +16,7 @@ with lean():
     from libo2cb.check.words import has_witness
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, memory
+    from libo2cb.daemon import cli, dlm_claim, memory
     from libo2cb.daemon.last_end import LastEnd
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
@@ -48,8 +48,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         set_program_name(NAME)
         if config.kernel.driver == "classic":
             return _not_needed()
-        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastEnd(config.sockets.run, NAME) as end:
-            return _serve(config, end)
+        with (
+            PidFile.take(config.sockets.run / f"{NAME}.pid"),
+            LastEnd(config.sockets.run, NAME) as end,
+            dlm_claim.claimed(config) as claim,
+        ):
+            return _serve(config, end, claim)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())
     except (ConfigError, PidFileError, OSError) as error:
@@ -67,7 +71,7 @@ def _not_needed() -> int:
     return NOT_NEEDED
 
 
-def _serve(config: Config, end: LastEnd) -> int:
+def _serve(config: Config, end: LastEnd, claim: int | None) -> int:
     memory.tune()
     kernel = choose_kernel(config, may_reset=True)
     origin = Origin(NAME, uuid.uuid4().hex[:8], choose.boot_id(config, kernel), config.engine.node or "")
@@ -84,21 +88,21 @@ def _serve(config: Config, end: LastEnd) -> int:
     )
     logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
     try:
-        if config.kernel.driver == "dlm":
-            ports = _with_dlm(config, ports, logger)
+        if claim is not None:
+            ports = _with_dlm(config, ports, logger, claim)
         sides = partial(_sides, config, ports, logger)
         return asyncio.run(memory.level(Daemon(config, ports, logger, sides).run()))
     finally:
         logger.close()
 
 
-def _with_dlm(config: Config, ports: Ports, logger: Logger) -> Ports:
+def _with_dlm(config: Config, ports: Ports, logger: Logger, claim: int) -> Ports:
     from libo2cb.kernel.dlm.lockspaces import DlmLockspaces  # noqa: PLC0415 (no other driver needs it)
     from libo2cb.kernel.dlm.nodes import DlmNodes  # noqa: PLC0415 (likewise)
 
     fs = choose.choose_dlm(config)
     lockspaces = DlmLockspaces(fs)
-    presence = Presence(lockspaces, ports.locks, logger.write)
+    presence = Presence(lockspaces, ports.locks, logger.write, claim)
     hands = DlmHands(ports.hands.kernel, lockspaces, DlmNodes(fs), config.cluster.port, presence.pause)
     return replace(ports, hands=hands, dlm=presence)
 

@@ -225,6 +225,11 @@ def _start(s: Step, fs: str, g: Group) -> None:
     state, local = s.state, s.state.local(fs)
     if state.settings.dlm and not lockspaces.takes_part(state, fs):
         return
+    if state.settings.dlm and local.started == g.start:
+        # Rule `once`: A has made this START, and stopped again since its quorum went and came. B runs. To start once
+        # more would be to start alone. A says that it has made the START, then that it is stopped: all start anew.
+        s.say(Started(fs, g.start))
+        return
     wanted = {x.node: x for x in g.members}
     stale = [n for n, life in local.links.items() if n not in wanted or (life is not None and life != wanted[n])]
     if stale:
@@ -241,7 +246,7 @@ def _start(s: Step, fs: str, g: Group) -> None:
     if missing or not local.region:
         return
     if state.settings.dlm:
-        lockspaces.start(s, fs, g)
+        lockspaces.start(s, fs)
         return
     if not local.running:  # else it is this START's: an elder one has been stopped for it
         run(s, fs, g)

@@ -28,7 +28,7 @@ from ocfs2_controld.state import FencingKind, State, Step, Usage
 from ocfs2_controld.usage import become
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap
-from protocol.group import Group, Leave, Started, Withdraw
+from protocol.group import Leave, Withdraw
 from protocol.ordering import check_lockspace
 
 MOST_REFUSED: Final = 16
@@ -113,15 +113,9 @@ def takes_part(state: State, fs: str) -> bool:
     return wanted and Withdraw(fs) not in state.said and Leave(fs) not in state.said
 
 
-def start(s: Step, fs: str, g: Group) -> None:
-    """START, with all members linked and stopped.
-
-    Rule `once`: A has made this START, and stopped again since its quorum went and came. B runs. To start once more
-    would be to start alone. A says that it has made the START, and then that it is stopped: all start anew.
-    """
-    if s.state.local(fs).started == g.start:
-        s.say(Started(fs, g.start))
-    elif not forgetting.unforgotten(s.state, fs):
+def start(s: Step, fs: str) -> None:
+    """START, with all members linked and stopped."""
+    if not forgetting.unforgotten(s.state, fs):
         calls.ask_kernel(s, fs, Call.START)
 
 

@@ -23,7 +23,7 @@ from libo2cb.kernel.locks import Descriptor, LockDirectory
 from ocfs2_controld.actions import CallKernel
 from ocfs2_controld.events import LockspaceWaits
 
-MONITOR, SERVICE = "dlm-monitor", "service-lock"
+MONITOR, SERVICE, CLAIM = "dlm-monitor", "service-lock", "dlm_controld-lock"
 """Names of the parked descriptors. A successor of a later release looks for them."""
 AGAIN: Final = 0.5
 """Seconds between two tries."""
@@ -36,9 +36,13 @@ class Presence:
         lockspaces: the kernel's.
         locks: the run directory's lock files.
         note: takes lines for the log.
+        claim: the lock that keeps dlm_controld away; it is parked, too.
     """
 
-    def __init__(self, lockspaces: DlmLockspacesPort, locks: LockDirectory, note: Callable[[Log], None]) -> None:
+    def __init__(
+        self, lockspaces: DlmLockspacesPort, locks: LockDirectory, note: Callable[[Log], None], claim: int
+    ) -> None:
+        self._claim = claim
         self._spaces = lockspaces
         self._locks = locks
         self._note = note
@@ -62,7 +66,7 @@ class Presence:
             do = "modprobe dlm (Debian's cloud kernel has none)"
             raise ModuleNotLoaded("/dev/dlm-monitor", says="is not there", do=do) from refusal
         parked = parking.handed_back()
-        for name, descriptor in ((SERVICE, service.fileno()), (MONITOR, monitor)):
+        for name, descriptor in ((CLAIM, self._claim), (SERVICE, service.fileno()), (MONITOR, monitor)):
             if name in parked:
                 os.close(parked[name])  # the manager keeps its own
             else:
@@ -104,7 +108,7 @@ class Presence:
     def _withdraw(self) -> None:
         try:
             if all(space.waits is Waits.JOIN and not space.links for space in self._spaces.lockspaces()):
-                parking.unpark(MONITOR, SERVICE)
+                parking.unpark(MONITOR, SERVICE, CLAIM)
                 self._spaces.close_monitor()
         finally:
             if (event := self._spaces.waiting()) is not None and event[1] is Waits.JOIN:

@@ -14,7 +14,7 @@ from tests.kernel.dlm_lab import PATIENCE, dlm_lab
 def test_a_join_that_comes_while_the_daemon_ends_for_good_is_refused(tmp_path):
     async def live():
         stirred = asyncio.Event()
-        presence = Presence(lockspaces, locks, print)
+        presence = Presence(lockspaces, locks, print, claim=0)
         await presence.open(stirred.set)
         assert locks.claim_service() is None
         program = lab.join("F")
