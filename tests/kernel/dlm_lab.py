@@ -236,7 +236,8 @@ class DlmLab:
                     elif space.waits is Waits.JOIN:
                         self.lockspaces.answer(space.name)
                     elif space.waits is Waits.LEAVE or space.running is Running.GONE:
-                        self.lockspaces.stop(space.name)
+                        if space.running is not Running.GONE:
+                            self.lockspaces.stop(space.name)
                         for number in space.links:
                             self.lockspaces.unlink(space.name, number)
                         self.lockspaces.answer(space.name)

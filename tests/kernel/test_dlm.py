@@ -173,7 +173,7 @@ def test_a_link(dlm: DlmLab) -> None:
         fs.mkdir(path)
     link = f"{SPACES}/F/nodes/1"
     assert (fs.read(f"{link}/nodeid"), fs.read(f"{link}/weight")) == (b"-1\n", b"1\n")
-    assert answer(fs.write, f"{link}/weight", b"-1") == "EINVAL"
+    assert answer(fs.write, f"{link}/weight", b"x") == "EINVAL"
     assert answer(fs.write, f"{link}/nodeid", b"1") == "ok"
     fs.rmdir(link)
     fs.rmdir(f"{SPACES}/F")
@@ -266,8 +266,8 @@ def test_a_start_without_links_starts_nothing_and_says_so_to_nobody(dlm: DlmLab)
     assert answer(dlm.fs.write, f"{F}/control", b"1") == "ok"
     assert program.waits()
     assert dlm.fs.read(f"{F}/recover_status") == b"0\n"
-    dlm.fs.rmdir(f"{SPACES}/F")
     dlm.lockspaces.answer("F", errno.EIO)
+    assert names(dlm, SPACES, What.DIRECTORY) == set(), "the answer takes an empty directory with it"
     assert program.answer() == "EIO"
 
 

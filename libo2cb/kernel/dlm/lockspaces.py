@@ -243,6 +243,9 @@ class DlmLockspaces:
                 self._refuse(lockspace, "event_done", errnos.EBUSY, "mount(2) would hang: START it first")
             if stands and (waits is Waits.LEAVE or errno):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, f"it is {running.value}: STOP it first")
+            if waits is Waits.LEAVE or errno:
+                with contextlib.suppress(NotEmpty, NotThere):  # left by a daemon that was killed after its last unlink
+                    self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
             self._calls.write(-errno, *LOCKSPACES, lockspace, "event_done")
             self._told.answered(-errno)
 

@@ -5,6 +5,7 @@ mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
 while read -r module; do insmod "/modules/$module"; done </modules/order
+[ ! -e /warm.sh ] || . /warm.sh
 mount -t 9p -o trans=virtio,version=9p2000.L,ro,cache=loose,msize=262144 host /host || echo 'vm: no host'
 mount -t tmpfs -o size=60% tmpfs /scratch
 mkdir /scratch/upper /scratch/work

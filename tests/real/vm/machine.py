@@ -1,9 +1,11 @@
 """One QEMU process: started, seen, and always ended."""
 
+import json
 import os
 import re
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -33,6 +35,7 @@ local APIC's timer. The HPET says its own frequency."""
 ACCELERATION: Final = {"kvm": "kvm", "tcg": "tcg,tb-size=256"}
 """Unless told otherwise TCG keeps up to a gigabyte of translated code."""
 PROCESSOR: Final = Path("/proc/cpuinfo")
+_WRITE: Final = "virtio_blk_handle_write"
 MODULES: Final = ("virtio_console", "configfs", "virtio_blk", "virtio_net", "virtio_rng")
 
 
@@ -80,6 +83,7 @@ class Hardware:
         disks: images, shared with other guests: /dev/vda and so on.
         network: None for no network card.
         suite: the release of Debian whose kernel it boots, such as "trixie"; "" for this machine's.
+        saved: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
     """
 
     name: str
@@ -88,6 +92,7 @@ class Hardware:
     disks: Sequence[Path] = ()
     network: Network | None = None
     suite: str = ""
+    saved: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +157,8 @@ class Machine:
             mac = f"52:54:00:09:00:{hardware.number:02x}"
             command += ["-netdev", f"socket,id=net,mcast={hardware.network.group},localaddr=127.0.0.1"]
             command += ["-device", f"virtio-net-pci,netdev=net,mac={mac}"]
+        if hardware.saved is not None:
+            command += ["-incoming", f"exec:cat {shlex.quote(str(hardware.saved))}"]
         with (home / "qemu").open("wb") as said:
             self.process = subprocess.Popen(
                 ("setpriv", "--pdeathsig", "KILL", "--", *command),
@@ -170,6 +177,23 @@ class Machine:
         """Cut its power."""
         self.process.kill()
         self.process.wait()
+
+    def ask(self, command: str, arguments: dict[str, object]) -> None:
+        """Have QEMU's monitor do something."""
+        with socket.socket(socket.AF_UNIX) as monitor, monitor.makefile() as lines:
+            monitor.connect(str(self.home / "monitor.sock"))
+            for request in ({"execute": "qmp_capabilities"}, {"execute": command, "arguments": arguments}):
+                monitor.sendall(json.dumps(request).encode())
+                answer = next(each for each in map(json.loads, lines) if each.keys() & {"return", "error"})
+                assert "return" in answer, f"{command}: {answer}\n{self.last_words()}"
+
+    def count_writes(self) -> None:
+        """From now on QEMU tells of each write to a disk."""
+        self.ask("trace-event-set-state", {"name": _WRITE, "enable": True})
+
+    def writes(self) -> int:
+        """How many it has told of."""
+        return (self.home / "qemu").read_text(errors="replace").count(_WRITE)
 
     def usage(self) -> tuple[float, float]:
         """Seconds of processor time that it has used, and megabytes of memory that it has now."""

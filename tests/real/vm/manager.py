@@ -41,6 +41,10 @@ PROGRAMS: Final = {
     "umount.ocfs2": "libo2cb.tools.umount",
     "ocfs2_hb_ctl": "libo2cb.tools.hb_ctl",
 }
+CHOSEN: Final = (
+    *(f"libo2cb.engine.corosync.{name}" for name in ("membership", "channel")),
+    *(f"libo2cb.kernel.dlm.{name}" for name in ("real", "node_tree", "lockspaces")),
+)
 _KCMP: Final = 312
 """The system call that compares two descriptors."""
 _FIRST: Final = 3
@@ -204,11 +208,16 @@ class ServiceKeeper:
                 self._at_end(_fork(lambda: _program(*words), asker.fileno()), lambda code: _answer(asker, code))
 
 
+def preload() -> None:
+    """Import our programs, and what they import once they have read the configuration."""
+    for module in (*PROGRAMS.values(), *CHOSEN):
+        import_module(module)
+        gc.freeze()
+
+
 def main() -> None:
     """Import, and serve."""
-    for module in PROGRAMS.values():
-        import_module(module)
-    gc.freeze()
+    preload()
     ServiceKeeper().serve()
 
 

@@ -21,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -29,7 +30,7 @@ from typing import Final
 from uuid import uuid4
 
 from tests.real.corosync.cluster import Member, Settings, Transport, configuration
-from tests.real.vm import cache
+from tests.real.vm import cache, warm
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
 from tests.real.vm.guest import Done, Guest, GuestDied, KernelComplained, complaints
@@ -38,6 +39,7 @@ from tests.real.vm.lab import Regions, VmLab
 DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
 THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
 """The packages of Debian's dlm_controld and dlm_tool."""
+_CLOCK: Final = "/sys/devices/system/clocksource/clocksource0/current_clocksource"
 _NOWHERE: Final = "02:00:00:00:00:00"
 _THEIR_FENCE: Final = """#!/bin/sh
 # dlm_controld names the node on the agent's input.
@@ -65,6 +67,7 @@ class Rig:
         networks: one for each link of corosync; a node's number is appended.
         transport: of corosync; two links need knet.
         token: of corosync, in milliseconds.
+        fencing: the lines of that table in controld.toml.
         timeouts: the lines of that table in controld.toml.
         more: further tables of it.
     """
@@ -83,6 +86,7 @@ class Rig:
     networks: tuple[str, ...] = ("10.9.0.",)
     transport: Transport = "udpu"
     token: int = TOKEN
+    fencing: str = 'kind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 600.0\nretry = 1.0'
     timeouts: str = "grace = 600\njoin_delay = 600\njoin = 120"
     more: str = ""
 
@@ -118,6 +122,7 @@ class StockCluster(Cluster):
         super().__init__(lab, DLM, ExitStack(), "")
         self.rig = rig
         self.lives: list[Guest] = []
+        self._saved: Path | None = None
         self.fences = threading.Event()
         self.fences.set()
         self.members = {
@@ -177,8 +182,13 @@ class StockCluster(Cluster):
     def _new_life(self, number: int) -> None:
         images = [disk.image for disk in self.disks]
         hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images, suite=self.rig.suite)
+        if not self.lives and self.rig.control == "ours":
+            try:
+                self._saved = warm.save(hardware, DLM.modules, self.lab.home)
+            except AssertionError as why:
+                print(f"Each guest boots by itself: {why}", file=sys.stderr)
         self._lives[number] = "booting"
-        self.guests[number] = Guest(hardware, self.lab.home)
+        self.guests[number] = Guest(replace(hardware, saved=self._saved), self.lab.home)
         self.lives.append(self.guests[number])
 
     def _prepare(self, number: int) -> None:
@@ -191,7 +201,10 @@ class StockCluster(Cluster):
             set -e
             modprobe -a {" ".join(DLM.modules)}
             echo 0 >/proc/sys/kernel/hung_task_timeout_secs
-            ip link set eth0 up
+            # The TSC is read without a system call. It can be trusted where a second measurement has agreed.
+            if dmesg | grep -q 'Refined TSC'; then echo tsc >{_CLOCK}; fi
+            date -s @{time.time()}
+            ip link set eth0 address 52:54:00:09:00:{number:02x} up
             {"; ".join(f"ip address add dev eth0 {address}" for address in addresses)}
             rm -rf /var/log/corosync /etc/ocfs2/cluster.conf
             mkdir -p /etc/corosync/uidgid.d /etc/ocfs2 /var/lib/corosync {" ".join(it.point for it in self.disks)}
@@ -224,7 +237,9 @@ class StockCluster(Cluster):
     def _manager(self, number: int) -> None:
         ready = self.guests[number].out / "manager.ready"
         if not ready.exists():
-            self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.manager", "manager")
+            if self._saved is None:
+                self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.manager", "manager")
+            ready.with_suffix(".said").touch()  # that of a saved guest waits for this
             self.until(f"n{number} has a service manager", ready.exists)
             if not self.rig.parks:
                 self.run(number, "ours park no").worked()
@@ -261,7 +276,7 @@ class StockCluster(Cluster):
         text = (
             f'[cluster]\nname = "{NAME}"\n[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n'
             '[log]\nformat = "json"\n'
-            '[fencing]\nkind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 600.0\nretry = 1.0\n'
+            f"[fencing]\n{self.rig.fencing}\n"
             f"[timeouts]\n{self.rig.timeouts}\n{self.rig.more}\n"
         )
         self._put(number, "/etc/ocfs2/controld.toml", text)

@@ -1,0 +1,239 @@
+"""Scenes of a cluster on the stock kernel. Each begins and ends with volume 0 mounted on all nodes that are on."""
+
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Final
+
+from tests.real.vm.corosync import O2CB, OCFS2
+from tests.real.vm.dlm_audit import audit, calls_of, meaning
+from tests.real.vm.guest import GuestDied
+from tests.real.vm.stock import Rig, StockCluster, stock
+from tests.real.vm.writers import Writers
+
+WANTED_PAUSE: Final = 0.1
+"""Seconds by which a restart may lengthen a writer's longest pause."""
+
+
+class Stage:
+    """A cluster with its writers."""
+
+    def __init__(self, cluster: StockCluster) -> None:
+        self.cluster = cluster
+        self.writers = Writers(cluster)
+
+    @contextmanager
+    def load(self) -> Iterator[None]:
+        """Within, all nodes write. After it those that are on go on, and no fsynced file is missing."""
+        self.writers.begin()
+        yield
+        self.writers.go_on()
+        self.writers.end()
+        self.writers.check(self.cluster.on[0])
+
+    @contextmanager
+    def death(self, victim: int) -> Iterator[None]:
+        """What is done within, under load, is the end of this node and of no other. Its journal is replayed."""
+        cluster = self.cluster
+        before, stay = cluster.replays(victim), self.others(victim)
+        with self.load():
+            yield
+            cluster.replayed(victim, before + 1)
+            assert cluster.on == stay
+
+    def others(self, number: int) -> list[int]:
+        """The nodes that are on, but this one."""
+        return [each for each in self.cluster.on if each != number]
+
+    def back(self, *numbers: int) -> None:
+        """Dead nodes boot and mount."""
+        self.cluster.power_on(*numbers)
+        self.cluster.each(lambda number: self.cluster.mount(number, ours=True).worked(), numbers)
+
+    def did(self, number: int, verb: str) -> int:
+        """How many such calls a node's daemons have made, by strace's word."""
+        return sum(call.worked and meaning(call)[0] == verb for call in calls_of(self.cluster.guests[number].out))
+
+    def recoveries(self) -> int:
+        """How often the kernels that are on have started a lockspace, by their own word."""
+        return sum(len(self.cluster.guests[number].messages(r"dlm_recover \d+$")) for number in self.cluster.on)
+
+    def stopped(self, *numbers: int) -> None:
+        """Wait until the kernels of these nodes have volume 0 stopped."""
+        status = f"/sys/kernel/dlm/{self.cluster.disks[0].uuid}/recover_status"
+        for number in numbers:
+            self.cluster.run(number, f'until read -r it <{status} && [ "$it" = 0 ]; do sleep 0.5; done').worked()
+
+    def status(self, number: int) -> str:
+        """What a node's operator is shown, in one line."""
+        return " ".join(self.cluster.run(number, "ours ocfs2_hb_ctl -I").out.split())
+
+    def finish(self) -> str:
+        """Check all files once more, unmount, fsck and audit; what was seen."""
+        cluster = self.cluster
+        files = self.writers.check(cluster.on[-1], again=True)
+        cluster.umount_all()
+        for volume in range(cluster.rig.volumes):
+            cluster.fsck(volume)
+        said = f"{files} fsynced files are whole; fsck.ocfs2 -fn is clean"
+        if not cluster.rig.traced:
+            return said
+        found = [audit(calls_of(life.out)) for life in cluster.lives]
+        breaches = [breach for each in found for breach in each.breaches]
+        assert not breaches, breaches
+        assert all(each.links for each in found), "strace has seen nothing of a life"
+        return f"{said}; strace: {sum(each.removals for each in found)} rmdir of comms/N, none under a lockspace with N"
+
+
+@contextmanager
+def staged(rig: Rig) -> Iterator[Stage]:
+    """A cluster whose nodes have mounted volume 0, with Debian's mount.ocfs2."""
+    with stock(rig) as cluster:
+        stage = Stage(cluster)
+        cluster.each(lambda number: cluster.mount(number).worked(), cluster.on)
+        yield stage
+        print(stage.finish())
+
+
+# A node's end.
+
+
+def kill(stage: Stage, victim: int) -> None:
+    """SIGKILL for its QEMU."""
+    with stage.death(victim):
+        stage.cluster.power_off(victim)
+
+
+def lose_corosync(stage: Stage, victim: int, how: str) -> None:
+    """Its corosync alone gets this signal. The node could write on, and has to be off before the others start."""
+    with stage.death(victim), _no_start_before_the_fence(stage, victim), suppress(GuestDied):
+        stage.cluster.run(victim, f"pkill -{how} -x corosync").worked()
+
+
+def cut_for_good(stage: Stage, victim: int) -> None:
+    """It is cut off from the majority."""
+    with stage.death(victim), _no_start_before_the_fence(stage, victim):
+        stage.cluster.cut([victim], stage.others(victim))
+    stage.cluster.heal()
+
+
+@contextmanager
+def _no_start_before_the_fence(stage: Stage, victim: int) -> Iterator[None]:
+    cluster, stay = stage.cluster, stage.others(victim)
+    before = [stage.did(number, verb) for number in stay for verb in ("start", "unlink")]
+    cluster.fences.clear()
+    yield
+    stage.stopped(*stay)
+    cluster.until("a fence is asked for", lambda: any(any(cluster.guests[it].out.glob("fence/*.ask")) for it in stay))
+    time.sleep(2)  # for whoever would start too early
+    assert [stage.did(number, verb) for number in stay for verb in ("start", "unlink")] == before
+    cluster.fences.set()
+
+
+def pause(stage: Stage, victim: int) -> None:
+    """It is paused, an operator says that it is off, and the others recover it. Resumed, it resets and writes nothing.
+
+    It has nothing unwritten, and then wants a file that another node had locked. What a resumed kernel writes under
+    locks that it believes its own, no daemon can hold back.
+    """
+    cluster, stay, disk = stage.cluster, stage.others(victim), stage.cluster.disks[0]
+    machine, before = cluster.guests[victim].machine, cluster.replays(victim)
+    machine.count_writes()
+    cluster.run(victim, f"date >{disk.point}/paused").worked()
+    cluster.run(stay[0], f"date >>{disk.point}/paused").worked()
+    cluster.run(
+        victim, f"for each in 1 2 3; do sync -f {disk.point}; blockdev --flushbufs {disk.device}; sleep 2; done"
+    ).worked()
+    machine.process.send_signal(signal.SIGSTOP)
+    guest = cluster.guests.pop(victim)  # nobody shall wait for an answer of it
+    stage.stopped(*stay)
+    acknowledge(stage, stay[0], victim)
+    cluster.replayed(victim, before + 1)
+    with stage.load():
+        pass
+    written = machine.writes()
+    machine.process.send_signal(signal.SIGCONT)
+    with suppress(GuestDied):
+        guest.run(f"date >>{disk.point}/paused; sync", seconds=300)
+    cluster.until(f"n{victim} resets", lambda: not machine.lives())
+    assert machine.process.returncode == 0, "its QEMU has ended for another reason than a reset"
+    assert machine.writes() == written > 0
+    assert cluster.on == stay
+
+
+def acknowledge(stage: Stage, number: int, victim: int) -> None:
+    """An operator says on a node that another one is off, as soon as that is asked for."""
+    command = f"until ours ocfs2_hb_ctl --fenced n{victim} --yes-i-am-sure; do sleep 1; done"
+    stage.cluster.run(number, command).worked()
+
+
+# Nobody dies.
+
+
+def cut_that_heals(stage: Stage, one: int) -> None:
+    """With manual fencing: a node is cut off until all have stopped."""
+    cluster, on = stage.cluster, stage.cluster.on
+    with stage.load():
+        cluster.cut([one], stage.others(one))
+        cluster.formed(one)
+        cluster.formed(*stage.others(one))
+        stage.stopped(*on)
+        cluster.heal()
+        cluster.formed(*on)
+    assert cluster.on == on
+
+
+def restart(stage: Stage, number: int, daemon: str, how: str) -> None:
+    """A daemon is "killed", "restarted" as systemd does it, or "replaced" by a new interpreter."""
+    cluster = stage.cluster
+    if how == "replaced":
+        before = (cluster.guests[number].out / "manager.said").read_text()
+        cluster.begin(number, f"ours ocfs2_hb_ctl --replace {daemon}", "replace")
+        cluster.until("it makes way", lambda: (cluster.guests[number].out / "manager.said").read_text() != before)
+    else:
+        cluster.stop(number, daemon, "KILL" if how == "killed" else "USR1")
+    if cluster.rig.parks or daemon == O2CB:
+        stage.writers.go_on()
+    else:
+        stage.stopped(number)
+    cluster.start(number, daemon, anew=how == "replaced")
+
+
+def restarts(stage: Stage, number: int, *hows: str) -> None:
+    """Each daemon in each of these ways. Prints the writers' longest pause beside that of as many files without."""
+    cluster, writers = stage.cluster, stage.writers
+
+    def watched(do: Callable[[], None]) -> list[float]:
+        before = {each: len(writers.rounds(each)) for each in cluster.on}
+        do()
+        writers.go_on(files=8)
+        return [seconds for each, count in before.items() for seconds in writers.rounds(each)[count:]]
+
+    with stage.load():
+        writers.go_on(files=10)
+        recoveries, calm, longest = stage.recoveries(), 0.0, {}
+        for daemon, how in ((daemon, how) for how in hows for daemon in (O2CB, OCFS2)):
+            rounds = watched(partial(restart, stage, number, daemon, how))
+            longest[f"{daemon} {how}"] = max(rounds)
+            calm = max(calm, *watched(partial(writers.go_on, files=len(rounds) // len(cluster.on) - 8)))
+        print(f"longest pause of a writer without a restart: {calm * 1000:.0f} ms")
+        for what, seconds in longest.items():
+            verdict = "as wanted" if seconds <= calm + WANTED_PAUSE else "more than wanted"
+            print(f"  {what}: {seconds * 1000:.0f} ms, {verdict if cluster.rig.parks else 'with nothing parked'}")
+        # Times depend on the host. That no lockspace was stopped does not.
+        assert (stage.recoveries() == recoveries) == cluster.rig.parks
+
+
+def remount_after_a_restart(stage: Stage, restarted: int, other: int) -> None:
+    """A's new o2cb_controld makes B's entry anew once B has left. B's kernel, which lives on, must not mind."""
+    cluster = stage.cluster
+    cluster.stop(restarted, O2CB)
+    cluster.start(restarted, O2CB)
+    done = cluster.umount(other)
+    done.worked()
+    assert done.seconds < 150, "its kernel has waited three minutes for a goodbye"
+    cluster.mount(other).worked()
+    with stage.load():
+        pass

@@ -1,0 +1,28 @@
+"""fs/dlm as it is: the suite of its port, in a guest. The sandbox has to pass the same tests."""
+
+import re
+import sys
+from dataclasses import replace
+
+import pytest
+
+from tests.real.vm.guest import Guest, complaints
+from tests.real.vm.lab import VmLab
+
+
+@pytest.mark.parametrize(
+    "suite",
+    [pytest.param("", id="own", marks=pytest.mark.long), pytest.param("trixie", marks=pytest.mark.apart)],
+)
+def test_the_suite_holds_on_the_real_dlm(vms: VmLab, suite: str) -> None:
+    vms.empty_disk()
+    with Guest(replace(vms.hardware(1), suite=suite, network=None), vms.home) as guest:
+        guest.run("modprobe -a ocfs2 ocfs2_stack_user").worked()
+        here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest", "--maxfail=3")
+        # What the other tests need takes a guest longer to import than this suite takes to run.
+        lean = ("-c", "/dev/null", "--rootdir=.", "--confcutdir=tests/kernel", "--tb=short")
+        environ = {"OCFS2_LAB_DISK": "/dev/vda", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        said = guest.run([*here, *lean, "tests/kernel/test_dlm.py"], seconds=1200, environ=environ).worked()
+        assert re.search(r"^\d\d+ passed in ", said, re.MULTILINE), said
+        assert not complaints(guest.kernel), "\n".join(complaints(guest.kernel))
+    vms.empty_disk()
