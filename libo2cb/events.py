@@ -89,7 +89,7 @@ class Event(StrEnum):
     # its lockspaces, with the driver dlm
     LOCKSPACE_ASKED = "lockspace_asked"  # fs, what (join, leave): the kernel waits for an answer
     LOCKSPACE_ANSWERED = "lockspace_answered"  # fs, what, errno, cause
-    FORGET_ASKED = "forget_asked"  # fs, life
+    FORGET_ASKED = "forget_asked"  # fs, life, cause
     FORGOTTEN = "forgotten"  # fs, life
     REFRESHED = "refreshed"  # volume, peer, size, cause: a logical volume was read anew, for ocfs2_grow
     RIVAL = "rival"  # peer, cause: dlm_controld runs in this cluster

@@ -43,16 +43,23 @@ EVICT_SECONDS = 2.0
 """How long a node that has to go may take to go by itself, before the engine is asked to evict it."""
 
 
+def _runs(state: State, fs: str) -> bool:
+    """Rule `found`: a lockspace that this daemon has found running, and has not stopped, runs too."""
+    local = state.local(fs)
+    return local.running or (state.settings.dlm and local.found)
+
+
 def halt(s: Step, fs: str, cause: str) -> None:
     """STOP: at once, and whatever else goes on (law 6). With links nothing in the kernel is frozen by it.
 
     The STOP of a lockspace has returned before any word of this step is said: actions are carried out in order.
     """
-    if s.state.settings.dlm and (s.state.local(fs).running or s.state.local(fs).found):
+    runs = _runs(s.state, fs)
+    if runs and s.state.settings.dlm:
         s.do(CallKernel(Call.STOP, fs))
     if s.state.local(fs).found:
         s.local(fs).found = False
-    if s.state.local(fs).running:
+    if runs:
         local = s.local(fs)
         local.running, local.stopped_at, local.stop_cause = False, s.now, cause
         s.do(log(Event.GROUP_STOPPED, fs=fs, cause=cause))
@@ -156,9 +163,7 @@ def _claims(state: State) -> FrozenMap[str, Claim]:
             # for a member that others have recovered, and reset for it.
             continue
         elif local.region and not joining and local.usage is not Usage.IDLE:
-            # Rule `found`: a lockspace that this daemon has found running, and has not stopped, runs.
-            runs = local.running or (state.settings.dlm and local.found)
-            claims[fs] = Claim(Inside.MEMBER, runs, local.started)
+            claims[fs] = Claim(Inside.MEMBER, _runs(state, fs), local.started)
         elif joining and local.region and state.me in g.members:
             # Its join has finished, and its client is about to be told.
             claims[fs] = Claim(Inside.MEMBER, local.running, local.started)

@@ -242,7 +242,8 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
     owing = tuple(x for x in g.members if x not in g.answers)
     if g.phase is Phase.LOCK and g.joiner is not None:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
-        return f"the nodes' locks on {names(state, holders)}"
+        ask = "; the status there says what they wait for" if state.settings.dlm else ""
+        return f"the nodes' locks on {names(state, holders)}{ask}"
     return f"START of {title(state, fs)} on {names(state, owing)}" if owing else ""
 
 

@@ -100,7 +100,8 @@ def prepare(s: Step, fs: str, g: Group) -> None:
         # A FORGET cannot be taken back, so it is asked only when no link can keep it waiting.
         if life.node not in stay and (life, fs) not in state.forgetting and not locks.linked(s, life.node):
             state.forgetting |= {(life, fs)}
-            s.do(SayOrdering(Forget(life, fs)), log(Event.FORGET_ASKED, fs=fs, life=str(life)))
+            why = "in case it was lost while this daemon was away" if life.unknown else None
+            s.do(SayOrdering(Forget(life, fs)), log(Event.FORGET_ASKED, fs=fs, life=str(life), cause=why))
 
 
 def answered(s: Step, answer: Forgotten) -> None:
