@@ -1,6 +1,7 @@
 """The edits: textual, each in one place of a mind, each against a law or a rule of the design."""
 
-from dataclasses import dataclass
+from tests.mutation.dlm import OF_DLM
+from tests.mutation.edit import Mutation
 
 GROUPWORK = "ocfs2_controld/groupwork.py"
 CHANNEL = "ocfs2_controld/channel.py"
@@ -19,27 +20,7 @@ LEDGER = "o2cb_controld/ledger.py"
 ENDING = "o2cb_controld/ending.py"
 REASONS = "o2cb_controld/reasons.py"
 O2MIND = "o2cb_controld/mind.py"
-LIVES = "o2cb_controld/lives.py"
 TOPOLOGY = "o2cb_controld/topology.py"
-
-
-@dataclass(frozen=True, slots=True)
-class Mutation:
-    """One edit.
-
-    Attributes:
-        name: what is forgotten, in a few words joined by hyphens.
-        against: the law or the rule that it breaks.
-        file: of the tree.
-        old: the text that is there, once.
-        new: what takes its place.
-    """
-
-    name: str
-    against: str
-    file: str
-    old: str
-    new: str
 
 
 def _m(name: str, against: str, file: str, old: str, new: str) -> Mutation:
@@ -163,69 +144,6 @@ MUTATIONS: tuple[Mutation, ...] = (
         "_E.EMPTYING: to(_stay,",
     ),
     _m(
-        "an-entry-that-looks-right-is-forgotten",
-        "law 19, FORGET removes",
-        LIVES,
-        "lives.forgets.put(key, False)",
-        "lives.forgets.put(key, True)",
-    ),
-    _m(
-        "forgotten-while-it-stands",
-        "law 19, FORGET removes",
-        LIVES,
-        "        if is_gone and (slot is None or not slot.in_flight):",
-        "        if slot is None or not slot.in_flight:",
-    ),
-    _m(
-        "forgotten-for-whoever-asks-next",
-        "law 19, FORGOTTEN names",
-        LIVES,
-        "Forgotten(life, lockspace)",
-        'Forgotten(life, "")',
-    ),
-    _m(
-        "a-dead-askers-forget-is-answered",
-        "law 3",
-        LIVES,
-        "if key[0] != connection}",
-        "if connection}",
-    ),
-    _m(
-        "grant-from-an-old-membership",
-        "law 4, the asker's ring",
-        LIVES,
-        "        if heard is None or heard < r.ring:",
-        "        if heard is None:",
-    ),
-    _m(
-        "an-old-lifes-entry-will-do",
-        "law 4, renewal",
-        LIVES,
-        "    _unmade(s, numbers)\n\n\ndef unheard",
-        "\n\ndef unheard",
-    ),
-    _m(
-        "what-another-run-made-will-do",
-        "law 4, renewal",
-        TOPOLOGY,
-        "self.to_forget | (remote - lives.made)",
-        "self.to_forget",
-    ),
-    _m(
-        "who-is-linked-waits-for-its-renewal",
-        "law 18, a linked node's entry is good",
-        LIVES,
-        "(r.looked and s.linked == number and",
-        "(False and",
-    ),
-    _m(
-        "links-of-an-older-life-count",
-        "law 4, the links are seen after the asking",
-        LIVES,
-        "(r.looked and s.linked == number and",
-        "((x := state.slots.get(number)) and x.cause and x.cause.regions and",
-    ),
-    _m(
         "close-before-unlink",
         "law 1",
         LOCKS,
@@ -236,8 +154,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "link-without-a-grant",
         "law 2",
         GROUPWORK,
-        "    return here is not None and here.life == life and here.identity.key in state.locks.held\n",
-        "    return here is not None and here.life == life\n",
+        "any(x.key in state.locks.held for x in _identities(state, (life,)))",
+        "bool(_identities(state, (life,)))",
     ),
     _m(
         "join-without-the-locks",
@@ -272,7 +190,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "no-hint",
         "law 3",
-        GROUPWORK,
+        "ocfs2_controld/calls.py",
         "            locks.hint(s, number)\n            s.needs_changed = True",
         "            s.needs_changed = True",
     ),
@@ -834,4 +752,5 @@ MUTATIONS: tuple[Mutation, ...] = (
         "        s.do(Reset(cause))\n",
         "        s.do(LeaveChannel(), Exit(1, cause))\n",
     ),
+    *OF_DLM,
 )

@@ -18,9 +18,10 @@ from tests.mutation.bench import (
     tried_all,
 )
 from tests.mutation.catalog import ARGUED, MUTATIONS, Mutation
+from tests.mutation.dlm import OF_DLM
 from tests.mutation.noticed import NOTICED
 
-LAWS = {*range(1, 19), 21}
+LAWS = {*range(1, 22)}
 """What applies now and a mind can break."""
 
 
@@ -34,6 +35,14 @@ def test_names_are_unique_and_each_law_is_attacked() -> None:
     names = [m.name for m in MUTATIONS]
     assert len(set(names)) == len(names)
     assert {int(m.against.split()[1].strip(",")) for m in MUTATIONS if m.against.startswith("law")} >= LAWS
+
+
+def test_each_rule_of_the_driver_dlm_is_attacked() -> None:
+    assert {m.against.partition("rule ")[2] for m in OF_DLM} >= {
+        *("pin", "stopped", "fence", "all", "forget", "again", "anew", "late", "named", "back"),
+        *("barrier", "asked", "started", "ring", "renew", "linked", "life", "missing", "relock", "joined"),
+        *("log", "order", "monitor", "once", "found", "withdrawn", "inherited", "settled", "replay", "unseen"),
+    }
 
 
 def test_an_edit_that_does_not_fit_is_named() -> None:

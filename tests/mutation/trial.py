@@ -2,7 +2,7 @@
 
 python -m tests.mutation.trial [--first WITNESS ...] [--seeds A B] [--steps N] [--without-stories] [--mind NAME]
 
-A witness is "transcript FOLDER/STORY", "unit MODULE" or "seed N".
+A witness is "transcript FOLDER/STORY", "unit MODULE", "seed N" or "dlm-seed N".
 """
 
 import argparse
@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.world import O2CB
+from tests.simulation.dlm import DlmRun
 from tests.simulation.nemesis import STEPS, Run
-from tests.transcripts import cluster_world, dlm_world, ordering_world
+from tests.transcripts import cluster_world, ordering_world
 
 FINE = "nothing"
 HERE = Path(__file__).parents[2]
@@ -34,7 +35,7 @@ UNITS = (
 
 def _stories(mind: str) -> Iterator[str]:
     """The stories' names. Those about this mind are told first."""
-    about_nodes = (*sorted(ordering_world.STORIES.glob("*.txt")), *sorted(dlm_world.STORIES.glob("*.txt")))
+    about_nodes = sorted(ordering_world.STORIES.glob("*.txt"))
     told = [f"transcript {p.parent.name}/{p.stem}" for p in about_nodes]
     rules = sorted(cluster_world.files(), key=lambda p: (not p.stem.startswith("rule"), p))
     at = len(told) if mind == O2CB else 0
@@ -45,8 +46,7 @@ def _stories(mind: str) -> Iterator[str]:
 def _story(name: str) -> str:
     """What the world of a story says of it; empty when it goes as written."""
     path = Path(cluster_world.HERE, name).with_suffix(".txt")
-    worlds = {ordering_world.STORIES: ordering_world.retell, dlm_world.STORIES: dlm_world.retold}
-    retell = worlds.get(path.parent, cluster_world.retell)
+    retell = ordering_world.retell if path.parent == ordering_world.STORIES else cluster_world.retell
     text = path.read_text()
     try:
         return "" if retell(text) == text else "it goes otherwise"
@@ -63,9 +63,9 @@ def _unit(name: str) -> str:
     return "" if code == pytest.ExitCode.OK else (failed or [f"pytest ended with {code}"])[0].split("::")[-1]
 
 
-def _seed(seed: int, steps: int) -> str:
+def _seed(kind: type[Run], seed: int, steps: int) -> str:
     try:
-        Run(seed, steps=steps).go()
+        kind(seed, steps=steps).go()
     except Exception as e:  # noqa: BLE001 (whatever a broken mind raises, it is noticed)
         return f"{type(e).__name__}: {e}"
     return ""
@@ -84,7 +84,9 @@ def ask(witness: str, steps: int) -> str:
         case "unit":
             return _unit(name)
         case "seed":
-            return _seed(int(name), steps)
+            return _seed(Run, int(name), steps)
+        case "dlm-seed":
+            return _seed(DlmRun, int(name), steps)
         case _:
             raise ValueError(f"no witness: {witness}")
 
@@ -101,7 +103,7 @@ def main() -> int:
     witnesses = list(options.first)
     if not options.without_stories:
         witnesses += [*_stories(options.mind), *(f"unit {name}" for name in UNITS)]
-    witnesses += [f"seed {n}" for n in range(*options.seeds)]
+    witnesses += [f"{kind} {n}" for n in range(*options.seeds) for kind in ("seed", "dlm-seed")]
     for witness in dict.fromkeys(witnesses):
         if said := ask(witness, options.steps):
             print(f"{witness}: {said}".splitlines()[0][:300])

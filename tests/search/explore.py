@@ -12,6 +12,7 @@ from itertools import count
 from libo2cb.engine.port import Delivered
 from libo2cb.sandbox.engine.model import Key, Stream
 from tests.cluster.world import Choice
+from tests.search.dlm import world_of
 from tests.search.judge import Broken
 from tests.search.reduce import Reduction
 from tests.search.scene import Option, Scene
@@ -215,7 +216,7 @@ def _ending(world: SearchWorld) -> tuple[object, ...]:
 
 def story(scene: Scene, finding: Finding) -> Iterator[str]:
     """A finding told step by step, with what the daemons did."""
-    world = SearchWorld(scene)
+    world = world_of(scene)
     lines: list[str] = []
     world.tell = lines.append
     for option in finding.path:

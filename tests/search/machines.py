@@ -94,11 +94,15 @@ class Machines(JudgedWorld):
             super().start_o2cb(number)
             return
         node = self.nodes[number]
-        for n in self.configuration:
-            if node.kernel.node(n.name) is None:
-                identity = NodeIdentity(n.number, n.address, PORT, n.name)
+        for n in self.engine.nodes:
+            if node.standing(n.number) is None:
+                identity = self._directory(NodeIdentity(n.number, n.address, PORT, n.name))
                 node.kernel = node.kernel.make_node(identity, n.number == number)
         node.connection = self.connections = self.connections + 1
+
+    def _directory(self, identity: NodeIdentity) -> NodeIdentity:
+        """A node as the kernel calls it."""
+        return identity
 
     def start_ocfs2(self, number: int) -> None:
         super().start_ocfs2(number)
@@ -168,8 +172,7 @@ class Machines(JudgedWorld):
                 node.ocfs2_todo.popleft()
             case ocdo.SayOrdering(message) if node.number not in self.scene.full:
                 node.ocfs2_todo.popleft()
-                if isinstance(message, ordering.Lock):
-                    self._grant(node, message)
+                self._hear_ordering(node, message)
             case _:
                 super()._ocfs2_act(node)
 
@@ -221,6 +224,10 @@ class Machines(JudgedWorld):
             words = ", ".join(type(w).__name__ for w in said.envelope.words)
             raise Broken(f"law 7: n{number} heeds what n{sender.node} said in another view: {words}")
         self._passed_over.add(known)
+
+    def _hear_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
+        if isinstance(message, ordering.Lock):
+            self._grant(node, message)
 
     def _grant(self, node: SimNode, message: ordering.Lock) -> None:
         """A lock, at once, without an o2cb_controld: a node that has moved is made anew when nothing links it."""

@@ -68,6 +68,11 @@ class Scene:
         held: but for this; as tests/simulation names it.
         two_node: with two nodes, one is a quorum once it has seen both.
         reduced: partial-order reduction (explore.py).
+        dlm: with that driver, as all that follows.
+        parked: a service manager keeps the monitor.
+        admitted: a mount asks for admission.
+        second: who has a second filesystem, G, at first.
+        wanted: the filesystem of the mounts that come.
     """
 
     name: str
@@ -85,6 +90,11 @@ class Scene:
     held: frozenset[str] = frozenset()
     two_node: bool = False
     reduced: bool = True
+    dlm: bool = False
+    parked: bool = True
+    admitted: bool = False
+    second: tuple[int, ...] = ()
+    wanted: str = "F"
 
 
 class Option(NamedTuple):

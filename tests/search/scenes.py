@@ -3,9 +3,11 @@
 `ordering-*`: one node under test with its two real daemons, call by call; the others' daemons are real minds that do at
 once what they can, and play the part of the channel's other end. They die, come back, join and leave in any order.
 `group-*`: each node's ocfs2_controld is under test, o2cb_controld grants at once: its part is in the ordering worlds.
+`dlm-*`: each of these with the driver dlm, and worlds that only this driver has.
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from libo2cb.sandbox.engine.model import Stream
@@ -238,6 +240,69 @@ GROUPS = (
     ),
 )
 
+_PAIR: Mapping[str, Any] = {"two_node": True, "victims": (2,), "killed": (1,), "quick": frozenset((2,))}
+"""n1 is under test; n2, to which clients and faults come, does at once what it can."""
+
+_ONLY_DLM = (
+    Scene(
+        "admitted", "n2 asks for admission and mounts, n1 unmounts", 2, Budget(mount=1, umount=1), (1,), admitted=True
+    ),
+    Scene(
+        "unparked",
+        "a daemon is killed and its kernel stops, one unmounts",
+        2,
+        Budget(kill_c=1, umount=1),
+        (1, 2),
+        parked=False,
+    ),
+    Scene(
+        "join-unparked",
+        "n2 mounts, a daemon is killed and its kernel stops",
+        2,
+        Budget(kill_c=1, mount=1),
+        (1,),
+        parked=False,
+    ),
+    Scene("all-killed", "two kills of daemons, so that no table may be left", 2, Budget(kill_c=2), (1,)),
+    Scene(
+        "again",
+        "n2's join runs out of time, or it unmounts; it mounts again",
+        2,
+        Budget(mount=2, deadline=1, umount=1),
+        (1,),
+        victims=(2,),
+    ),
+    replace(
+        _ordering(
+            "own-events",
+            "n1 mounts and unmounts, its ocfs2_controld is killed",
+            Budget(mount=1, umount=1, kill_c=1),
+            mounted=(2,),
+        ),
+        victims=(1,),
+    ),
+    _ordering("two-lockspaces", "n2 dies with F and G", Budget(off=1), second=(1, 2)),
+    Scene(
+        "no-table",
+        "n2 dies and comes back, the daemon of n1 is killed",
+        2,
+        Budget(off=1, back=1, kill_c=1),
+        (1, 2),
+        **_PAIR,
+    ),
+    Scene(
+        "next-life",
+        "n2 dies in F or leaves it before, comes back, and mounts G",
+        2,
+        Budget(off=1, back=1, mount=1, umount=1),
+        (1, 2),
+        second=(1,),
+        wanted="G",
+        **_PAIR,
+    ),
+)
+DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM))
+
 OPEN = (
     *("ordering-return-join", "ordering-return-o-killed", "ordering-return-c-killed"),
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
@@ -247,7 +312,8 @@ OPEN = (
 _LONGEST = ("group3-cut-leave", "ordering-return-mount", "group3-return", *OPEN)
 
 SCENES: Mapping[str, Scene] = {
-    s.name: s for s in sorted((*ORDERING, *GROUPS), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1)
+    s.name: s
+    for s in sorted((*ORDERING, *GROUPS, *DLM), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1)
 }
 
 SHORT = (

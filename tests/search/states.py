@@ -56,6 +56,7 @@ class States:
             lied,
             made,
             world.connections,
+            world.beside,
         ) = saved[-1].saved
         world.fences, world.recovered = list(fences), set(recovered)
         world.addresses, world.runs = dict(addresses), dict(runs)
@@ -131,7 +132,7 @@ class States:
         saved = (
             *(world.engine.nodes, tuple(world.fences), world.budget, frozenset(world.recovered)),
             *(tuple(world.addresses.items()), tuple(world.runs.items())),
-            *(frozenset(world.lied), tuple(sorted(world.made.items())), world.connections),
+            *(frozenset(world.lied), tuple(sorted(world.made.items())), world.connections, world.beside),
         )
         if self._from and saved == self._from[-1].saved:
             return self._from[-1]
@@ -141,6 +142,7 @@ class States:
             plain(tuple(sorted(world.runs.items()))),
             plain(saved[6]),
             plain(saved[7]),
+            plain(world.beside),
         ]
         return self._piece(mine, saved, world.connections)
 
@@ -178,7 +180,7 @@ class _Connected:
 
 
 _NOWHERE: Sequence[Piece | None] = (None,) * 16
-_LEFT_OUT = ("named", "counts", "last_death", "service_at")
+_LEFT_OUT = ("named", "counts", "last_death", "service_at", "refused_joins")
 
 
 def _whole_port(port: Port, inner: list[Part]) -> Port:

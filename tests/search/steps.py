@@ -1,10 +1,10 @@
 """Single steps of a world, from a saved state."""
 
 from tests.search.canon import Canon
+from tests.search.dlm import world_of
 from tests.search.judge import Broken
 from tests.search.scene import Option, Scene
 from tests.search.states import Saved, States
-from tests.search.world import SearchWorld
 
 
 class Steps:
@@ -22,7 +22,7 @@ class Steps:
     """
 
     def __init__(self, scene: Scene) -> None:
-        self.world = SearchWorld(scene)
+        self.world = world_of(scene)
         self.canon = Canon(places=scene.budget.unreceived > 0)
         self.states = States(self.world, self.canon)
         self.count = 0

@@ -30,7 +30,10 @@ class SearchWorld(Machines):
 
     Attributes:
         budget: what is left of it.
+        beside: what else belongs to a state; hashable.
     """
+
+    beside: object = None
 
     def __init__(self, scene: Scene) -> None:
         super().__init__(scene)
@@ -43,9 +46,10 @@ class SearchWorld(Machines):
         for n in self.nodes:
             self.power_on(n)
         self.run_down()
-        for n in scene.mounted:
-            self.client(n, FS)
-            self.run_down()
+        for fs, numbers in ((FS, scene.mounted), ("G", scene.second)):
+            for n in numbers:
+                self.client(n, fs)
+                self.run_down()
         for options in [o for o in self.options() if o.progress]:
             raise AssertionError(f"the first state is not at rest: {options}")
         self.begun, self.held = True, set(scene.held)
@@ -308,6 +312,9 @@ class SearchWorld(Machines):
                 self._o2cb_acts(self.nodes[int(me)])
             case _:
                 self.do(choice)
+        self._read_grants()
+
+    def _read_grants(self) -> None:
         for n, node in self.nodes.items():
             while n not in self.scene.full and node.to_ocfs2 and node.ocfs2 is not None:
                 self._ocfs2_reads(node)
@@ -391,21 +398,21 @@ class SearchWorld(Machines):
                 return False
             if node.o2cb_todo or node.ocfs2_todo or node.ocfs2_inbox or node.to_o2cb or node.to_ocfs2 or state.said:
                 return False
-            if self.engine.engines[n].quorate and not self._agrees(node, state):
+            if self.engine.engines[n].quorate and not all(self._agrees(node, state, fs) for fs in self.filesystems):
                 return False
         return True
 
-    def _agrees(self, node: SimNode, state: OcState) -> bool:
+    def _agrees(self, node: SimNode, state: OcState, fs: str) -> bool:
         if not state.complete or state.table is None or node.number not in state.present or node.clients:
             return False
-        g = state.group(uuid(FS))
+        g = state.group(uuid(fs))
         if g.phase is not Phase.RUN or g.queue or g.gone or g.lost or g.away or g.joiner:
             return False
-        members = {x.number for x in self.writers(FS)}
-        local = state.locals.get(uuid(FS))
+        members = {x.number for x in self.writers(fs)}
+        local = state.locals.get(uuid(fs))
         if node.number not in members:
-            return local is None and uuid(FS) not in node.kernel.regions
-        if {x.node for x in g.members} != members or {*node.linked(uuid(FS))} != members:
+            return local is None and uuid(fs) not in node.kernel.regions
+        if {x.node for x in g.members} != members or {*node.linked(uuid(fs))} != members:
             return False
         if local is None or local.usage is not Usage.USED or not local.running:
             return False

@@ -7,6 +7,7 @@ from ocfs2_controld.events import Call
 from tests.cluster.dlm.judged import DlmJudged
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.judged import O2CB, OCFS2
+from tests.cluster.world import Choice
 from tests.simulation.faults import Faults
 from tests.simulation.nemesis import STEPS, Run
 from tests.simulation.plots import WALKS
@@ -26,6 +27,9 @@ class DlmFaults(Faults):
 
     def on_kill_mount(self, n: int, fs: str) -> bool:
         return self.world.kill_mount(n, fs)
+
+    def on_read_all(self, n: int) -> bool:
+        return self.world.read_all(n)
 
     def on_kill_in_link(self, n: int) -> bool:
         """ocfs2_controld is killed between the mkdir of a link and its number."""
@@ -50,8 +54,15 @@ class DlmRun(Run):
         w.unparked = frozenset(self.some(r.choice((0.0, 0.0, 0.5, 1.0))))
         w.join_seconds = r.choice((10.0, 10.0, 2.0, 60.0))
         self.unadmitted = r.choice((0.0, 0.5, 1.0))
+        self.busy = r.choice((0.0, 0.3, 0.9))
         self.filesystems = r.choice(("F", "FG"))
         self.plots += [DlmRun.between_calls] * (5 if w.careful else 1) + [DlmRun.comeback, DlmRun.again] * 2
+
+    def do(self, choice: Choice) -> None:
+        if choice[0] == "deliver" and choice[2] == OCFS2 and self.chance(self.busy):
+            self.fault("read all", int(choice[1]))
+        else:
+            super().do(choice)
 
     def fault(self, name: str, *args: object) -> bool:
         if name == "mount" and self.chance(self.unadmitted):

@@ -239,9 +239,8 @@ def at_rest(w: Judged) -> None:
         wanted = {x.number: x.address for x in w.engine.nodes if x.number in everyone}
         if standing != wanted:
             raise Broken(f"law 3: the tree of n{n} is {standing}, not {wanted}")
-        # An entry of fs/dlm that this run has not made is renewed when its links are gone; nobody waits for that.
-        renewals = {x for x in node.o2cb.difference().old if node.kernel.linked(str(x))}
-        if node.o2cb.slots.keys() - renewals or node.o2cb.requests or o2mind.waiting(node.o2cb):
+        # An entry of fs/dlm that this run has not made is renewed at leisure; nobody waits for that.
+        if node.o2cb.slots.keys() - node.o2cb.difference().old or node.o2cb.requests or o2mind.waiting(node.o2cb):
             raise Broken(f"law 3: o2cb_controld of n{n} has a queue at rest: {o2mind.waiting(node.o2cb)}")
         if not node.o2cb.ready or not node.ocfs2.ready:
             raise Broken(f"law 16: n{n} is not ready at rest")

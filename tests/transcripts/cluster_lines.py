@@ -32,6 +32,8 @@ _OWN = {
     Event.CLUSTER_ADOPTED: "finds {nodes} in the kernel",
     Event.DEADLINE: "the mount of {fs} has waited too long: {cause}",
     Event.FENCE_FAILED: "fence of {life} failed: {cause}; again in {retry} s",
+    Event.FORGET_ASKED: "FORGET {life} for {fs}",
+    Event.FORGOTTEN: "reads FORGOTTEN {life} for {fs}",
     Event.GROUP_RAN_ON: "goes on with {fs} as it runs, {start} with {members}",
     Event.GROUP_STOPPED: "stop {fs} ({cause})",
     Event.JOIN_ASKED: "asks to join {fs}",

@@ -11,7 +11,7 @@ from ocfs2_controld.state import FencingKind
 from protocol.client import Fenced
 from protocol.handshake import Version
 from tests.cluster.world import O2CB, OCFS2, Choice, Client
-from tests.transcripts.cluster_told import Told, group, locks, tree
+from tests.transcripts.cluster_told import DlmTold, Told, group, locks, tree
 from tests.transcripts.retelling import StoryError
 
 _MOST_STEPS: Final = 500
@@ -26,6 +26,7 @@ class Story:
         self.ports: dict[int, int] = {}
         self.versions: dict[int, Version] = {}
         self.lock_protocols: dict[int, str] = {}
+        self.kind = Told
         self.world_: Told | None = None
 
     @property
@@ -69,6 +70,10 @@ class Story:
                 self.settings["mount_seconds"] = float(seconds)
             case ["port", node, port]:
                 self.ports[_number(node)] = int(port)
+            case ["driver", "dlm"]:
+                self.kind = DlmTold
+            case ["unparked", *nodes]:
+                self.settings["unparked"] = frozenset(map(_number, nodes))
             case ["driver", node, driver]:
                 self.lock_protocols[_number(node)] = "tcp" if driver == "dlm" else ""
             case ["version", node, version]:
@@ -87,7 +92,7 @@ class Story:
         self.world.lock_protocols.update(self.lock_protocols)
 
     def _do_cluster(self, words: list[str]) -> None:
-        self.world_ = Told(int(words[0]), **self.options)
+        self.world_ = self.kind(int(words[0]), **self.options)
         self._apply_settings()
 
     def _do_running(self, words: list[str]) -> None:
@@ -132,6 +137,9 @@ class Story:
         self.world.power_off(number, unreceived=lost)
 
     def _do_kill(self, words: list[str]) -> None:
+        if words[1] == "mount":
+            self.world.kill_mount(_number(words[0]), words[2])
+            return
         kill = self.world.kill_o2cb if words[1] == "o2cb" else self.world.kill_ocfs2
         kill(_number(words[0]))
 
@@ -209,6 +217,9 @@ class Story:
         node, fs = words[1:] if slow else words
         self.world.client(_number(node), fs, hold=slow)
 
+    def _do_join(self, words: list[str]) -> None:
+        self.world.join(_number(words[0]), words[1])
+
     def _do_keep(self, words: list[str]) -> None:
         self.world.client(_number(words[0]), words[1], service="by hand")
 
@@ -277,6 +288,10 @@ class Story:
         peer = Peer(1000 + w.connections, 0, float(w.connections), "ocfs2_hb_ctl", trusted=True)
         w.ocfs2(number, ClientOpened(w.connections, peer), ClientSaid(w.connections, Fenced(words[1], "-")))
 
+    def _do_lie(self, words: list[str]) -> None:
+        self.world.lied.add(self.world.life(_number(words[1])))
+        self._do_acknowledge(words)
+
     # order and time
 
     def _do_hold(self, words: list[str]) -> None:
@@ -301,6 +316,9 @@ class Story:
             w.do(choice)
             w.settle()
         raise StoryError(f"step {words}: it never comes")
+
+    def _do_read(self, words: list[str]) -> None:
+        self.world.read_all(_number(words[0]))
 
     def _do_wait(self, words: list[str]) -> None:
         self.world.wait(float(words[0]))
@@ -327,7 +345,7 @@ def _choice(words: list[str]) -> Choice:
     daemon, _, stream = words[1].partition(".")
     if stream:
         return ("deliver", words[0][1:], {"o2cb": O2CB, "ocfs2": OCFS2}[daemon], stream)
-    return (words[1] if words[1] == "connect" else " ".join(words[1:3]), words[0][1:])
+    return (words[1] if words[1] in ("connect", "kernel", "uevent") else " ".join(words[1:3]), words[0][1:])
 
 
 def _thing(words: list[str]) -> str:

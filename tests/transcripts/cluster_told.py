@@ -6,6 +6,7 @@ from typing import Any, Final
 from libo2cb.events import Event, Log
 from ocfs2_controld.events import Event as MindEvent
 from protocol.group import GroupTable, Phase
+from tests.cluster.dlm.judged import DlmJudged
 from tests.cluster.judged import Broken, Judged
 from tests.cluster.world import SimNode, uuid
 from tests.transcripts.cluster_lines import own_line, plain, shared_line
@@ -43,7 +44,7 @@ class Told(Judged):
         if line is None:
             own = own_line(node.number, daemon, entry, locks=self.tells_locks)
             if own is not None:
-                self.lines.append(own)
+                self._line(own)
             return
         if entry.event is Event.CHANGE_COMPLETE:
             self._completing.discard(node.number)
@@ -75,6 +76,28 @@ class Told(Judged):
                     raise Broken(f"n{node.number} runs {plain(fs)} with other links than members")
 
 
+class DlmTold(Told, DlmJudged):
+    """The same on stock kernels.
+
+    "stop" and "start" stand for the write to `control` that comes just before. Of the o2cb_controlds only n1's is told.
+    """
+
+    def _line(self, text: str) -> None:
+        of_another = " o2cb: " in text and not text.startswith("n1 ")
+        if not of_another and not text.endswith("gets its id"):
+            super()._line(text)
+
+    def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
+        super()._note(node, daemon, entry)
+        fields = dict(entry.fields)
+        if entry.event in (Event.GROUP_STOPPED, Event.GROUP_STARTED):
+            call = f"n{node.number} ocfs2: {plain(str(fields['fs']))} control={int(entry.event is Event.GROUP_STARTED)}"
+            if self.lines[-2:-1] == [call]:
+                del self.lines[-2]
+        elif entry.event is Event.LOCKSPACE_ANSWERED and fields["errno"]:
+            self._line(f"n{node.number} ocfs2: has refused {fields['fs']}: {fields['cause']}")
+
+
 def tree(node: SimNode) -> str:
     """The node tree in the kernel of one node."""
     shown = []
@@ -86,8 +109,8 @@ def tree(node: SimNode) -> str:
 
 def group(node: SimNode, fs: str) -> str:
     """A group as one node has it: its table, its own part, its kernel's links."""
+    linked = [f"n{n}" for n in sorted(node.linked(uuid(fs)))]
     if node.ocfs2 is None:
-        linked = [n for r, n in sorted(node.kernel.links) if r == uuid(fs)]
         return f"ocfs2_controld does not run; links {' '.join(linked) or 'none'}"
     state = node.ocfs2
     parts: list[str] = []
@@ -105,7 +128,6 @@ def group(node: SimNode, fs: str) -> str:
     local = state.locals.get(uuid(fs))
     if local is not None:
         parts.append(f"here {local.usage.name.lower()}{'' if local.running or not local.region else ', stopped'}")
-    linked = [n for r, n in sorted(node.kernel.links) if r == uuid(fs)]
     if linked:
         parts.append(f"links {' '.join(linked)}")
     return ", ".join(parts)

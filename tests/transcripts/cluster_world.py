@@ -33,9 +33,17 @@ once more.
     pin n1 n2 | unpin n1 n2            on n1, something besides links holds n2
     refuse n1 LINK n2 | accept n1      on n1, the kernel says ENOMEM
     fenced n2 | fence fails n2 | acknowledge n1 n2     the fencing device answers; an operator on n1 says n2 is off
+    lie n1 n2                          an operator says so while n2 is on, and the judges excuse what n2 writes
     hold n1 ocfs2.channel | release ... | step ... [COUNT | until TEXT]
     wait SECONDS
     show F | show tree | show locks
+
+With `set driver dlm` all nodes have stock kernels. Then there are also:
+
+    set unparked n1 n2                 nobody keeps their monitor while ocfs2_controld is away
+    join n1 F | kill n1 mount F        mount(2) without admission; kill -9 of who is in mount(2)
+    read n1 all                        its ocfs2_controld takes all that waits for it, held or not, in one step
+    hold n1 kernel | hold n1 uevent    its programs get no further; its daemon does not read of their events
 
 What can be held: ocfs2.channel, ocfs2.membership, o2cb.membership (what the engine tells), "o2cb reads", "ocfs2 reads"
 (the socket between the two), "connect", and with `set careful` "o2cb acts" and "ocfs2 acts". What is held happens
@@ -51,7 +59,7 @@ from tests.transcripts.cluster_story import Story
 from tests.transcripts.retelling import StoryError
 
 HERE: Final = Path(__file__).parent
-STORIES: Final = (HERE / "groups", HERE / "pair")
+STORIES: Final = (HERE / "groups", HERE / "pair", HERE / "dlm")
 
 
 def retell(text: str) -> str:

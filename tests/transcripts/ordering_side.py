@@ -88,11 +88,7 @@ class ScriptedOcfs2:
             raise StoryError("ocfs2 is not connected")
         self.request += 1
         self.wanted[self.request] = identity
-        self.world.tell(self.asked(identity))
-
-    def asked(self, identity: NodeIdentity) -> told.Asked:
-        """The LOCK that is said."""
-        return told.Asked(self.world.connection, self.request, identity)
+        self.world.tell(told.Asked(self.world.connection, self.request, identity))
 
     def _read(self) -> None:
         w = self.world
@@ -111,7 +107,7 @@ class ScriptedOcfs2:
 
     def _link(self, fs: str, name: str) -> None:
         w = self.world
-        node = w.kernel.node(w.directory(name))
+        node = w.kernel.node(name)
         if node is None or not node.complete:
             raise AssertionError(f"law 2: {name} is not complete")
         if node.identity.key not in [identity.key for identity in self.held]:
@@ -122,13 +118,13 @@ class ScriptedOcfs2:
 
     def _unlink(self, fs: str, name: str) -> None:
         w = self.world
-        w.kernel = w.kernel.unlink(fs, w.directory(name))
+        w.kernel = w.kernel.unlink(fs, name)
         if not any(region == fs for region, _ in w.kernel.links):
             w.kernel = w.kernel.remove_region(fs)
 
     def _close(self, name: str, *, hint: bool) -> None:
         w = self.world
-        if w.kernel.linked(w.directory(name)):
+        if w.kernel.linked(name):
             raise StoryError(f"{name} is still linked")
         number = w.number(name)
         for identity in [i for i in self.held if i.number == number]:

@@ -43,7 +43,6 @@ from libo2cb.engine.port import (
 from libo2cb.events import Event, Log
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
-from o2cb_controld import lives
 from o2cb_controld.mind import step
 from o2cb_controld.state import State
 from protocol.identity import NodeIdentity, Ring
@@ -116,10 +115,6 @@ class World:
     def name(self, number: int) -> str:
         """The name of a configured number."""
         return next((n.name for n in self.configured if n.number == number), f"#{number}")
-
-    def directory(self, name: str) -> str:
-        """What the kernel calls a node of this name."""
-        return name
 
     def number(self, name: str) -> int:
         """The number of a configured name."""
@@ -241,7 +236,7 @@ class World:
     def _do_o2cb(self, words: list[str]) -> None:
         match words:
             case ["starts"]:
-                self.state = State(self.driver, PORT, lives=lives.of(self.driver))
+                self.state = State(self.driver, PORT)
                 if self.engine_up:
                     self._do_engine(["up"])
             case ["killed"]:
@@ -282,10 +277,10 @@ class World:
         self.now = until
 
     def _do_pin(self, words: list[str]) -> None:
-        self.kernel = replace(self.kernel, pinned=self.kernel.pinned | {*map(self.directory, words)})
+        self.kernel = replace(self.kernel, pinned=self.kernel.pinned | {*words})
 
     def _do_unpin(self, words: list[str]) -> None:
-        self.kernel = replace(self.kernel, pinned=self.kernel.pinned - {*map(self.directory, words)})
+        self.kernel = replace(self.kernel, pinned=self.kernel.pinned - {*words})
 
     def _do_mount(self, words: list[str]) -> None:
         self.mounts |= {*words}

@@ -5,6 +5,7 @@ know: who has died with a filesystem mounted, and who can still write.
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +19,7 @@ from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.dlm.world import DlmWorld
+from tests.cluster.kernel import Refusal
 from tests.cluster.lawful import Broken, Lawful
 from tests.cluster.machines import short
 from tests.cluster.world import SimNode
@@ -71,25 +73,32 @@ class DlmLawful(Lawful, DlmWorld):
         """An entry is about to go."""
         self.truth = replace(self.truth, outlived=self.truth.outlived - {(node.number, number)})
         try:
-            node.kernel.remove_node(str(number))
+            with suppress(Refusal):
+                node.kernel.remove_node(str(number))
         except model.Broken as rule:
             raise Broken(f"law {21 if number == node.number else 1}: on n{node.number} {rule}") from None
 
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[KernelDone]:
-        before = node.kernel.dlm.links.get(call.fs, EMPTY)
         if call.call is Call.UNLINK:
             self._judge_unlink(node, call.fs, self.nodes[call.number])
         elif call.call is Call.LINK:
             self._judge_entry(node, call.fs, self.nodes[call.number])
         elif call.call is Call.START and ("START", "", "") not in node.refusals:
-            stay = {link.number for link in before.values() if not link.new}
-            stale = frozenset(x for x in self.truth.stale if x[:2] != (node.number, call.fs) or x[2] in stay)
-            self.truth = replace(self.truth, stale=stale)
+            self._starting(node, call.fs)
         try:
             return super()._carry_out(node, call)
         except model.Broken as rule:
             law = {Call.ANSWER: 20, Call.STOP: 21}.get(call.call, 19)
             raise Broken(f"law {law}: in {short(call.fs)} on n{node.number} {rule}") from None
+
+    def _starting(self, node: SimNode, fs: str) -> None:
+        """The kernel drops the locks of all who do not stay. One that is only said to be off has failed, too."""
+        stay = {link.number for link in node.kernel.dlm.links.get(fs, EMPTY).values() if not link.new}
+        stale = frozenset(x for x in self.truth.stale if x[:2] != (node.number, fs) or x[2] in stay)
+        self.truth = replace(self.truth, stale=stale)
+        for n in node.kernel.members(fs) - stay if node.life not in self.lied else ():
+            if self.nodes[n].life in self.lied and self.nodes[n].writes(fs):
+                node.kernel = node.kernel.having(node.kernel.dlm.lose(n, frozenset((fs,))).fence(n))
 
     def _judge_unlink(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other is node and node.writes(fs):

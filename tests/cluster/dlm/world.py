@@ -13,6 +13,7 @@ from typing import Any
 from libo2cb.daemon.making_way import MADE_WAY
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.port import Waits
+from libo2cb.sandbox.engine.model import State
 from ocfs2_controld import actions as ocdo
 from ocfs2_controld import events as told
 from ocfs2_controld.dlm.hands import DlmHands
@@ -67,6 +68,24 @@ class DlmWorld(World):
                 self.ocfs2(int(n), *self._uevents(self.nodes[int(n)]))
             case _:
                 super().do(choice)
+
+    def read_all(self, number: int) -> bool:
+        """ocfs2_controld takes all that waits for it in one step, as a busy one does; whether it could."""
+        node = self.nodes[number]
+        hung = self.engine.engines[number].state is State.HUNG
+        if node.ocfs2 is None or OCFS2 in node.paused or node.ocfs2_todo or hung:
+            return False
+        node.paused.add(OCFS2)
+        while key := next((k for k in self.engine.pending() if (k.node, k.listener) == (number, OCFS2)), None):
+            self._deliver(*key)
+        while node.to_ocfs2:
+            _, descriptor = node.to_ocfs2[0]
+            self._ocfs2_reads(node)
+            if descriptor is not None:
+                break
+        node.paused.discard(OCFS2)
+        self.ocfs2(number, *(self._uevents(node) if node.kernel.uevent else ()))
+        return True
 
     # power and processes
 

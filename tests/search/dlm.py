@@ -1,0 +1,141 @@
+"""The world that is searched, with the driver dlm.
+
+A mount asks for no admission unless the scene says so, and mounts and umounts come while the daemon is dead, too. Only
+on a careful node are the kernel's own steps and the reading of a uevent choices of their own.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from libo2cb.kernel.dlm.port import Waits
+from ocfs2_controld import actions as ocdo
+from ocfs2_controld.events import Call, Tick
+from protocol import ordering
+from protocol.identity import NodeIdentity
+from tests.cluster.dlm.lawful import DlmLawful
+from tests.cluster.world import Choice, SimNode
+from tests.search.judge import FS, Broken
+from tests.search.scene import Option, Scene
+from tests.search.world import SearchWorld
+
+
+class DlmSearchWorld(SearchWorld, DlmLawful):
+    """The world of a scene on stock kernels."""
+
+    filesystems = "FG"
+
+    def __init__(self, scene: Scene) -> None:
+        troubles = {name for name, times in scene.budget._asdict().items() if times}
+        self._only_restarts = troubles <= {"kill_o", "kill_c"} and scene.budget.kill_c < scene.size
+        self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late"}
+        super().__init__(scene)
+        self.unparked = frozenset(() if scene.parked else self.nodes)
+
+    @property
+    def beside(self) -> Any:
+        return self.truth, self.through
+
+    @beside.setter
+    def beside(self, saved: Any) -> None:
+        self.truth, self.through = saved
+
+    # what can happen
+
+    def _clients(self, node: SimNode) -> Iterator[Option]:
+        b, me, state, programs = self.budget, str(node.number), node.ocfs2, node.kernel.programs
+        joins = [p for p in programs if p.wants is Waits.JOIN]
+        can_ask = not self.scene.admitted or (state is not None and not node.ocfs2_todo and not node.clients)
+        if b.mount and can_ask and not joins and not node.mounts.get(self.scene.wanted):
+            yield Option(("mount", me), False, "mount")
+        if b.umount and node.mounts.get(FS):
+            yield Option(("umount", me), False, "umount")
+        if b.client and joins:
+            yield Option(("client dies", me), False, "client")
+        if b.deadline and state is not None and state.join is not None and not node.ocfs2_todo:
+            yield Option(("deadline", me), False, "deadline")
+        yield from (option for option in super()._clients(node) if option.spends == "grace")
+
+    def waits(self, _number: int) -> bool:
+        """No join waits for quorum."""
+        return False
+
+    def shown(self, number: int) -> list[tuple[str, bool, object]]:
+        return [(fs, self.nodes[number].kernel.runs(fs), started) for fs, _, started in super().shown(number)]
+
+    def fusable(self, choice: Choice) -> bool:
+        return super().fusable(("mount", choice[1]) if choice[0] == "deadline" else choice)
+
+    def _take(self, choice: Choice) -> None:
+        n = int(choice[1])
+        match choice[0]:
+            case "mount":
+                (self.client if self.scene.admitted else self.join)(n, self.scene.wanted)
+            case "umount":
+                self.umount(n, FS, silent=True)
+            case "client dies":
+                self.kill_mount(n, self.scene.wanted)
+            case "deadline":
+                state = self.nodes[n].ocfs2
+                self.nodes[n].ocfs2 = replace(state, join=replace(state.join, deadline=0.0))
+                self.ocfs2(n, Tick())
+            case _:
+                super()._take(choice)
+        self._let_kernels_go_on()
+
+    def tidy(self) -> None:
+        self._let_kernels_go_on()  # also when the daemon was killed in the midst of the step
+        super().tidy()
+
+    def _let_kernels_go_on(self) -> None:
+        self._read_grants()
+        while choice := next((c for c in self._choices_of_kernels() if int(c[1]) not in self.scene.careful), None):
+            super()._take(choice)
+
+    def _ocfs2_act(self, node: SimNode) -> None:
+        action, loud = node.ocfs2_todo[0], self.loud
+        if isinstance(action, ocdo.Reset) and self._nobody_is_put_out:
+            raise Broken(f"law 5: n{node.number} resets itself, and was never cut off: {action.why}")
+        super()._ocfs2_act(node)
+        if isinstance(action, ocdo.CallKernel) and action.call is Call.STOP:
+            self.loud = loud  # `shown` has it
+            if self.begun and self._only_restarts and self.scene.parked and not self.scene.prelude:
+                raise Broken(f"law 5: n{node.number} stops a lockspace for the restart of a daemon")
+
+    # where o2cb_controld is left out
+
+    def _directory(self, identity: NodeIdentity) -> NodeIdentity:
+        return replace(identity, name=str(identity.number))
+
+    def _hear_ordering(self, node: SimNode, message: ordering.OrderingMessage) -> None:
+        match message:
+            case ordering.Forget(life, lockspace):
+                self._renew(node, life.node)
+                node.to_ocfs2.append((ordering.Forgotten(life, lockspace), None))
+            case ordering.LockIn(request, identity, _):
+                if (node.number, identity.number) in self.truth.outlived:
+                    self._renew(node, identity.number)
+                self._grant(node, ordering.Lock(request, self._directory(identity)))
+            case _:
+                super()._hear_ordering(node, message)
+
+    def _renew(self, node: SimNode, number: int) -> None:
+        """Make an entry anew, unless it is linked. Whoever then relies on a new one is found out by the laws."""
+        if not node.kernel.linked(str(number)):
+            self.loud, identity = True, node.standing(number).identity
+            self._removing(node, number)
+            node.kernel = node.kernel.remove_node(identity.name).make_node(identity, local=False)
+
+    # rest
+
+    def at_rest(self) -> bool:
+        """Law 20: no event waits, with quorum or without. With it, every program has returned."""
+        for n, node in self.nodes.items():
+            if node.kernel.programs and (node.kernel.dlm.owed or self.engine.engines[n].quorate):
+                return False
+        return super().at_rest()
+
+
+def world_of(scene: Scene) -> SearchWorld:
+    """In its first state."""
+    return DlmSearchWorld(scene) if scene.dlm else SearchWorld(scene)
