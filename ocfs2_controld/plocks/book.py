@@ -123,10 +123,14 @@ class LockBook:
         self._serial = len(self.undecided)
 
     def _open(self) -> Iterator[FcntlRequest]:
-        # Waiters first: an undecided close or cancel is the last that was read, and is about them.
-        yield from (request for request in self.undecided.values() if not request.in_order)
-        for batch in self.batches.values():
-            yield from batch
+        """Undecided requests in their order, and among them each batch in its own."""
+        batches = {fsid: iter(batch) for fsid, batch in self.batches.items()}
+        for request in self.undecided.values():
+            while request.in_order and (before := next(batches[request.fsid])) is not request:
+                yield before
+            yield request
+        for rest in batches.values():
+            yield from rest
 
     def _batch(self, request: FcntlRequest) -> None:
         batch = self.batches.setdefault(request.fsid, [])

@@ -15,6 +15,8 @@ from ocfs2_controld.plocks.records import CLOSE, FLAGS_AT
 DEVICE: Final = "/dev/dlm_plock"
 SLICE: Final = 0.005
 """Seconds for which requests are read in one go; then others have the loop."""
+CLOCKED: Final = 8
+"""Requests for one look at the clock, which on some machines costs as much as a request."""
 
 
 def open_device() -> int:
@@ -80,7 +82,7 @@ class LockDevice:
     def serve(self, mind: LockMind, clock: Callable[[], float]) -> bool:
         """Read requests and answer them, for a moment; whether more can be taken."""
         journal, read_into, write = self._journal, self._file.readinto, self._file.write
-        now = clock()
+        now, served = clock(), 0
         until = now + SLICE
         while self.may_read(mind):
             if now > until or (raw := journal.read(read_into)) is None:
@@ -92,7 +94,9 @@ class LockDevice:
             else:
                 mind.request(raw, now)
                 self.flush()
-            now = clock()
+            served += 1
+            if not served % CLOCKED:
+                now = clock()
         return False
 
     def flush(self) -> None:

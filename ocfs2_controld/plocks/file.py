@@ -43,6 +43,14 @@ class PeerAsk:
     told: bool = False
 
 
+@dataclass(slots=True)
+class _Ahead:
+    """Of this node's older requests: those that wait only for answers, and what F_SETLKW needs of other nodes."""
+
+    asking: list[FcntlRequest]
+    awaited: set[tuple[int, int, bool]]
+
+
 def _clash(request: FcntlRequest, word: LockWord) -> bool:
     return (request.exclusive or word.exclusive) and request.start <= word.end and word.start <= request.end
 
@@ -129,19 +137,19 @@ class LockedFile:
         changed, gave = True, False
         while changed and (self.requests or self.asks):
             changed = False
-            asking: list[FcntlRequest] = []
+            ahead = _Ahead([], set())
             line: list[FcntlRequest | PeerAsk] = [*self.requests, *self.asks]
             for one in sorted(line, key=_PLACE):
                 if isinstance(one, PeerAsk):
-                    if self._serve_ask(one, asking, now):
+                    if self._serve_ask(one, ahead.asking, now):
                         gave = changed = True
                 elif one.answer is None:
-                    changed |= self._serve_request(one, asking, me, now)
+                    changed |= self._serve_request(one, ahead, me, now)
         # An F_SETLK that is served within a turn does not make the turn begin anew.
         if not self.asks or (gave and now >= self.until):
             self.until = 0.0
 
-    def _serve_request(self, r: FcntlRequest, asking: list[FcntlRequest], me: int, now: float) -> bool:
+    def _serve_request(self, r: FcntlRequest, ahead: _Ahead, me: int, now: float) -> bool:
         """Whether others may fare differently now."""
         if holder := self.locks.conflict(r.owner, r.start, r.end, r.exclusive):
             if not r.wait:
@@ -153,9 +161,14 @@ class LockedFile:
             for twin in [other for other in self.requests if other.raw == r.raw] if r.wait else [r]:
                 self.finish(twin, r.raw)
             return True
+        if r.wait:
+            # A hundred processes that wait for the same range need one ask, not a hundred at each change of hands.
+            if (wanted := (r.start, r.end, r.exclusive)) in ahead.awaited:
+                return False
+            ahead.awaited.add(wanted)
         if lacking is None or r.blocked:
             return False
-        asking.append(r)
+        ahead.asking.append(r)
         unasked = [node for node in lacking if node not in r.asked]
         for node in unasked:
             r.asked[node], r.since = self._out.serial(), now
@@ -192,7 +205,11 @@ class LockedFile:
         return now < self.until
 
     def _give(self, node: int, word: LockWord) -> None:
-        """Give what is asked for, and all around it that this node is not likely to want."""
+        """Give what is asked for, and all around it that this node is not likely to want.
+
+        B's GIVE to A may be on its way while A gives to B, and no byte may then be in both. So who has requests gives
+        no more than is asked for, and voids its own asks for that.
+        """
         start, end = (word.start, word.end) if self.requests else self.locks.around(word.start, word.end)
         if self.last[1] < word.start:
             start = max(start, self.last[1] + 1)
@@ -200,16 +217,12 @@ class LockedFile:
             end = min(end, self.last[0] - 1)
         self._lose(node, start, end, reading=word.exclusive)
         self._out.say(LockWord(Verb.GIVE, node, word.fsid, word.serial, word.number, start, end, word.exclusive))
-        # B's GIVE to A may be on its way while A gives to B. Were both to count in full, both would have the range.
         for request in self.requests:
             if _clash(request, word):
                 self.withdraw(request, node)
-            elif node in request.asked:
-                request.crossed.add(node)
 
     def _given(self, request: FcntlRequest, node: int, word: LockWord) -> None:
-        what = request if node in request.crossed else word
-        self._gain(node, what.start, what.end, exclusive=what.exclusive)
+        self._gain(node, word.start, word.end, exclusive=word.exclusive)
         if request.blocked == {node}:
             # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other anew, so A is first.
             for other in self.rights.keys() - {node}:
@@ -218,7 +231,6 @@ class LockedFile:
 
     def _met(self, request: FcntlRequest, node: int) -> int:
         request.blocked.discard(node)
-        request.crossed.discard(node)
         return request.asked.pop(node)
 
     def _gain(self, node: int, start: int, end: int, *, exclusive: bool) -> None:

@@ -28,7 +28,6 @@ class FcntlRequest:
         place: its place in line among the requests of all nodes; the lower one is older.
         since: when it last began to wait for other daemons.
         asked: node to the serial of the ask that this node has not met yet.
-        crossed: those of them to whom something of this file was given since.
         blocked: those of them that hold a lock in its way.
     """
 
@@ -42,7 +41,6 @@ class FcntlRequest:
         self.place = (0, 0)
         self.since = 0.0
         self.asked: dict[int, int] = {}
-        self.crossed: set[int] = set()
         self.blocked: set[int] = set()
 
     @property

@@ -122,8 +122,9 @@ class PlockSide:
                 peers[fsid] = nodes if peers[fsid] is None else tuple(sorted({*nodes, *(peers[fsid] or ())}))
         if peers != self._peers:
             self._peers = peers
+            waited = bool(self._mind.book.undecided)
             self._mind.groups(peers, monotonic())
-            self._act()
+            self._act(send=waited)  # else there is time: a mount is under way, and shall have the engine to itself
 
     async def close(self) -> None:
         """End. Locks stay, and requests wait for the successor."""
@@ -260,8 +261,7 @@ class PlockSide:
 
     def _look_at_waits(self) -> None:
         """Log what has waited for long, once (law 17). Waiters for locks alone keep no timer running."""
-        if self._device.trouble:
-            self._step(self._requests)
+        self._step(self._requests)  # the journal may have room again; words that were put off go now
         waits = list(self._waits())
         long = {(w.what, w.why): w for w in waits if w.seconds + WATCH_SECONDS >= self._state.settings.naming_seconds}
         for key in sorted(long.keys() - self._named):
@@ -273,10 +273,10 @@ class PlockSide:
 
     # Actions.
 
-    def _act(self) -> None:
+    def _act(self, *, send: bool = True) -> None:
         mind, device = self._mind, self._device
         device.flush()
-        if mind.out.due:
+        if mind.out.due and send:
             for message in encode(mind.out.take()):
                 if self._present:  # else all is said anew when the channel is there
                     self._channel.send(message)
@@ -284,7 +284,7 @@ class PlockSide:
             self._read(more=device.may_read(mind))
         if mind.turns and self._turn is None:
             self._turn = self._loop.call_at(min(file.until for file in mind.turns), self._step, self._turn_over)
-        if self._watch is None and (mind.book.undecided or device.trouble):
+        if self._watch is None and (mind.book.undecided or mind.out.due or device.trouble):
             self._watch = self._loop.call_later(WATCH_SECONDS, self._look_at_waits)
 
     def _read(self, *, more: bool) -> None:

@@ -1,1 +1,1 @@
-"""POSIX locks: simulation and search over their mind, and their shell killed at each line."""
+"""POSIX locks: simulation and search over their mind."""

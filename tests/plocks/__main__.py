@@ -8,7 +8,7 @@ from tests.plocks.proofs import WORLDS, search, simulate
 parser = argparse.ArgumentParser(prog="python -m tests.plocks", description="Simulation and search of POSIX locks.")
 way = parser.add_mutually_exclusive_group(required=True)
 way.add_argument("--seeds", nargs=2, type=int, metavar=("FROM", "TO"), help="simulate these histories")
-way.add_argument("--search", nargs="*", choices=WORLDS, help="search these worlds, or all")
+way.add_argument("--search", nargs="*", choices=WORLDS, metavar="WORLD", help="search these worlds, or all")
 options = parser.parse_args()
 if options.seeds:
     steps = 0

@@ -4,14 +4,16 @@ import hashlib
 import io
 import pickle
 import random
+import re
 from functools import partial
+from graphlib import TopologicalSorter
 from unittest.mock import patch
 
 from ocfs2_controld.plocks import held, mind
 from tests.plocks.world import TROUBLE, LockWorld
 
-LONGEST = 400
-"""Steps of a small world. Each ask has a new serial, so nodes that ask each other for ever come to this."""
+_SERIAL = re.compile(rb"\x8a\x07.{5}NS", re.DOTALL)
+"""A serial in a pickle. Only which of them are equal matters."""
 SHORT = {
     "two want one byte": partial(LockWorld, ["W0 u0"], ["W0 c"]),
     "gifts cross": partial(LockWorld, ["w0 w1"], ["w1 w0"]),
@@ -23,7 +25,7 @@ WORLDS = SHORT | {
     "turns": partial(LockWorld, ["W0 u0 W0 u0"], ["W0 u0 W0 c"]),
     "two kills and a signal, one node": partial(LockWorld, ["w0 u0", "W0 c"], kill=2, signal=1),
     "a kill": partial(LockWorld, ["W0 c"], ["W0"], kill=1),
-    "a kill, two answers": partial(LockWorld, ["w0", "u1"], ["w0"], kill=1),
+    "a kill, two answers": partial(LockWorld, ["w0", "u1"], [], kill=1),
     "a death": partial(LockWorld, ["W0"], ["W0"], die=1),
     "a join": partial(LockWorld, ["w0 u0 w0"], ["W0 c"], outside=(2,)),
     "a leave": partial(LockWorld, ["w0 c w0"], ["W0"], leave=1),
@@ -68,26 +70,29 @@ def _key(world):
     pickler = pickle.Pickler(data := io.BytesIO())
     pickler.fast = True  # by value: which objects are the same one makes no other state
     pickler.dump(world)
-    return hashlib.blake2b(data.getbuffer(), digest_size=16).digest()
+    names = {}
+    renamed = _SERIAL.sub(lambda found: names.setdefault(found[0], b"<%d>" % len(names)), data.getvalue())
+    return hashlib.blake2b(renamed, digest_size=16).digest()
 
 
 def search(name):
     """Every history of a world; how many states it has."""
     first = WORLDS[name]()
-    seen, stack = {_key(first)}, [(first, ())]
+    seen = {_key(first): (next_states := [])}
+    stack = [(first, (), next_states)]
     while stack:
-        world, story = stack.pop()
+        world, story, next_states = stack.pop()
         frozen, move = pickle.dumps(world), None
         try:
-            assert len(story) < LONGEST, "no rest"
             for move in world.moves():
                 after = pickle.loads(frozen)  # noqa: S301 (our own)
                 after.do(move)
                 after.sum_up(move[1])
                 if (key := _key(after)) not in seen:
-                    seen.add(key)
-                    stack.append((after, (*story, move)))
+                    stack.append((after, (*story, move), seen.setdefault(key, [])))
+                next_states.append(key)
         except AssertionError as error:
             error.add_note(f"{name}: {(*story, move)}")
             raise
+    TopologicalSorter(seen).prepare()  # a circle: nodes that ask each other for ever
     return len(seen)

@@ -13,11 +13,13 @@ from ocfs2_controld.plocks.book import LockBook, Noted
 from ocfs2_controld.plocks.file import TURN
 from ocfs2_controld.plocks.mind import LockMind
 from ocfs2_controld.plocks.records import CLOSE
-from protocol.plocks import Verb, decode, encode
+from protocol.plocks import LockWord, Verb, decode, encode
 from tests.plocks.kernel import FSID, PlockKernel
 
 KILL_POINTS = (0, 1, 2, 3)
 """A daemon is killed in a step: before its note, after it, after its first write, after all but before it sends."""
+SERIALS = int.from_bytes(b"SN") << 40
+"""Marks a number as a serial, for the search."""
 TROUBLE = ("kill", "die", "cut", "engine", "leave", "signal")
 
 
@@ -149,7 +151,7 @@ class LockWorld:
             change = ((ChannelMember(sender, 1), what),)
             node.mind.members(ChannelMembers(_daemons(node), change * came, change * (not came)), node.now)
         else:
-            words = decode(what)
+            words = [LockWord(*word) for word in what]
             while node.kernel.unread and any(word.verb == Verb.ASK and not word.wait for word in words):
                 self._read(n, node)
             node.mind.hear(sender, words, node.now)
@@ -162,7 +164,8 @@ class LockWorld:
 
     def _look(self, n, node):
         node.informed = True
-        node.mind.groups({FSID: tuple(sorted(self.members - {n}))} if n in self.members else {}, node.now)
+        outside = {FSID: None} if n % 2 else {}  # a node that has left may be about to mount again
+        node.mind.groups({FSID: tuple(sorted(self.members - {n}))} if n in self.members else outside, node.now)
         self._act(n, node)
 
     def _start(self, n, node, point=None):
@@ -174,7 +177,7 @@ class LockWorld:
         node.journal = list(book.summary())
         book.summed_up()
         node.starts += 1
-        node.mind, node.informed = LockMind(book, n, node.starts << 32, node.now), False
+        node.mind, node.informed = LockMind(book, n, SERIALS | n << 32 | node.starts << 24, node.now), False
         self._act(n, node, point)
 
     def _act(self, n, node, point=None):
@@ -188,7 +191,7 @@ class LockWorld:
         book.writes.clear()
         if point is None and out.due:
             for message in encode(out.take()):
-                self._send(n, message)
+                self._send(n, [tuple(word) for word in decode(message)])
         if point is None and node.mind.outdated:
             self.sum_up(n)
 

@@ -1,0 +1,39 @@
+"""The words about POSIX locks, as bytes."""
+
+import pytest
+
+from protocol.plocks import LAST_BYTE, BadLockMessage, LockWord, Verb, decode, encode
+
+WORD = LockWord(Verb.ASK, 3, 4, 5, 6, 7, LAST_BYTE, exclusive=True, wait=False, value=8, pid=9)
+BYTES = b"o2pl\1\0" + bytes.fromhex(
+    "0200 03000000 04000000 0500000000000000 0600000000000000 0700000000000000 ffffffffffffff7f 01 00"
+    "0800000000000000 09000000"
+)
+
+
+def test_the_bytes_of_version_1_stay():
+    assert list(encode([WORD])) == [BYTES]
+    assert decode(BYTES) == decode(b"o2pl\1\7" + BYTES[6:]) == [WORD]
+
+
+def test_many_words_go_in_several_messages():
+    words = [WORD._replace(serial=serial) for serial in range(3000)]
+    messages = list(encode(words))
+    assert max(map(len, messages)) <= 64 * 1024
+    assert [word for message in messages for word in decode(message)] == words
+
+
+@pytest.mark.parametrize(
+    ("message", "why"),
+    [
+        (b"o2pl", "no message"),
+        (b"o2gm\1\0", "no message"),
+        (b"o2pl\2\0", "version 2"),
+        (BYTES[:-1], "within a word"),
+        (next(encode([WORD._replace(end=6)])), "out of range"),
+        (next(encode([WORD._replace(value=2**64 - 1)])), "out of range"),
+    ],
+)
+def test_what_is_no_message_is_refused(message, why):
+    with pytest.raises(BadLockMessage, match=why):
+        decode(message)
