@@ -19,6 +19,8 @@ MOST_TEXT: Final = (1 << 20) - 1
 MOST_NODES: Final = 64
 """In status. With more the library writes past its arrays."""
 
+_RUN_CHECK: Final = 16
+_RUN_FAILED: Final = struct.pack("=I", 2 | 4)
 _LOCKSPACE: Final = struct.Struct("=18I65s3x")
 _MEMBER: Final = struct.Struct("=II32x")
 _STATUS: Final = struct.Struct("=I4xI8xI4x")
@@ -112,6 +114,11 @@ def reply(request: ToolRequest, result: int, body: bytes = b"") -> bytes:
     """An answer. The result is a count, or minus an errno."""
     length = HEADER.size + len(body)
     return HEADER.pack(MAGIC, VERSION, request.command, 0, length, result, 0, 0, to_bytes(request.name)) + body
+
+
+def refusal(request: ToolRequest, errno: int) -> bytes:
+    """The answer to what is not done. `dlm_tool run` looks at no result, only at the flags of its check."""
+    return reply(request, -errno, _RUN_FAILED if request.command == _RUN_CHECK else b"")
 
 
 def lockspace(name: str, number: int, flags: int, last: ChangeCounts, under_way: ChangeCounts) -> bytes:

@@ -20,7 +20,7 @@ def answer(state: State, request: ToolRequest, number: Callable[[str], int]) -> 
     # The library copies as many records as the answer counts, whatever room it has said that it has.
     room = max(request.data, 0)
     if request.command == ToolCommand.LOCKSPACES:
-        names = sorted(each for each in state.locals if stands(state, each))[:room]
+        names = sorted(each for each in state.locals if stands(state, each))[: room or None]  # 0: it makes room
         return wire.reply(request, len(names), b"".join(_lockspace(state, each, number(each)) for each in names))
     group = state.group(name)
     if stands(state, name) and request.command == ToolCommand.NODES:

@@ -136,7 +136,7 @@ class DlmTool:
                 except BadMessage as error:
                     peer = f"dlm_tool (pid {pid}, uid {uid})"
                     self._logger.write(log(Event.VIOLATION, "warning", peer=peer, cause=str(error)))
-                    answer = wire.reply(request, -error.code)
+                    answer = wire.refusal(request, error.code)
                 await asyncio.get_running_loop().sock_sendall(client, answer)
 
     async def _answer(self, request: ToolRequest, uid: int) -> bytes:

@@ -66,7 +66,7 @@ class NodeTimes:
         for node in sorted(nodes[: wire.MOST_NODES]):
             fields = self._fields(state, node, booted)
             records.append(wire.status(StatusKind.NODE, node, fields))
-            if node in unseen:
+            if node in unseen and not fields["add_time"]:
                 records.append(wire.status(StatusKind.UNSEEN, node, fields))
         return b"".join(records)
 
