@@ -36,7 +36,7 @@ DISK: Final = os.environ.get("OCFS2_LAB_DISK")
 
 
 class Programs(Protocol):
-    """Who makes lockspaces and leaves them. Each call waits in the kernel, but `format` and `process`."""
+    """Who makes lockspaces and leaves them. Each call waits in the kernel, but `format`, `mounted` and `process`."""
 
     def join(self, name: str, *, new_only: bool = False) -> None:
         """Make a lockspace."""
@@ -46,6 +46,9 @@ class Programs(Protocol):
 
     def mount(self, label: str, cluster: str) -> None:
         """Mount it."""
+
+    def mounted(self) -> bool:
+        """Whether the mount table has it."""
 
     def leave(self, name: str) -> None:
         """Leave a lockspace; that of a volume by umount(2)."""
@@ -68,6 +71,9 @@ class SandboxPrograms:
 
     def mount(self, label: str, cluster: str) -> None:
         programs.join(self._home, UUID, cluster, label)
+
+    def mounted(self) -> bool:
+        return False  # these programs enter nothing there
 
     def leave(self, name: str) -> None:
         programs.leave(self._home, name)
@@ -100,6 +106,9 @@ class KernelPrograms:
     def mount(self, label: str, cluster: str) -> None:
         del cluster  # it is on the disk
         dlm_program.mount(self._disk, self._point, f"cluster_stack={label}")
+
+    def mounted(self) -> bool:
+        return f" {self._point} " in Path("/proc/self/mounts").read_text()
 
     def leave(self, name: str) -> None:
         if name == UUID:

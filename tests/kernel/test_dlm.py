@@ -353,7 +353,7 @@ def test_a_volume(dlm: DlmLab, label: str) -> None:
     dlm.nodes.set_stack(other)
 
 
-def test_a_mount_that_is_killed_in_its_join_leaves_the_lockspace_again(dlm: DlmLab) -> None:
+def test_a_mount_that_is_killed_in_its_join_leaves_again_or_is_made_all_the_same(dlm: DlmLab) -> None:
     dlm.up()
     dlm.programs.format("pcmk", "demo")
     dlm.nodes.set_stack("pcmk")
@@ -361,8 +361,12 @@ def test_a_mount_that_is_killed_in_its_join_leaves_the_lockspace_again(dlm: DlmL
     dlm.event(UUID, Waits.JOIN)
     program.kill()
     dlm.let_in(UUID)
-    dlm.event(UUID, Waits.LEAVE)
-    dlm.let_go(UUID)
+    # The kernel notices the signal only if it has to wait for one of its new threads.
+    if dlm.until(UUID, lambda space: space.waits is Waits.LEAVE or dlm.programs.mounted()).waits:
+        dlm.let_go(UUID)
+    else:
+        program.wait()
+        dlm.left(UUID)
     program.wait()
     assert dlm.lockspaces.lockspaces() == []
 

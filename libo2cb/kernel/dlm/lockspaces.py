@@ -22,6 +22,8 @@ DONE: Final = 0x40
 """In recover_status: this node is through its recovery."""
 TAKEN_UP: Final = 10.0
 """Seconds for the kernel's thread to take a START up. It takes a millisecond on an idle machine."""
+LOG_PACE: Final = 0.5
+"""Seconds for which the kernel's log may stay unread."""
 STEP: Final = 0.002
 """Seconds between two looks, where another thread has read the log's line first."""
 
@@ -110,8 +112,19 @@ class DlmLockspaces:
             self._changed = lambda name: loop.call_soon_threadsafe(changed, name)
             if self._told.waits is not None:
                 self._changed(self._told.waits[0])
-        for source in (self._events, self._log):
-            loop.add_reader(source.fileno(), self._listen)
+        loop.add_reader(self._events.fileno(), self._listen)
+        self._watch_log(loop)
+
+    def _watch_log(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Events and calls read the log anyway. To wake for each line of a recovery would only slow that down."""
+
+        def later() -> None:
+            loop.remove_reader(self._log.fileno())
+            loop.call_later(LOG_PACE, self._watch_log, loop)
+
+        if self._loop is loop:  # else closed meanwhile
+            loop.add_reader(self._log.fileno(), later)
+            self._listen()
 
     def _listen(self) -> None:
         """Take in what is new, whoever calls, and tell the watcher of it."""
