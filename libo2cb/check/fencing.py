@@ -32,7 +32,9 @@ def of_kind(fencing: Fencing) -> Iterator[CheckLine]:
 
 def of_test(test: FenceTest) -> CheckLine:
     """A device's test."""
-    return fine("fencing", test.text) if test.ok else wrong("fencing", f"{test.node}: {test.text}", test.do or "")
+    if test.ok:
+        return fine("fencing", test.text)
+    return wrong("fencing", f"{test.node}: {test.text}" if test.agent else test.text, test.do or "")
 
 
 def of_cut(fencing: Fencing, engine: EngineUp) -> Iterator[CheckLine]:

@@ -1,8 +1,8 @@
 """Whether a TCP port is reached, found out without a connection.
 
 A and B have F mounted. A program on A connects to the DLM's port on B. B's kernel knows its peers by address alone: it
-takes the connection for A's DLM, and its end for the end of that. Nor may a program listen at the port to be tried: a
-mount in that moment would find it taken.
+takes the connection for A's DLM ("got connection from 1"). Nor may a program listen at the port to be tried: a mount in
+that moment would find it taken.
 
 So a knock is a lone SYN from a raw socket. This kernel knows of no such connection, and resets the answer; the other
 never accepts one. And a raw socket is shown what the firewall has let in, whether anybody listens or not: that tells a

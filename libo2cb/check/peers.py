@@ -149,7 +149,8 @@ def _views(
             wrong(
                 "peers",
                 f"{name} runs with {key} {view.settings[key]}, and the file here has {value}",
-                "make controld.toml the same on all nodes; where it was changed: ocfs2_hb_ctl --replace",
+                "make controld.toml the same on all nodes; where it was changed: "
+                + ("ocfs2_hb_ctl --replace" if key.startswith("fencing.") else choose.choose_setup(config).begin_anew),
             )
             for key, value in ours.items()
             if view.settings.get(key, value) != value

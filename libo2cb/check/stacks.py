@@ -30,7 +30,7 @@ def in_the_way(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
 def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
     online = sorted(root.glob("sys/kernel/config/cluster/*/node")) if driver == "dlm" else []
     wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
-    enabled = any(path.name == "o2cb.service" for path in root.glob("etc/systemd/system/*.wants/o2cb.*"))
+    enabled = [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")]
     do = "ocfs2_hb_ctl --convert prints the steps from cluster.conf to corosync"
     if online:
         yield wrong("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
@@ -47,7 +47,8 @@ def _pacemaker(root: Path) -> Iterator[CheckLine]:
     for resource in cib.iter("primitive"):
         if resource.get("type") == "controld":
             name = resource.get("id")
-            do = f"unmount on all nodes; pcs resource delete {name} (or: crm configure delete {name}); {_THEN}"
+            delete = f"pcs resource delete {name} (or: crm configure delete {name})"
+            do = f"stop the resources that need it; {delete}; {_THEN}"
             yield wrong("stacks", f"Pacemaker has the DLM resource {name}, which starts dlm_controld", do)
 
 

@@ -152,7 +152,9 @@ def _of_line(line: FstabLine, seen: Seen, driver: str) -> Iterator[CheckLine]:
     if not found:
         error = seen.get(line.source)
         why = error.head() if isinstance(error, SuperblockError) else f"no device here has {line.source}"
-        yield (wrong if at_boot else note)("fstab", f"{where}: {why}", "attach the storage, or correct the line")
+        lvm = [option.partition("=")[2] for option in line.options if "=ocfs2-lvm@" in option]
+        bring = f"systemctl start {shlex.join(lvm)}" if lvm else "attach the storage"
+        yield (wrong if at_boot and not lvm else note)("fstab", f"{where}: {why}", f"{bring}, or correct the line")
     elif len(found) > 1:
         yield wrong("fstab", f"{where}: {len(found)} volumes have {line.source}", "write UUID=, as blkid shows it")
     elif found[0].local:

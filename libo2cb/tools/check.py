@@ -45,7 +45,8 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
         config = common.configuration(option)
     except ConfigError as error:
         yield from (wrong("config", mistake, f"edit {error.path}") for mistake in str(error).splitlines())
-        if (left := without_mistakes(error)) is None:
+        left = without_mistakes(error)
+        if left is None or any(problem.key.startswith("fencing") for problem in error.problems):
             yield skipped("config", "all else needs the configuration")
             return
         config = left

@@ -20,7 +20,9 @@ def without_mistakes(error: ConfigError) -> Config | None:
         return None
     for problem in error.problems:
         table, _, key = problem.key.partition(".")
-        if not key:
+        if table == "fencing":
+            data[table] = {"kind": "manual"}  # its keys need each other, and no daemon is found by them
+        elif not key:
             data.pop(table, None)
         elif isinstance(data.get(table), dict):
             data[table].pop(key.partition(".")[0], None)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from libo2cb.config import ConfigError, parse
+from libo2cb.config import ConfigError, load, parse
+from libo2cb.tools.salvage import without_mistakes
 
 HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\n'
 DEVICE = '[[fencing.device]]\nnode = "n1"\nagent = "fence_apc"\n'
@@ -36,6 +37,13 @@ def test_a_mistake_is_named(text, said):
         parse(text)
     assert said in str(caught.value)
     assert "hush" not in str(caught.value)
+
+
+def test_status_finds_the_daemons_while_a_device_has_a_mistake(tmp_path):
+    (tmp_path / "file").write_text(AGENTS + "levl = 2")
+    with pytest.raises(ConfigError) as caught:
+        load(tmp_path / "file")
+    assert without_mistakes(caught.value).kernel.driver == "dlm"
 
 
 def test_a_command_has_no_delay_unless_it_is_asked_for():

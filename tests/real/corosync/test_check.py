@@ -1,0 +1,122 @@
+"""`ocfs2_hb_ctl --check` on real corosync: each fault that needs no kernel is made, and named."""
+
+import json
+import os
+import re
+import sys
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.tools import hb_ctl
+from tests.process.lab import O2CB, OCFS2, until
+from tests.real.corosync.cluster import Cluster, Member, configuration
+from tests.real.corosync.test_fence_agents import fenced_by_dummy
+from tests.unit.libo2cb.tools.test_convert import CONF, parts
+
+pytestmark = [pytest.mark.process, pytest.mark.long]
+
+LISTEN = """
+import socket
+server = socket.create_server(("", 7777))
+print("listens", flush=True)
+server.accept()
+print("accepted", flush=True)
+"""
+
+
+def check(node, grade="wrong"):
+    tool = node.tool("hb_ctl", "--check", "--json")
+    code, said = tool.wait(), json.loads(tool.said())
+    assert code == said["exit"] == (2 if any(line["grade"] == "wrong" for line in said["lines"]) else 0)
+    assert all(line["do"] for line in said["lines"] if line["grade"] == "wrong")
+    return [f"{line['topic']}: {line['what']}" for line in said["lines"] if line["grade"] == grade]
+
+
+def names(node, *patterns, alone=True):
+    found = check(node)
+    print(*found, sep="\n")
+    assert [p for p in patterns if not any(re.match(p, line) for line in found)] == [], found
+    assert not alone or len(found) == len(patterns), found
+
+
+@contextmanager
+def edited(path, old, new):
+    before = path.read_text()
+    assert re.search(old, before)
+    path.write_text(re.sub(old, new, before))
+    yield
+    path.write_text(before)
+
+
+def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
+    with fenced_by_dummy(tmp_path) as lab:
+        n1, n2 = lab["n1"], lab["n2"]
+        until("both daemons answer", lambda: "and back" in str(check(n1, "fine")))
+        names(n2)
+
+        table, kind = r'(?s)kind = "agents".*(?=\[log\])', "peers: n2 runs with fencing.kind agents"
+        for old, new, *patterns in (
+            ("port =", "prot =", "config: .* line 2: cluster.prot"),
+            ("port =", 'name = "prod"\nport =', "names: corosync serves cluster demo"),
+            ("7777\n", "7000\n", "peers: n2 runs with cluster.port 7777", "peers: n1 runs with"),
+            ('"agents"', '"agents"\nsurvivor = "n2"', "peers: n2 runs with fencing.survivor n1", "peers: n1"),
+            ('"agents"', '"agents"\ndelay = 0', "fencing: .*each switches the other off", "peers: n1", "peers: n2"),
+            ('node = "n2"', 'node = "m2"', "fencing: .*n2 has no fence device", "fencing: .*names m2"),
+            ("n2/fence_dummy", "n2/fence_gone", "fencing: n2: there is no program"),
+            (table, 'kind = "none"\n', "fencing: fencing is none", kind, "peers: n1"),
+        ):
+            with edited(n1.home.config, old, new):
+                names(n1, *patterns)
+        with edited(n1.home.config, table, ""):
+            assert "until you have switched it off" in str(check(n1, "note"))
+        with edited(tmp_path / "n2" / "plug", "on", "broken"):
+            names(n1, "fencing: n2: fence_dummy monitor: Failed")
+
+        listener = lab.run(n2, [sys.executable, "-c", LISTEN], {})
+        until("it listens", lambda: "listens" in listener.said())
+        names(n2, f"ports: .*pid {listener.process.pid}. listens at TCP port 7777")
+        assert "accepted" not in listener.said(), "a knock is no connection"
+        listener.process.kill()
+        listener.wait()
+
+        n2.kill(OCFS2)
+        names(n1, "peers: ocfs2_controld on n2 does not answer", alone=False)
+        n2.kill(O2CB)
+        names(n2, "daemons: o2cb_controld does not answer", "daemons: ocfs2_controld does not answer")
+        lab.stop_engine("n2")
+        lab.rings(["n1"])
+        names(n2, "engine: ", alone=False)
+        names(n1, "quorum: .*missing: n2", alone=False)
+
+        # n2 comes back with another corosync.conf.
+        file, (one, two) = lab.cluster.seats[2].directory / "etc" / "corosync.conf", lab.cluster.members
+        file.write_text(configuration((replace(one, name="old"), two), lab.cluster.settings))
+        lab.start_engine("n2")
+        lab.rings(lab.nodes)
+        n2.start(OCFS2)
+        until("n2 answers", lambda: "nodeid 1 is old at 10.99.0.1 on n2, and n1 at" in str(check(n1)))
+
+        lab.power_off("n1")
+        lab.stop_engine("n2")
+        far = Member(300, "far", ("10.99.0.30",))
+        file.write_text(configuration((one, two, far), replace(lab.cluster.settings, two_node=False)))
+        lab.start_engine("n2")
+        lab.rings(["n2"])
+        n2.until_ocfs2("corosync answers", lambda report: report.engine.votes == "1/3")
+        names(n2, "quorum: no quorum with 1 of 3", "names: .*far.*254", alone=False)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="that corosync.conf has corosync ask for what only root gets")
+def test_a_cluster_forms_by_the_file_that_replaces_cluster_conf(tmp_path, capsys):
+    (tmp_path / "cluster.conf").write_text(CONF)
+    assert hb_ctl.main(["--convert", str(tmp_path / "cluster.conf")]) == 0
+    printed = parts(capsys.readouterr().out)[0]
+    with Cluster.up(2, start=False) as cluster:
+        cluster.run(1, ["corosync-keygen"]).check_returncode()
+        one, two = (seat.directory / "etc" for seat in cluster.seats.values())
+        (two / "authkey").hardlink_to(one / "authkey")
+        for file in (one / "corosync.conf", two / "corosync.conf"):  # with the lab's sections system and logging
+            file.write_text(printed.partition("logging {")[0] + "".join(file.read_text().partition("system {")[1:]))
+        cluster.start_all()

@@ -1,0 +1,16 @@
+"""The service o2cb is in the way only where it would start a cluster: every Debian has it enabled."""
+
+import pytest
+
+from libo2cb.check.stacks import in_the_way
+
+
+@pytest.mark.parametrize("link", ["etc/rc2.d/S01o2cb", "etc/systemd/system/multi-user.target.wants/o2cb.service"])
+@pytest.mark.parametrize(("enabled", "found"), [("false", 0), ("true", 1), ('"true"', 1)])
+def test_the_service_o2cb(tmp_path, link, enabled, found):
+    (tmp_path / "etc/default").mkdir(parents=True)
+    (tmp_path / "etc/default/o2cb").write_text(f"# O2CB_ENABLED=true\nO2CB_ENABLED={enabled}\n")
+    assert not in_the_way("classic", tmp_path)
+    (tmp_path / link).parent.mkdir(parents=True)
+    (tmp_path / link).symlink_to("elsewhere")
+    assert len(in_the_way("classic", tmp_path)) == found
