@@ -59,7 +59,7 @@ class ServiceManager:
         self._said = ""
         self._ready = False
         self._owes_ready = False
-        self._at = -PACE
+        self._tried = False
         self._pace = PACE
         self._timer: asyncio.TimerHandle | None = None
 
@@ -72,10 +72,14 @@ class ServiceManager:
                 self.stir()
 
     def stir(self) -> None:
-        """Something has happened that the line may tell."""
+        """Something has happened that the line may tell.
+
+        Only the first line is made at once. B dies: to make A's status takes as long as A's part of the recovery, and
+        would come before it.
+        """
         if self._timer is None and _manager():
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_at(max(loop.time(), self._at + self._pace), self._tell)
+            self._timer = loop.call_later(self._pace if self._tried else 0, self._tell)
 
     def close(self) -> None:
         """Say nothing more."""
@@ -87,7 +91,7 @@ class ServiceManager:
         line = self._make()
         if line == self._said and not self._owes_ready:
             return
-        self._at = asyncio.get_running_loop().time()
+        self._tried = True
         self._owes_ready = self._owes_ready and not notify("READY=1")
         if not self._owes_ready and (line == self._said or notify(f"STATUS={line}")):
             self._said, self._pace = line, PACE
