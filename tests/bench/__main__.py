@@ -16,7 +16,7 @@ from typing import Any
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.sandbox import power
 from protocol import client
-from tests.bench import corosync, failure, life, rounds
+from tests.bench import corosync, failure, life, rounds, stock
 from tests.process.node import until
 
 VOLUME = Path(power.__file__).with_name("volume.img")
@@ -54,7 +54,7 @@ def in_process(home: Path) -> dict[str, Any]:
 def main() -> int:
     """Measure, and print."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench", description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--quick", action="store_true", help="on corosync: few kills, and no thousand groups")
+    parser.add_argument("--quick", action="store_true", help="few kills, no thousand groups, one round in guests")
     options = parser.parse_args()
     result: dict[str, Any] = {"python": platform.python_version(), "machine": platform.machine()}
     with tempfile.TemporaryDirectory(prefix="ocfs2b") as name:
@@ -70,6 +70,7 @@ def main() -> int:
     result["failure_change"] = [failure.change(1000, 254, 8), failure.change(1000, 3, 3), failure.change(10, 254, 254)]
     result["failure_change_target_ms"] = 100
     result["corosync"] = corosync.measure(quick=options.quick)
+    result["beside_dlm_controld"] = stock.measure(1 if options.quick else 10)
     print(json.dumps(result, indent=2))
     return 0
 
