@@ -79,7 +79,8 @@ class Daemon(Shell[told.Event, Deed]):
             self._manager,
         )
         self._doing = Doing(ports, parts, logger, self._result, self.end)
-        self._sides = self._questions.sides = tuple(sides(self.tell))
+        self._sides = tuple(sides(self.tell))
+        self._questions.sides = self._sides
 
     # Its life.
 
