@@ -121,6 +121,9 @@ def of_volumes(
         yield note("volumes", "no OCFS2 volume is seen here", f"attach the storage, or make one: {do}")
     for line in fstab:
         yield from _of_line(line, seen, driver)
+    if any("nofail" in line.options for line in fstab):
+        what = "mount by hand may fail: ocfs2-tools 1.8.7 hands nofail to the kernel, which refuses it"
+        yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
 
 
 def _misfit(volume: Superblock, stacks: Collection[str], stack: str, cluster: str) -> str:

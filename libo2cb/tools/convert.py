@@ -87,9 +87,9 @@ modprobe -a dlm ocfs2 ocfs2_stack_user
 systemctl daemon-reload
 systemctl restart corosync
 systemctl enable --now o2cb_controld ocfs2_controld
-# 5. On all nodes:
+# 5. On all nodes. Let systemd mount each volume: typed by hand, mount fails on nofail.
 ocfs2_hb_ctl --check
-mount -a -t ocfs2"""
+systemctl start MOUNTPOINT"""
 
 
 def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:

@@ -140,6 +140,6 @@ def test_a_volume_comes_over_from_the_classic_stack_with_its_files():
         run(f"yes | {step.replace('DEVICE', '/dev/vda')} && {fstab('/dev/vda')}")
         cluster.hand_over("ours")
         assert wrong(cluster) == {}
-        assert run("mount -a -t ocfs2 && cat /mnt/0/file").endswith("kept\n")
+        assert run("mount /dev/vda /mnt/0 && cat /mnt/0/file").endswith("kept\n")
         cluster.umount_all()
         cluster.fsck()

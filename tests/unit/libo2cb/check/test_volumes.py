@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.check.volumes import FSTAB_OPTIONS, of_volumes, parse_fstab
+from libo2cb.check.volumes import of_volumes, parse_fstab
 from libo2cb.kernel.superblock import Superblock
 
 VM = Superblock("AB" * 16, "my vm", 4096, 4096, 4, "cman", "prod", False)
 OTHER = replace(VM, uuid="CD" * 16, label="other")
-LINE = f"/m ocfs2 {FSTAB_OPTIONS}"
+LINE = "/m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster.service"
 
 
 @pytest.mark.parametrize(
@@ -19,6 +19,7 @@ LINE = f"/m ocfs2 {FSTAB_OPTIONS}"
         (OTHER, f"UUID=abababab-abab-abab-abab-abababababab {LINE}", []),
         (OTHER, "/dev/a /m ocfs2 noauto", []),
         (OTHER, "/dev/vg/lv /m ocfs2 _netdev,x-systemd.requires=ocfs2-lvm@vg.service", ["note fstab"]),
+        (OTHER, f"/dev/a {LINE},nofail", ["note fstab"]),
         (OTHER, "/dev/a /m ocfs2", ["wrong fstab"]),
         (OTHER, "/dev/a /m ocfs2 _netdev,x-systemd.requires=o2cb_controld.service", ["wrong fstab"]),
         (replace(OTHER, label=VM.label), f"LABEL=my\\040vm {LINE}", ["wrong fstab"]),
