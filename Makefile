@@ -4,13 +4,15 @@
 # make test    every part once, in some ten minutes; as root on Debian it installs what it needs, and asks first
 # make long    what takes longer: half an hour. tests/README.md has the commands of what takes longer still
 # make bench   timings beside their floor, as JSON
+# make deb     the package for this machine's Debian release, in dist/
+# make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
 # make clean   removes .venv and all that was made
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: demo demo-kernel kernel test long check bench clean venv lint system
+.PHONY: demo demo-kernel kernel test long check bench deb test-deb clean venv lint system
 
 PYTHON ?= python3
 BIN := .venv/bin
@@ -80,6 +82,12 @@ long: system kernel
 
 bench: $(STAMP)
 	@$(BIN)/python -m tests.bench
+
+deb:
+	@debian/build
+
+test-deb: system kernel
+	$(BIN)/pytest -s -m apart tests/package tests/real/vm/test_package.py
 
 clean:
 	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis *.egg-info

@@ -1,10 +1,9 @@
 """docs/real-cluster.md against the code and the programs: what it tells operators to write and to type is accepted."""
 
-import importlib.util
 import re
-import shlex
 import shutil
 import subprocess
+import tomllib
 from errno import ENOENT
 from pathlib import Path
 
@@ -24,31 +23,22 @@ from o2cb_controld.reasons import of_cause
 from o2cb_controld.state import Cause, Pin, State
 from o2cb_controld.topology import unfit
 from tests.unit import samples
-from tests.unit.test_docs import DOCS, blocks, rows, section
+from tests.unit.test_docs import DOCS, ROOT, blocks, rows, section
 
 PAGE = DOCS / "real-cluster.md"
 COROSYNC = shutil.which("corosync")
-PROGRAMS = {
-    "apt-get": "apt",
-    "systemctl": "systemd",
-    "corosync": "corosync",
-    "corosync-quorumtool": "corosync",
-    "corosync-cfgtool": "corosync",
-    "mkfs.ocfs2": "ocfs2-tools",
-    "o2cb": "ocfs2-tools",
-    "echo": "coreutils",
-    "mount": "mount",
-    "cat": "coreutils",
-    "find": "findutils",
-    "python3": "python3",
-}
-"""What the page has an operator type, and which package has it."""
 
 
 def snippets(info: str) -> list[str]:
     found = [body for i, body in blocks(PAGE) if i == info]
     assert found, info
     return found
+
+
+def typed(name: str) -> list[str]:
+    """The commands of one block."""
+    [body] = snippets(f"sh {name}")
+    return body.splitlines()
 
 
 @pytest.mark.parametrize(("number", "driver"), [(0, "classic"), (1, "links")])
@@ -97,19 +87,27 @@ def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_an
     assert f"modprobe@{modules[0]}.service" in text(UNITS[0], Path("/"))
 
 
-def test_each_line_to_type_names_programs_units_and_modules_that_exist() -> None:
-    known = {*UNITS, "corosync.service", "systemd-modules-load.service", "o2cb.service", "ocfs2.service"}
-    for body in snippets("sh"):
-        for line in body.splitlines():
-            program, *words = shlex.split(line)
-            if program.startswith("/opt/ocfs2-controld/bin/"):
-                for module in [words[i + 1] for i, w in enumerate(words) if w == "-m"]:
-                    assert importlib.util.find_spec(module), line
-                continue
-            assert program in PROGRAMS, line
-            if program == "systemctl":
-                verbs = {"disable", "enable", "restart", "status", "daemon-reload", "try-restart", "--now"}
-                assert {f"{w}.service" for w in words if w not in verbs} <= known, line
+def test_each_block_of_commands_is_typed_by_a_test() -> None:
+    tests = ("real/vm/test_package.py", "real/vm/pair.py", "real/vm/test_system.py", "package/chroot.py")
+    code = "".join((ROOT / "tests" / test).read_text() for test in tests)
+    names = [info.removeprefix("sh ") for info, _ in blocks(PAGE) if info.startswith("sh")]
+    assert sorted(names) == sorted(set(re.findall(r'(?:typed|types)\((?:\w+, )?"([\w ]+)"', code)))
+
+
+def test_the_first_volume_takes_eight_commands_and_the_configuration_of_the_package() -> None:
+    assert sum(len(typed(name)) for name in ("corosync", "install", "mkfs", "mount")) == 8
+    config = parse((ROOT / "debian" / "controld.toml").read_text())
+    assert (config.engine.kind, config.kernel.driver, config.fencing.kind) == ("corosync", "dlm", "manual")
+
+
+def test_the_units_that_it_names_are_those_of_the_package() -> None:
+    named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"ocfs2-[\w@]+\.service", PAGE.read_text())}
+    assert named == {unit.name for unit in (ROOT / "debian" / "system").glob("*.service")}
+
+
+def test_the_package_has_a_place_for_each_command() -> None:
+    commands = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
+    assert [name for name in commands if f'"{name}": (' not in (ROOT / "debian" / "commands.py").read_text()] == []
 
 
 def sentences() -> list[str]:

@@ -61,8 +61,22 @@ class Debian:
     disk: Path
 
 
+def bootstrap(suite: str, packages: tuple[str, ...] = ()) -> Path:
+    """The files of a fresh Debian with these packages. Nobody writes there.
+
+    Raises:
+        Unavailable: a program or a package is missing.
+    """
+
+    def make(new: Path) -> None:
+        included = [f"--include={','.join(packages)}"] if packages else []
+        cache.run("mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", *included, suite, str(new / "tree"))
+
+    return cache.entry(f"bootstrap-{suite}-{cache.digest(packages)}", make) / "tree"
+
+
 @functools.cache
-def install(kernel: Kernel, suite: str = SUITE) -> Debian:
+def install(kernel: Kernel, suite: str = SUITE, packages: tuple[str, ...] = PACKAGES) -> Debian:
     """A Debian with a kernel's modules.
 
     Raises:
@@ -74,14 +88,13 @@ def install(kernel: Kernel, suite: str = SUITE) -> Debian:
 
     def make(new: Path) -> None:
         tree = new / "tree"
-        included = f"--include={','.join(PACKAGES)}"
-        cache.run("mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", included, suite, str(tree))
+        cache.run("cp", "--archive", "--link", str(bootstrap(suite, packages)), str(tree))
         modules = tree / "usr" / "lib" / "modules" / kernel.release
         shutil.copytree(kernel.modules, modules, symlinks=True, ignore=_left_out)
         cache.run("depmod", "-b", str(tree / "usr"), kernel.release)
         _disk(tree, new / "disk", "root", 2000)
 
-    name = cache.digest([kernel.package.entry, *PACKAGES, *sorted(NO_SUCH_HARDWARE)])
+    name = cache.digest([kernel.package.entry, *packages, *sorted(NO_SUCH_HARDWARE)])
     place = cache.entry(f"{suite}-{name}", make)
     return Debian(place / "tree", place / "disk")
 

@@ -77,23 +77,28 @@ class System:
     Args:
         lab: whose network and disk it shares.
         number: its place there.
+        suite: its release of Debian.
+        packages: with these it has no disk with our programs, and waits for the package.
 
     Raises:
         Unavailable: its disk cannot be made.
     """
 
-    def __init__(self, lab: VmLab, number: int = 1) -> None:
+    def __init__(self, lab: VmLab, number: int = 1, suite: str = debian.SUITE, packages: tuple[str, ...] = ()) -> None:
         self.name = f"n{number}"
         self._number = number
-        self._hardware = replace(lab.hardware(OTHERS + number), name=self.name)
+        other = "" if suite == debian.SUITE else suite
+        self._hardware = replace(lab.hardware(OTHERS + number), name=self.name, suite=other)
         self._guest: Guest | None = None
         self._past = ""
-        linux = kernel.fetch()
+        linux = kernel.fetch(other)
         self._initrd = kernel.initrd(linux, START)
-        installed = debian.install(linux)
+        installed = debian.install(linux, suite, packages or debian.PACKAGES)
         self._home = Path(tempfile.mkdtemp(prefix=f"system{number}-", dir=lab.home))
         self._disks = []
-        for name, disk in (("root", installed.disk), ("programs", debian.programs(installed))):
+        self._fstab = "" if packages else OWN_FSTAB
+        disks = {"root": installed.disk} | ({} if packages else {"programs": debian.programs(installed)})
+        for name, disk in disks.items():
             # What is written goes into a file of this machine's own.
             own = self._home / name
             cache.run("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", str(disk), str(own))
@@ -126,7 +131,7 @@ class System:
         assert self._guest is None, "it is on"
         given = {**(self._first() if self._new else {}), **(files or {})}
         if "/etc/fstab" in given:
-            given["/etc/fstab"] = OWN_FSTAB + given["/etc/fstab"]
+            given["/etc/fstab"] = self._fstab + given["/etc/fstab"]
         self._new = False
         devices = []
         for disk in self._disks:
@@ -177,21 +182,25 @@ class System:
         self._guest.close()
         self._guest = None
 
-    def shut_down(self, seconds: float = PATIENCE) -> str:
+    def shut_down(self, seconds: float = PATIENCE, how: str = "poweroff") -> str:
         """Have systemd switch it off, and wait until it is; what its console said meanwhile.
+
+        After a "reboot" it stays off too, until it is booted.
 
         Raises:
             AssertionError: it is still on, or was not switched off but reset.
         """
         assert self._guest is not None, "it is off"
         begin, before = time.monotonic(), len(self.console)
-        self._guest.run("systemctl --no-block poweroff").worked()
+        self._guest.run(f"systemctl --no-block {how}").worked()
         while self._guest.machine.lives():
             assert time.monotonic() - begin < seconds, f"{self.name} does not go off within {seconds:.0f} s"
             time.sleep(_STEP)
         self.crash()
         said = self.console[before:]
-        assert "reboot: Power down" in said, f"{self.name} was reset"
+        assert ("reboot: Restarting system" if how == "reboot" else "reboot: Power down") in said, (
+            f"{self.name} was reset"
+        )
         return said
 
     # What is done and seen in it.

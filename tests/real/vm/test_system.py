@@ -18,7 +18,7 @@ from tests.real.vm.cache import Unavailable
 from tests.real.vm.debian import PROGRAMS, WHEELS
 from tests.real.vm.lab import VmLab
 from tests.real.vm.system import SHARED, System
-from tests.unit.test_real_cluster import snippets
+from tests.unit.test_real_cluster import snippets, typed
 
 O2CB, OCFS2 = UNITS
 POINT = "/srv/vm"
@@ -29,7 +29,7 @@ UPDATE_SECONDS = 600.0
 
 
 def written() -> dict[str, str]:
-    """The files of the manual's first cluster, whose second node is off."""
+    """The files of the manual's classic cluster, whose second node is off."""
     return {
         "/etc/modules-load.d/ocfs2.conf": snippets("text modules-load.d")[0],
         "/etc/corosync/corosync.conf": snippets("text corosync.conf")[0],
@@ -74,7 +74,7 @@ def booted(vms: VmLab, files: Mapping[str, str | bytes], stack: str = "o2cb") ->
     """A machine with these files, which has mounted the volume by itself; it is formatted as the manual does."""
     if shutil.which("mkfs.ocfs2") is None:
         pytest.skip("there is no mkfs.ocfs2 (Debian: ocfs2-tools)")
-    [line] = re.findall(r"^mkfs\.ocfs2 .*", "\n".join(snippets("sh")), re.MULTILINE)
+    line, _ = typed("classic volume")
     small = ("-F", "-q", "-b", "4096", "-C", "4096", "-J", "size=4M")
     command = [*line.replace("stack=o2cb", f"stack={stack}").split()[:-1], *small, str(vms.disk)]
     vms.empty_disk()
@@ -174,7 +174,7 @@ def test_with_links_a_volume_outlives_both_daemons_and_their_refused_stops(vms: 
 
 def update() -> list[str]:
     """What the manual has an operator type; the new version is a package here, and not a checkout."""
-    [[install, *rest]] = [body.splitlines() for body in snippets("sh") if "try-restart" in body]
+    install, *rest = typed("pip")
     assert install.endswith("pip install .")
     package = f"--no-index --no-deps --force-reinstall {WHEELS}/ocfs2_controld-*.whl"
     return [install.removesuffix(".") + package, *rest]

@@ -1,0 +1,76 @@
+"""`python -m libo2cb.tools.admitted`: waits without limit until the cluster admits a mount. For ocfs2-cluster.service.
+
+It asks as a mount does, for a volume that does not exist. To watch for quorum would not do: A and B boot, and C stays
+off. They have quorum, but C has to be fenced first, and that begins only when somebody asks.
+"""
+
+import argparse
+import errno
+import sys
+import time
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from libo2cb.client.join import begin_group_join
+from libo2cb.client.report import server_uids
+from libo2cb.config import Config
+from libo2cb.errors import O2cbError
+from libo2cb.tools import common, helper
+from libo2cb.tools.waiting import Waiting
+
+COMMAND: Final = "ocfs2-cluster"
+USAGE: Final = f"usage: python -m libo2cb.tools.admitted [--config FILE]\n{helper.VERBOSE}"
+NO_VOLUME: Final = "0" * common.UUID_DIGITS
+PAUSE: Final = 1.0
+"""Seconds between a refusal and the next question."""
+
+
+def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = common.Arguments(COMMAND)
+    parser.add_argument("--config")
+    parser.add_argument("-v", dest="verbose", action="store_true")
+    return parser.parse_args(arguments)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command; its exit code."""
+    return helper.main(COMMAND, USAGE, _parsed, _run, argv, failed=1, interrupted=("interrupted", 1))
+
+
+def _run(options: argparse.Namespace) -> int:
+    config = common.configuration(options.config)
+    if config.kernel.driver != "dlm":
+        raise common.Failure(f"kernel.driver is {config.kernel.driver}; only with dlm do mounts ask for admission")
+    said = ""
+    while why := _refusal(config):
+        if why != said:
+            common.say(COMMAND, f"still waiting: {why}")
+            said = why
+        time.sleep(PAUSE)
+    return 0
+
+
+def _refusal(config: Config) -> str:
+    """Ask once, for as long as the daemon lets a mount wait: why it was not admitted, or ""."""
+    cluster = common.cluster_here(config)
+    if not cluster:
+        return "the kernel has no cluster yet; see why: ocfs2_hb_ctl -I"
+    waiting = Waiting(COMMAND, f"cluster {cluster}", NO_VOLUME, partial(common.group_facts, config))
+    device = config.sockets.run / COMMAND  # a MOUNT has to name one that exists
+    try:
+        device.touch()
+        clients, uids = config.sockets.clients, server_uids(config)
+        join = begin_group_join(
+            NO_VOLUME, cluster, str(device), COMMAND, socket_name=clients, trusted_uids=uids, waiting=waiting.tick
+        )
+        join.complete(errno.ECANCELED)
+    except (O2cbError, FileNotFoundError) as error:
+        return str(error)
+    finally:
+        waiting.done()
+    return ""
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""The Debian package and the wheel, as users build and install them."""

@@ -1,0 +1,62 @@
+"""The package in a fresh Debian of each release: lintian, install, update, removal, purge."""
+
+import os
+import re
+import shutil
+
+import pytest
+
+from tests.package.chroot import BUILDER, PYTHONS, built, fresh, next_version
+
+pytestmark = [
+    pytest.mark.apart,
+    pytest.mark.skipif(os.geteuid() != 0, reason="a chroot takes root"),
+    pytest.mark.parametrize("suite", PYTHONS),
+]
+APT = "apt-get -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io"
+ENABLED = "systemctl is-enabled o2cb_controld ocfs2_controld"
+OPTION = re.compile(r"(?<![\w-])--?[a-zA-Z][a-z-]*")
+
+
+def test_lintian_finds_nothing(suite: str) -> None:
+    with fresh(suite, BUILDER) as debian:
+        shutil.copy(built(suite), debian.files)
+        debian.run("lintian --allow-root --fail-on error,warning --tag-display-limit 0 *.deb").worked()
+
+
+def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
+    with fresh(suite) as debian:
+        shutil.copy(built(suite), debian.files / "first.deb")
+        (debian.files / "next.deb").write_bytes(next_version(built(suite)))
+        debian.run(f"{APT} update; {APT} install ./first.deb").worked()
+        assert debian.run(ENABLED).out.split() == ["enabled"] * 2
+        assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld; dpkg-divert --list '*ocfs2*'").worked()
+        files = debian.run("dpkg -L ocfs2-controld").worked()
+        assert ("/pydantic/" in files) == (suite == "bookworm")
+        units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
+        assert not debian.run(f"systemd-analyze verify --man=no {units}").worked()
+
+        commands = re.findall(r"^/usr/s?bin/(.+)", files, re.MULTILINE)
+        assert {"ocfs2_ctl", "ocfs2_mount", "o2cb_sandbox"} < set(commands)
+        for command in commands:
+            shown = debian.run(f"{command} --help").worked()
+            assert shown.startswith(f"usage: {command} ")
+            page = debian.run(f"zcat /usr/share/man/man?/{command}.?.gz").worked().replace(r"\-", "-")
+            assert [option for option in OPTION.findall(shown) if option not in f"{page} --help"] == [], command
+        for command, typed, whole in (("ocfs2_ctl", "--rep", "--replace"), ("o2cb_sandbox", "readd", "readdress")):
+            tab = f"set +e; . /usr/share/bash-completion/completions/{command}; COMP_WORDS=({command} {typed})"
+            tab += f"; COMP_CWORD=1; $(complete -p {command} | grep -o ' _[^ ]*') 2>/dev/null; echo ${{COMPREPLY[*]}}"
+            assert debian.run(tab).worked().split() == [whole]
+        sandbox = "; ".join(f"o2cb_sandbox --home /tmp/box {words}" for words in ("up --nodes 1", "status", "down"))
+        assert "OK" in debian.run(f"runuser -u nobody -- sh -ec '{sandbox}'").worked()
+
+        debian.run("echo '# mine' >>/etc/ocfs2/controld.toml; systemctl disable ocfs2_controld").worked()
+        debian.run(f"{APT} install ./next.deb dlm-controld").worked()
+        assert "+next" in debian.run("ocfs2_controld -V").worked()
+        assert debian.run(ENABLED).out.split() == ["enabled", "disabled"], "the operator's choice stays"
+
+        debian.run(f"{APT} remove ocfs2-controld; test ! -e /usr/lib/ocfs2-controld").worked()
+        debian.run(f"{APT} install ./next.deb; grep mine /etc/ocfs2/controld.toml").worked()
+        assert debian.run(ENABLED).out.split() == ["enabled"] * 2
+        debian.run(f"{APT} purge ocfs2-controld").worked()
+        assert not debian.run("find /etc /usr /var/lib -name 'o*[-_]controld*' -o -name 'controld.toml*'").worked()

@@ -1,0 +1,78 @@
+"""The two machines of docs/real-cluster.md, before its first command: n1 with Debian 12, n2 with Debian 13.
+
+They reach no mirror, so they have what the package depends on. tests/package installs it in Debians that have nothing.
+"""
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from tests.package.chroot import built, fresh, next_version
+from tests.real.vm import cache, debian
+from tests.real.vm.lab import VmLab
+from tests.real.vm.system import PATIENCE, System
+from tests.unit.test_real_cluster import snippets, typed
+
+_BOTH: Final = (*(name for name in debian.PACKAGES if name != "dlm-controld"), "lvm2-lockd", "libdlmcontrol3")
+PACKAGES: Final = {
+    "bookworm": _BOTH,
+    "trixie": (*_BOTH, "python3-cffi-backend", "python3-psutil", "python3-pydantic", "python3-structlog"),
+}
+DISK: Final = "/dev/disk/by-id/wwn-0x5000"
+_WRITER: Final = """[Unit]
+RequiresMountsFor=/srv/vm
+[Service]
+EnvironmentFile=-/run/writer
+ExecStart=/usr/bin/python3 -IS /root/writer.py /srv/vm/shared
+[Install]
+WantedBy=srv-vm.mount
+"""
+
+
+@contextmanager
+def machines(lab: VmLab) -> Iterator[tuple[System, System]]:
+    """Both, booted."""
+    lab.empty_disk()
+    n1, n2 = (System(lab, number, *each) for number, each in enumerate(PACKAGES.items(), 1))
+    with n1, n2:
+        for machine, given in zip((n1, n2), [files(suite) for suite in PACKAGES], strict=True):
+            machine.boot(given)
+        for machine in (n1, n2):
+            machine.until("systemctl is-active multi-user.target")
+        yield n1, n2
+
+
+def files(suite: str) -> dict[str, str | bytes]:
+    """What the operator has at hand."""
+
+    def fetch(new: Path) -> None:
+        with fresh(suite) as chroot:
+            chroot.run("apt-get update; apt-get download dlm-controld").worked()
+            shutil.copytree(chroot.files, new, dirs_exist_ok=True)
+
+    [dlm] = cache.entry(f"dlm-controld-deb-{suite}", fetch).iterdir()
+    package = built(suite)
+    return {
+        f"/root/{package.name}": package.read_bytes(),
+        f"/root/next/{package.name}": next_version(package),
+        "/root/dlm-controld.deb": dlm.read_bytes(),
+        # A busy host leaves a guest without time for seconds.
+        "/root/corosync.conf": snippets("text corosync.conf")[0].replace("totem {", "totem {\n    token: 10000"),
+        "/root/writer.py": Path(__file__).with_name("writer.py").read_text(),
+        "/etc/systemd/system/writer.service": _WRITER,
+        "/etc/udev/rules.d/70-shared.rules": f'KERNEL=="vdb", SYMLINK+="{DISK.removeprefix("/dev/")}"\n',
+    }
+
+
+def run(machine: System, command: str) -> str:
+    """Run commands in root's home, all of which have to work."""
+    return machine.run(f"set -e; cd /root; {command}", PATIENCE).worked()
+
+
+def types(machine: System, block: str, where: str = ".") -> str:
+    """Type a block of the manual."""
+    lines = [re.sub(r"install dlm-controld$", "install ./dlm-controld.deb", line) for line in typed(block)]
+    return "".join(run(machine, f"cd {where}; {line}") for line in lines)

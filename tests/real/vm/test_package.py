@@ -1,0 +1,250 @@
+"""The life of two machines with the package, by the words of docs/real-cluster.md: `make test-deb`.
+
+It is one story, for a boot is dear. After the first test, each one up to that of LVM finds the volume mounted and
+written to on both machines, and leaves it so.
+"""
+
+import re
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from tests.real.vm.lab import VmLab
+from tests.real.vm.pair import DISK, machines, run, types
+from tests.real.vm.system import PATIENCE, System
+from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, ready, refuses_to_stop, stays_mounted
+from tests.unit.test_real_cluster import snippets
+
+pytestmark = pytest.mark.apart
+Pair = tuple[System, System]
+WIPE = f"dd if=/dev/zero of={DISK} bs=1M count=2 conv=fsync"
+
+
+@pytest.fixture(scope="module")
+def pair(vms: VmLab) -> Iterator[Pair]:
+    with machines(vms) as made:
+        yield made
+
+
+def write(*nodes: System) -> None:
+    """Wait until the writer of each gets a write through."""
+    for node in nodes:
+        before = int(run(node, "touch /run/writes; wc -l </run/writes"))
+        node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")
+
+
+def news(node: System) -> str:
+    """What ocfs2_controld has logged since the last call."""
+    return run(node, f"journalctl --sync; journalctl -q -o cat --cursor-file /run/news -u {OCFS2}")
+
+
+@contextmanager
+def unharmed(node: System) -> Iterator[None]:
+    """Within, it loses no node; and it writes on, though nobody acknowledges a fence."""
+    news(node)
+    with stays_mounted(node):
+        yield
+        write(node)
+    assert "life_lost" not in (said := news(node)), said
+
+
+def in_order(said: str, *units: str) -> None:
+    assert re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said) == list(units), said
+
+
+def test_eight_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pair: Pair) -> None:
+    n1, n2 = pair
+    for node in pair:
+        types(node, "corosync")
+    types(n1, "install")
+    modes = run(n1, "cd /dev/misc; stat -L -c %a dlm-control dlm-monitor dlm_plock")
+    assert modes.split() == ["666", "600", "600"]
+
+    run(n2, "dpkg -i dlm-controld.deb")
+    said = types(n2, "install")
+    assert re.search(r"dlm_controld.*nothing is started", said, re.DOTALL), said
+    assert run(n2, f"systemctl is-active dlm {O2CB} {OCFS2}").split() == ["active", "inactive", "inactive"]
+    run(n2, "systemctl stop dlm")  # it stays enabled: the next boot has to skip it
+    types(n2, "enable")
+
+    types(n1, "mkfs")
+    for node in pair:
+        run(node, "systemctl enable --no-reload writer")
+        types(node, "mount")
+        # From the next start on: on a busy host an emulated processor takes that long for one.
+        run(node, rf"printf '[timeouts]\ngrace = {PATIENCE}\njoin_delay = {PATIENCE}\n' >>/etc/ocfs2/controld.toml")
+    write(*pair)
+    assert POINT in types(n1, "status")
+    types(n1, "reload")
+
+
+def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: Pair) -> None:
+    n1, n2 = pair
+    with unharmed(n2):
+        in_order(n1.shut_down(how="reboot"), "writer", MOUNT, OCFS2, O2CB, "corosync")
+    in_order(n2.shut_down(), "writer", MOUNT, OCFS2, O2CB, "corosync")
+    # It waits for longer than any one mount may.
+    n1.boot({"/etc/systemd/system/srv-vm.mount.d/short.conf": "[Mount]\nTimeoutSec=30\n"})
+    n1.until("sleep 2; systemctl is-active multi-user.target")
+    n1.until("sleep 2; journalctl -b -u ocfs2-cluster | grep quorum")
+    assert n1.run(f"test -e /run/nologin || findmnt {POINT}").code == 1
+    n2.boot()
+    write(*pair)
+    assert n2.run("systemctl is-active dlm o2cb ocfs2").out.split() == ["inactive"] * 3
+    for node in pair:
+        assert "ordering cycle" not in node.console
+
+
+def test_corosync_is_stopped_and_restarted_under_mounts(pair: Pair) -> None:
+    for node, other in (pair, pair[::-1]):
+        with unharmed(other):
+            run(node, "systemctl restart corosync")
+            write(node)
+            run(node, f"mount --mkdir {DISK} '/srv/by hand'; systemctl stop corosync")
+            assert not node.run("findmnt -t ocfs2; ls /sys/kernel/dlm; pidof corosync").out
+            write(other)
+            run(node, f"systemctl start {POINT}")
+            write(node)
+
+
+def test_daemons_are_killed_restarted_and_updated_under_writers(pair: Pair) -> None:
+    def longest() -> int:
+        """Milliseconds of the longest write on any node since the last call."""
+        write(*pair)
+        found = []
+        for each in pair:
+            times = run(each, "cat /run/writes").split()
+            found += times[seen.get(each, 0) :]
+            seen[each] = len(times)
+        return round(1000 * max(map(float, found)))
+
+    @contextmanager
+    def measured(node: System, what: str, *units: str) -> Iterator[None]:
+        before = {unit: ready(node, unit=unit) for unit in units}
+        longest()
+        begin = time.monotonic()
+        yield
+        for unit, pid in before.items():
+            ready(node, pid, unit=unit)
+        seconds, pause = time.monotonic() - begin, longest()
+        time.sleep(seconds)
+        print(f"{node.name} {what:<48} {pause:5} ms; without, for the next {seconds:3.0f} s: {longest():5} ms")
+        assert "/dev/dlm-monitor" in node.run("ls -l /proc/1/fd").out
+        assert "dlm user daemon left" not in run(node, "dmesg"), "the kernel has stopped its lockspaces"
+
+    seen: dict[System, int] = {}
+    for node in pair:
+        run(node, "systemctl stop writer; rm /run/writes; echo PAUSE=0.05 >/run/writer")
+    run(pair[0], f"rm {POINT}/shared; touch {POINT}/shared")
+    for node in pair:
+        run(node, "systemctl start writer; rm /run/writer")
+    with unharmed(pair[0]), unharmed(pair[1]):
+        for node in pair:
+            for unit in (OCFS2, O2CB):
+                for how in ("kill -s KILL", "restart"):
+                    with measured(node, f"systemctl {how} {unit}", unit):
+                        run(node, f"systemctl {how} {unit}")
+            with measured(node, "a refused stop", OCFS2):
+                refuses_to_stop(node, OCFS2)
+            with measured(node, "ocfs2_ctl --replace", O2CB, OCFS2):
+                run(node, "ocfs2_ctl --replace")
+            with measured(node, "an update of the package", O2CB, OCFS2):
+                types(node, "install", "next")
+    for node, other in (pair, pair[::-1]):
+        written = run(node, "systemctl is-active -q writer; systemctl stop writer; wc -l </run/writes")
+        assert run(other, f"grep -c {node.name} {POINT}/shared") == written
+        run(node, "systemctl start writer")
+
+
+def test_a_removal_is_refused_and_dlm_tool_does_no_harm(pair: Pair) -> None:
+    n1, _ = pair
+    with unharmed(n1):
+        refused = n1.run("apt-get -y remove ocfs2-controld", PATIENCE)
+        assert refused.code != 0
+        assert f"is mounted on {POINT}" in refused.out
+        assert run(n1, "dpkg-query -W -f '${db:Status-Status}' ocfs2-controld") == "installed"
+        assert run(n1, "ls /sys/kernel/dlm").strip() in types(n1, "dlm_tool")
+        assert n1.run("systemctl is-active dlm").out == "inactive\n"
+        assert run(n1, "udevadm trigger --settle -s misc; stat -c %a /dev/dlm-monitor") == "600\n"
+
+
+def test_a_full_disk_unmounts_nothing(pair: Pair) -> None:
+    n1, n2 = pair
+    with stays_mounted(n1), unharmed(n2):
+        fill = "fallocate -l 4G /var/log/full; cat /dev/zero >/var/log/fuller; journalctl --rotate"
+        assert "No space left" in n1.run(fill).out
+        run(n1, f"systemctl restart {O2CB} {OCFS2}")
+        write(n1)
+        run(n1, "rm /var/log/full*; systemctl restart systemd-journald")
+
+
+def test_a_busy_volume_ends_in_a_fence(pair: Pair) -> None:
+    n1, n2 = pair
+    run(n1, f"systemd-run -p DefaultDependencies=no --working-directory=/ sh -c 'exec sleep 1d <{POINT}/shared'")
+    news(n2)
+    begin = time.monotonic()
+    n1.shut_down()
+    print(f"a shutdown with a busy volume took {time.monotonic() - begin:.0f} s")
+    n2.until("ocfs2_ctl -I | grep 'ocfs2_ctl --fenced n1'")
+    assert "life_lost" in news(n2)
+    run(n2, "ocfs2_ctl --fenced n1 --yes-i-am-sure")
+    write(n2)
+    n1.boot()
+    write(n1)
+    assert re.search(r"still busy.*sleep", run(n1, "journalctl -b -1 -u ocfs2-unmount"), re.DOTALL)
+
+
+def test_a_hung_corosync_unmounts_nothing(pair: Pair) -> None:
+    n1, n2 = pair
+    with stays_mounted(n1), stays_mounted(n2):
+        run(n1, "systemctl kill -s STOP corosync")
+        n2.until("sleep 5; ocfs2_ctl -I | grep 'ocfs2_ctl --fenced n1'")
+        run(n1, "systemctl kill -s CONT corosync")
+        write(*pair)
+
+
+def test_lvm_comes_and_goes_in_order_and_lvmlockd_adopts_its_locks(pair: Pair) -> None:
+    n1, n2 = pair
+    for node in pair:
+        run(node, f"systemctl stop {POINT}; sed -i 's/# use_lvmlockd = 0/use_lvmlockd = 1/' /etc/lvm/lvm.conf")
+        run(node, f"echo '{snippets('text fstab lvm')[0]}' >/etc/fstab; systemctl daemon-reload")
+    run(n1, f"{WIPE}; systemctl start lvmlocks; vgcreate --shared vg {DISK}; lvcreate -y -L 200M -n vm vg")
+    run(n1, "mkfs.ocfs2 -N 2 --cluster-stack=cman --cluster-name=prod /dev/vg/vm; lvchange -an vg/vm")
+    for node in pair:
+        run(node, f"systemctl start {POINT}")
+        with stays_mounted(node):
+            first = ready(node, unit="lvmlockd")
+            run(node, f"kill -9 {first}")
+            ready(node, first, unit="lvmlockd")
+            node.until(f"vgchange --addtag {node.name} vg", 120)
+    with unharmed(n1):
+        in_order(n2.shut_down(how="reboot"), "writer", MOUNT, "ocfs2-lvm", "lvmlocks", "lvmlockd", OCFS2, "corosync")
+        n2.boot()
+        write(n2)
+    for node in pair:
+        run(node, "systemctl stop lvmlocks")
+        assert not run(node, "ls /sys/kernel/dlm")
+
+
+def test_one_changes_to_the_classic_driver_and_both_purge_the_package(pair: Pair) -> None:
+    n1, _ = pair
+    for path, info in (
+        ("ocfs2/controld.toml", "toml controld.toml"),
+        ("modules-load.d/ocfs2.conf", "text modules-load.d"),
+        ("fstab", "text fstab"),
+    ):
+        run(n1, f"echo '{snippets(info)[0]}' >/etc/{path}")
+    run(n1, f"systemctl disable --no-reload writer; {WIPE}")
+    types(n1, "classic")
+    types(n1, "classic volume")
+    with stays_mounted(n1):
+        run(n1, "systemctl restart corosync")
+    run(n1, f"umount {POINT}; {WIPE}")
+    run(n1, f"mkfs.ocfs2 -F -N 2 --cluster-stack=o2cb --cluster-name=prod --global-heartbeat {DISK}")
+    types(n1, "global")
+    run(n1, "o2cb stop-heartbeat prod")
+    for node in pair:
+        run(node, "apt-get -y purge ocfs2-controld; systemctl is-active corosync")
+        assert not node.run("pgrep -l _controld").out
