@@ -5,7 +5,8 @@ They reach no mirror, so they have what the package depends on. tests/package in
 
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -70,6 +71,12 @@ def files(suite: str) -> dict[str, str | bytes]:
 def run(machine: System, command: str) -> str:
     """Run commands in root's home, all of which have to work."""
     return machine.run(f"set -e; cd /root; {command}", PATIENCE).worked()
+
+
+def both(pair: tuple[System, System], do: Callable[[System], str]) -> list[str]:
+    """Do something on both at the same time."""
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(do, pair))
 
 
 def types(machine: System, block: str, where: str = ".") -> str:

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.real.vm.lab import VmLab
-from tests.real.vm.pair import DISK, machines, run, types
+from tests.real.vm.pair import DISK, both, machines, run, types
 from tests.real.vm.system import PATIENCE, System
 from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, ready, refuses_to_stop, stays_mounted
 from tests.unit.test_real_cluster import snippets
@@ -56,14 +56,12 @@ def in_order(said: str, *units: str) -> None:
 
 def test_eight_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pair: Pair) -> None:
     n1, n2 = pair
-    for node in pair:
-        types(node, "corosync")
-    types(n1, "install")
+    both(pair, lambda node: types(node, "corosync"))
+    run(n2, "dpkg -i dlm-controld.deb")
+    _, said = both(pair, lambda node: types(node, "install"))
     modes = run(n1, "cd /dev/misc; stat -L -c %a dlm-control dlm-monitor dlm_plock")
     assert modes.split() == ["666", "600", "600"]
 
-    run(n2, "dpkg -i dlm-controld.deb")
-    said = types(n2, "install")
     assert re.search(r"dlm_controld.*nothing is started", said, re.DOTALL), said
     assert run(n2, f"systemctl is-active dlm {O2CB} {OCFS2}").split() == ["active", "inactive", "inactive"]
     run(n2, "systemctl stop dlm")  # it stays enabled: the next boot has to skip it
@@ -85,11 +83,11 @@ def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: 
     with unharmed(n2):
         in_order(n1.shut_down(how="reboot"), "writer", MOUNT, OCFS2, O2CB, "corosync")
     in_order(n2.shut_down(), "writer", MOUNT, OCFS2, O2CB, "corosync")
-    # It waits for longer than any one mount may.
-    n1.boot({"/etc/systemd/system/srv-vm.mount.d/short.conf": "[Mount]\nTimeoutSec=30\n"})
+    n1.boot()
     n1.until("sleep 2; systemctl is-active multi-user.target")
     n1.until("sleep 2; journalctl -b -u ocfs2-cluster | grep quorum")
     assert n1.run(f"test -e /run/nologin || findmnt {POINT}").code == 1
+    assert run(n1, f"systemctl show -P SubState {MOUNT}") == "dead\n", "its time-out does not run yet"
     n2.boot()
     write(*pair)
     assert n2.run("systemctl is-active dlm o2cb ocfs2").out.split() == ["inactive"] * 3
