@@ -85,7 +85,7 @@ def test_the_page_names_no_test_that_is_not_there() -> None:
 
 
 def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.sessions.MOST_FILESYSTEMS", 2)
+    monkeypatch.setattr("ocfs2_controld.room.MOST_FILESYSTEMS", 2)
     desk = Desk()
     desk.used("ocfs2")
     assert desk.call().mount(fs="G") == []
@@ -98,7 +98,7 @@ def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.
 
 
 def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.sessions.MOST_GROUPS", 2)
+    monkeypatch.setattr("ocfs2_controld.room.MOST_GROUPS", 2)
     desk = Desk(2)
     for fs in "FG":
         desk.client(2, fs)
@@ -112,7 +112,7 @@ def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.Mon
 
 
 def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.sessions.MOST_SERVICES", 2)
+    monkeypatch.setattr("ocfs2_controld.room.MOST_SERVICES", 2)
     desk = Desk()
     desk.used("ocfs2", "by hand")
     (code, text) = desk.call().mount("by another hand")[0]
