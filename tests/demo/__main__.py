@@ -6,11 +6,13 @@ import signal
 import sys
 import time
 import traceback
+from collections.abc import Iterable
 from pathlib import Path
 from types import FrameType
 from typing import Final
 
 from libo2cb.status.screens import wants_colour
+from tests.demo.dlm_scenes import DlmPlay
 from tests.demo.paper import Paper
 from tests.demo.scenes import Play
 from tests.demo.stage import Stage
@@ -19,6 +21,7 @@ from tests.laws.loading import load
 from tests.process.lab import KEEP
 
 KEPT: Final = "demo: 0 laws broken"
+PLAYS: Final = {"links": Play, "dlm": DlmPlay}
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -30,6 +33,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.demo", description="A cluster of three nodes, to watch.")
     parser.add_argument("--plain", action="store_true", help="no colours, also on a terminal")
     parser.add_argument("--keep", action="store_true", help="let the home lie when it is over, to be looked at")
+    parser.add_argument("--driver", choices=PLAYS, help="only the scenes of this driver")
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, _interrupted)
     colour = not options.plain and wants_colour(os.environ, terminal=sys.stdout.isatty())
@@ -37,7 +41,7 @@ def main(arguments: list[str] | None = None) -> int:
     if options.keep:
         os.environ[KEEP] = "1"
     try:
-        return _run(paper, keep=options.keep)
+        return _run(paper, [options.driver] if options.driver else PLAYS, keep=options.keep)
     except KeyboardInterrupt:
         paper.line("demo: interrupted; everything is ended and removed")
         return 130
@@ -54,16 +58,27 @@ def _interrupted(_number: int, _frame: FrameType | None) -> None:
     raise KeyboardInterrupt
 
 
-def _run(paper: Paper, *, keep: bool) -> int:
-    begun = time.monotonic()
-    with Stage.up() as stage:
+def _run(paper: Paper, drivers: Iterable[str], *, keep: bool) -> int:
+    begun, last = time.monotonic(), KEPT
+    for driver in drivers:
+        if (last := _play(paper, driver, keep=keep)) != KEPT:
+            break
+        paper.line()
+    paper.line(f"All is ended after {time.monotonic() - begun:.1f} s.")
+    paper.line(last)
+    return 0 if last == KEPT else 1
+
+
+def _play(paper: Paper, driver: str, *, keep: bool) -> str:
+    """The scenes of one driver; returns as `judged` does."""
+    with Stage.up(driver) as stage:
         paper.text(
-            "A cluster of three nodes on this machine: a kernel tree, o2cb_controld and ocfs2_controld each, all "
-            "separate processes, and a hub in place of the cluster engine. "
+            f"A cluster of three nodes on this machine, with the driver {driver}: a kernel tree, o2cb_controld and "
+            "ocfs2_controld each, all separate processes, and a hub in place of the cluster engine. "
             f"The volume: {stage.origin}. Home: {stage.root}"
         )
         try:
-            Play(stage, paper).run()
+            PLAYS[driver](stage, paper).run()
             paper.line()
             last = judged(stage.root, paper)
         except Exception as failure:
@@ -72,11 +87,9 @@ def _run(paper: Paper, *, keep: bool) -> int:
             raise
         if last != KEPT:
             os.environ[KEEP] = "1"
-    paper.line(f"All is ended after {time.monotonic() - begun:.1f} s.")
     if keep or last != KEPT:
         paper.line(f"The record is kept in {stage.root}; to judge it again: python -m tests.laws {stage.root}")
-    paper.line(last)
-    return 0 if last == KEPT else 1
+    return last
 
 
 def judged(root: Path, paper: Paper) -> str:

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -47,9 +48,9 @@ class Stage:
 
     @classmethod
     @contextmanager
-    def up(cls) -> Iterator["Stage"]:
+    def up(cls, driver: str) -> Iterator["Stage"]:
         """A cluster whose daemons are ready; ended at the end."""
-        with Lab.up(len(NODES), SETTINGS, daemons=False) as lab:
+        with Lab.up(len(NODES), replace(SETTINGS, driver=driver), daemons=False) as lab:
             stage = cls(lab, *_volume(lab))
             stage._make_fence_command()
             for node in lab.nodes.values():

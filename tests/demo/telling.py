@@ -190,6 +190,13 @@ _TELLINGS: Final[Mapping[str, Telling]] = {
     ),
     Event.FENCE_FAILED: lambda f, n: ("FENCE", f"{n.life(f.text('life'))}: failed: {f.text('cause')}"),
     Event.LIFE_FENCED: _fenced,
+    # lockspaces
+    Kernel.ASK: lambda f, n: ("EVENT", f"{f.text('what')} of {n.fs(f.fs)}: its program waits in the kernel"),
+    Kernel.ANSWER: lambda f, n: ("DONE", f"{n.fs(f.fs)}/event_done = {f.number('result')}"),
+    Kernel.STOP: lambda f, n: ("FREEZE", f"{n.fs(f.fs)}/control = 0: no lock is granted"),
+    Kernel.START: lambda f, n: ("THAW", f"{n.fs(f.fs)}/control = 1: it starts with the linked nodes"),
+    Event.FORGET_ASKED: lambda f, n: ("FORGET", f"{n.life(f.text('life'))}: asked of o2cb_controld"),
+    Event.FORGOTTEN: lambda f, n: ("FORGOTTEN", f"{n.life(f.text('life'))}: its entry is gone"),
     # its clients
     Event.MOUNT_ASKED: lambda f, n: ("MOUNT", f"of {n.fs(f.fs)} is asked for by pid {f.text('pid')}"),
     Event.MOUNT_ANSWERED: _answered,

@@ -65,10 +65,10 @@ class Timeline:
         """Who made each call in a kernel tree, by node and time: the journal has the pid, and each daemon logs its."""
         daemons = {(f.node, f.number("pid")): f.daemon for f in facts if f.kind == Event.STARTING}
         found: dict[tuple[str, int], str] = {}
-        for path in self._root.glob("*/log/kernel.jsonl"):
+        for path in (*self._root.glob("*/log/kernel.jsonl"), *self._root.glob("*/log/dlm.jsonl")):
             node = path.parent.parent.name
             for line in path.read_bytes().splitlines():
                 entry = json.loads(line)
                 pid = entry["pid"]
-                found[node, entry["mono"]] = daemons.get((node, pid), f"pid {pid}")
+                found[node, entry["mono"]] = daemons.get((node, pid), "kernel" if "events" in entry else f"pid {pid}")
         return found

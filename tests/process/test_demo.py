@@ -33,22 +33,23 @@ SCENES = (
     "A client dies between MOUNT and MRESULT",
     "kill -9 of each daemon of n1 while it is mounted",
     "Unmount, and stop",
+    "The driver dlm: a mount is a lockspace",
+    "The race with the driver dlm",
 )
 STEP = re.compile(r" +\+[0-9.]+ s  (?P<who>.{17})  (?P<verb>[A-Z]+) ")
 
 
 @pytest.fixture(scope="module")
 def played() -> Iterator[tuple[list[str], Path]]:
-    """The lines of one run, and its home."""
+    """The lines of one run, and its first home."""
     run = subprocess.run((*COMMAND, "--keep"), cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
-    home = re.search(r"Home: (\S+)", re.sub(r"\s+", " ", run.stdout))
+    homes = re.findall(r"Home: (\S+)", re.sub(r"\s+", " ", run.stdout))
     try:
         assert run.returncode == 0, run.stdout + run.stderr
-        assert home is not None
-        yield run.stdout.splitlines(), Path(home[1])
+        yield run.stdout.splitlines(), Path(homes[0])
     finally:
-        if home is not None:
-            shutil.rmtree(home[1], ignore_errors=True)
+        for home in homes:
+            shutil.rmtree(home, ignore_errors=True)
 
 
 def verbs(lines: list[str], title: str, who: str) -> list[str]:
@@ -71,7 +72,7 @@ def test_all_scenes_are_played_in_order_and_no_law_is_broken(played: tuple[list[
     assert titles == list(SCENES)
     assert lines[-1] == "demo: 0 laws broken"
     assert max(map(len, lines)) <= WIDTH
-    assert len(lines) <= 230
+    assert len(lines) <= 300
     assert "\x1b" not in "".join(lines)
 
 
@@ -93,6 +94,9 @@ def test_the_race_is_shown_from_both_sides(played: tuple[list[str], Path]) -> No
     assert place(SCENES[1], ocfs2, "UNLINK") < place(SCENES[1], o2cb, "RMDIR")
     assert place(SCENES[2], o2cb, "QUEUED") < place(SCENES[2], ocfs2, "STOP")
     assert place(SCENES[3], ocfs2, "FINISH") < place(SCENES[3], o2cb, "HEARS")
+    steps = ((o2cb, "QUEUED"), (ocfs2, "FREEZE"), ("power", "OFF"), (ocfs2, "UNLINK"), (o2cb, "RMDIR"), (ocfs2, "THAW"))
+    places = [place(SCENES[-1], f"s  {who}", verb) for who, verb in steps]
+    assert places == sorted(places)
 
 
 def test_a_broken_law_is_named(played: tuple[list[str], Path], tmp_path: Path) -> None:
