@@ -86,7 +86,7 @@ class Daemon(Shell[told.MindEvent, do.Action]):
             config.cluster.port,
             expected=config.cluster.name or "",
             patience=config.status.waiting,
-            fencing="" if config.kernel.driver == "classic" else config.fencing.kind,
+            fencing="" if config.kernel.driver == "classic" else config.fencing.way,
             setup=choose_setup(config),
             lives=lives.of(config.kernel.driver),
         )

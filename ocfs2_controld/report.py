@@ -109,7 +109,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         violations=_violations(state, facts),
         notes=facts.notes,
         driver=facts.driver,
-        freezes=state.settings.dlm,
+        freezes=facts.driver == "dlm",
         fencing=_FENCING[state.settings.fencing],
         o2cb=state.locks.connected,
         groups=_groups(state, now, facts),

@@ -289,8 +289,10 @@ def _sandbox_mount(home: Path, device: str, directory: str, volume: Superblock, 
             mounting.mount(home, device, directory, volume)
         else:
             SandboxMounts(home / "mounts").enter(device, directory, volume.uuid, clustered=not volume.local)
-    except (NoDevice, OSError) as error:
-        raise KernelRefusal("mount", f"{device} on {directory}", error.errno or errno.EIO) from error
+    except NoDevice as error:
+        raise KernelRefusal("mount", f"{device} on {directory}", error.errno) from error
+    except OSError as error:
+        raise KernelRefusal("mount", f"{device} on {directory}", error.errno or errno.EIO) from None
 
 
 if __name__ == "__main__":

@@ -17,8 +17,9 @@ from libo2cb.config import Config
 from libo2cb.errors import KernelRefusal, NotThere
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.superblock import Superblock, relabel_offline_command
-from libo2cb.status.facts import Facts
+from libo2cb.status.facts import Facts, Silent
 from libo2cb.status.human import counted
+from libo2cb.status.schema import O2cbReport
 from libo2cb.tools import common
 
 
@@ -50,9 +51,9 @@ def set_label(config: Config, device: str, volume: Superblock) -> None:
     nodes = DlmNodes(common.dlm_fs(config))
     try:
         nodes.set_stack(volume.stack)
-    except NotThere as refusal:
+    except NotThere:
         why, do = "this kernel runs without OCFS2", "modprobe -a ocfs2 ocfs2_stack_user"
-        raise KernelRefusal("mount", device, errno.ENODEV, why=why, do=do) from refusal
+        raise KernelRefusal("mount", device, errno.ENODEV, why=why, do=do) from None
     except KernelRefusal as refusal:
         if refusal.errno != errno.EBUSY:
             raise
@@ -65,7 +66,7 @@ def set_label(config: Config, device: str, volume: Superblock) -> None:
         if served in common.labels(config):
             relabel = relabel_offline_command(device, served, volume.cluster)
             do += f"; or, with no node using it, relabel it with `{relabel}`"
-        raise KernelRefusal("mount", device, errno.EBUSY, why=why, do=do) from refusal
+        raise KernelRefusal("mount", device, errno.EBUSY, why=why, do=do) from None
 
 
 def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], None]) -> None:
@@ -74,6 +75,7 @@ def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], 
     Raises:
         KernelRefusal: with the reason, where one is found.
     """
+    _await_local_node(config)
     set_label(config, device, volume)  # another mount may have changed it while this one waited for admission
     began = time.monotonic()
     with _complaints(config) as complaints:
@@ -82,10 +84,20 @@ def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], 
         except KernelRefusal as refusal:
             if refusal.errno == errno.EBUSY:
                 set_label(config, device, volume)
-            facts = common.group_facts(config, common.REPORT_TIMEOUT)
+            facts = common.facts(config, common.REPORT_TIMEOUT)
             why, do = reason(FailedMount(device, volume, refusal.errno, time.monotonic() - began, complaints()), facts)
             refusal.why, refusal.do = why or refusal.why, do or refusal.do
             raise
+
+
+def _await_local_node(config: Config) -> None:
+    """ocfs2_controld may admit a mount a moment before an o2cb_controld that has just started has made this node."""
+    nodes, until = DlmNodes(common.dlm_fs(config)), time.monotonic() + config.timeouts.join
+    while not any(node.local for node in nodes.nodes()) and time.monotonic() < until:
+        report = common.ask_for(O2cbReport, config)
+        if isinstance(report, Silent) or any(node.local and node.queue for node in report.nodes):
+            return
+        time.sleep(0.05)
 
 
 def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
@@ -99,7 +111,7 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
     tools = "fsck.ocfs2, tunefs.ocfs2 or mkfs.ocfs2"
     known = {
         errno.EUNATCH: ("ocfs2_controld does not run", facts.setup.start(common.OCFS2)),
-        errno.ENOTCONN: ("the kernel does not know this node", facts.setup.start(common.O2CB)),
+        errno.ENOTCONN: _no_local_node(facts),
         errno.EEXIST: (
             f"its lockspace is taken on this node: by {tools}, or by a copy with the same UUID",
             "mount again when ocfs2_hb_ctl -I shows it no more",
@@ -110,6 +122,16 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
         ),
     }
     return known.get(failed.errno, (f'the kernel says "{failed.complaints[0]}"' if failed.complaints else "", ""))
+
+
+def _no_local_node(facts: Facts) -> tuple[str, str]:
+    why, report = "the kernel does not know this node", facts.o2cb
+    if report is None:
+        return why, facts.setup.start(common.O2CB)
+    if report.ready:
+        return "", ""
+    do = next((node.do for node in report.nodes if node.local), None)
+    return f"{why}: {report.reason}", do or "see ocfs2_hb_ctl -I"
 
 
 def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:

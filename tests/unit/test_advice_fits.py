@@ -14,6 +14,7 @@ from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple, get_args
+from unittest.mock import patch
 
 import pytest
 
@@ -22,6 +23,7 @@ from libo2cb.engine.corosync import nodelist
 from libo2cb.engine.corosync.said import Value
 from libo2cb.engine.port import EngineDown, EngineUp, Members
 from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.kernel.dlm.real import RealDlm
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import headline, status
 from libo2cb.status.setup import Setup
@@ -75,7 +77,11 @@ def links(case: Case) -> bool:
 
 
 def real(case: Case) -> bool:
-    return case.setup.driver != "sandbox"
+    return case.setup.real_kernel
+
+
+def dlm(case: Case) -> bool:
+    return case.setup.driver == "dlm"
 
 
 RULES: Final = (
@@ -88,6 +94,11 @@ RULES: Final = (
     Rule(r"kernel\.root", lambda c: not real(c)),
     Rule(r"beats? on|on the disk|heartbeat on disk|of ocfs2-tools", lambda c: not links(c)),
     Rule(r"start\w*:? .*ocfs2_controld|--fenced|fencing|LINKS|\blinks?\b|live regions|relabel", links),
+    Rule(r"(?i)lockspace|\bdlm\b|ocfs2_stack_user", dlm),
+    Rule(
+        r"ocfs2_nodemanager|\bregions?\b|REGION|nothing is frozen|with links",
+        lambda c: not dlm(c),
+    ),
     Rule(r"quorum\b|quorate|nothing can be mounted", links),
     Rule(r"quorum device|qdevice", lambda c: links(c) and c.votes.device > 0),
     Rule(r"expected_votes", lambda c: links(c) and c.votes.expected > 0),
@@ -113,7 +124,7 @@ def of_nodes(case: Case) -> Iterator[node_scenes.Node]:
     listening = {node_scenes.port_taken, node_scenes.no_interface_has_it}
     never = linked if setup.driver == "classic" else beating
     never |= set() if setup.engine == "corosync" else renumbered
-    never |= listening if setup.driver == "sandbox" else set()
+    never |= listening if setup.driver in {"sandbox", "dlm"} else set()
     for scene in scenes:
         if scene not in never:
             for seconds in (0.0, 6.0, 66.0):
@@ -182,12 +193,14 @@ def logged(case: Case) -> Iterator[str]:
 
 def of_tools(setup: Setup) -> Iterator[str]:
     """What the tools say while no daemon runs, of each kind of volume."""
-    with TemporaryDirectory() as name:
+    with TemporaryDirectory() as name, patch("libo2cb.choose.choose_dlm", lambda _: RealDlm(name)):
         home = Path(name)
         lines = [f'[engine]\nkind = "{setup.engine}"']
         lines += [f'hub = "{home}/hub.sock"\nnode = "n1"'] if setup.engine == "sandbox" else []
         lines += ['[fencing]\nkind = "manual"']
-        lines += [f'[kernel]\ndriver = "{setup.driver}"\nroot = "{home}/n1/kernel"']
+        lines += [f'[kernel]\ndriver = "{setup.driver}"']
+        # With dlm a root names the sandbox. Without one the tools go to /sys, for which an empty directory stands here.
+        lines += [] if setup.driver == "dlm" and setup.real_kernel else [f'root = "{home}/n1/kernel"']
         lines += [f'[sockets]\nclients = "{home}/c"\nordering = "{home}/o"\nrun = "{home}/run"']
         config = home / "controld.toml"
         config.write_text("\n".join(lines))

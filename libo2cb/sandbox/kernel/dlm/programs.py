@@ -108,7 +108,7 @@ def by_hand(home: Path, word: str, lockspace: str) -> None:
             errno.EEXIST: "this node is in it already",
             errno.EUNATCH: "ocfs2_controld does not run",
         }.get(code, "")
-        raise KernelRefusal(word, what, code, why=why, do="" if why else "o2cb_sandbox status says why") from error
+        raise KernelRefusal(word, what, code, why=why, do="" if why else "o2cb_sandbox status says why") from None
 
 
 def _call(home: DlmHome, call: str, name: str, **more: Any) -> None:
