@@ -108,7 +108,9 @@ def pin(s: Step, number: int, _: Cue, cause: Cause) -> None:
         s.rest(number)
         s.do(log(Event.CHANGE_CANCELLED, number=number))
         return
-    unawaited = number in s.state.difference().renewed()
+    # The lock may be busy with a grant that ocfs2_controld drops without a word: who has asked since then needs a look.
+    asked = cause.pin is Pin.LOCK and any(r.identity.number == number for r in s.state.requests.values())
+    unawaited = number in s.state.difference().renewed() and not asked
     if cause != slot.cause:
         s.do(_queued(s.state, number, cause))
     slot.phase, slot.cause, slot.look_at = Node.PINNED, cause, s.now + (LOOK_AT_LEISURE if unawaited else LOOK_AGAIN)
@@ -312,6 +314,9 @@ def answered(s: Step, answer: Answer) -> None:
 
 def _listed(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> None:
     """The regions in which a node is linked, or beats."""
+    if not regions and lives.keeps_local(s.state, number):
+        tell(s, number, Cue.LINKED, Cause(Pin.MONITOR))
+        return
     classic = s.state.driver == "classic"
     if not regions or (classic and isinstance(s.state.need(number), Make)):
         # A kernel heeds no beat of a node that it does not have: there is nothing to undo.

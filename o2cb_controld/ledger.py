@@ -66,6 +66,8 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     if wanted is None:
         return Later(f"{asked} is not a member of the cluster engine here, or not yet")
     slot = state.slots.get(number)
+    if lives.keeps_local(state, number) and not difference.stands(wanted):
+        return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.begin_anew}")
     if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
         # B's address was changed by a reload while B lives and is linked: its kernel still talks from the old one, and
         # the change must wait until B has left its filesystems here. A further mount would make it wait for ever.

@@ -70,6 +70,16 @@ def directories(state: "State", wanted: tuple[NodeIdentity, ...]) -> tuple[NodeI
     return wanted if state.lives is None else tuple(replace(w, name=str(w.number)) for w in wanted)
 
 
+def keeps_local(state: "State", number: int) -> bool:
+    """Whether this is the local entry, which goes only at this daemon's end: then it holds the service lock.
+
+    A gets another address. No lockspace stands, so the entry is removed; lvmlockd has made one just before the rmdir,
+    and the kernel crashes.
+    """
+    standing = state.difference().holder(number)
+    return state.lives is not None and not state.leaving and standing is not None and standing.local
+
+
 # What happens to entries.
 
 

@@ -35,6 +35,8 @@ def of_cause(cause: Cause) -> str:
     if cause.pin is Pin.LINK:
         names = ", ".join(shown(r) for r in cause.regions)
         return f"filesystem {names} still links it" if len(cause.regions) == 1 else f"filesystems {names} still link it"
+    if cause.pin is Pin.MONITOR:
+        return "the DLM takes a change of this node itself only when both daemons are restarted"
     if cause.pin is Pin.BEAT:
         names = ", ".join(shown(r) for r in cause.regions)
         return f"this kernel still sees it beat on the disk of {names}"

@@ -8,6 +8,7 @@ from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY, ENOENT
 from typing import Final
 
 from libo2cb.wording import shown
+from o2cb_controld import lives
 from o2cb_controld.reasons import DEBUGFS, holder_stays
 from o2cb_controld.state import Cause, Pin, State, Tree
 from o2cb_controld.topology import Held, Need, Nothing
@@ -63,6 +64,8 @@ def for_change(state: State, number: int, need: Need) -> str:
     slot = state.slots.get(number)
     if slot is None or slot.cause is None:
         return ""
+    if lives.keeps_local(state, number):
+        return state.setup.begin_anew
     name = shown(state.called(slot.directory) if slot.directory else state.name_of(number))
     if number in state.readdressed and slot.cause.pin in {Pin.LOCK, Pin.LINK}:
         return f"unmount on {name} what is mounted here as well: then its new address is taken"

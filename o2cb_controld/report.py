@@ -115,7 +115,7 @@ def _for_engine(state: State) -> str:
         return engine.do or state.setup.start_engine
     if engine.quorate or engine.ring is None or state.driver == "classic":
         return ""
-    return for_quorum(engine.votes, engine.members or (), (c.number for c in engine.configured))
+    return for_quorum(engine.votes, engine.members or (), (c.number for c in engine.configured), state.driver)
 
 
 def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tuple[Wait, ...]:

@@ -53,6 +53,7 @@ class Pin(Enum):
     LINK = "link"
     BEAT = "disk heartbeat"
     BLIND = "a disk heartbeat that cannot be seen"
+    MONITOR = "it is this node, and lockspaces can be made"
     KERNEL = "kernel"
 
 

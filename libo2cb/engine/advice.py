@@ -65,23 +65,25 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
     return tuple(said)
 
 
-def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int]) -> str:
+def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], driver: str = "") -> str:
     """What an operator does while there is no quorum.
 
     Args:
         votes: how they are counted.
         here: numbers of the members.
         configured: numbers of the configured nodes.
+        driver: kernel.driver. With dlm an umount needs locks, and waits for them.
     """
+    umount = "" if driver == "dlm" else "; umount works without quorum"
     nodes, members = set(configured), set(here)
     if votes.together and nodes - members and votes.suffice(members, nodes):
         return (
             "bring all missing nodes up, or mend the network to them: quorum begins when all nodes have been here at"
-            " once (wait_for_all); umount works without quorum"
+            f" once (wait_for_all){umount}"
         )
     device = "see why the quorum device gives no vote (corosync-qdevice-tool -s)" if votes.device else ""
     if nodes - members:
-        return f"{BRING_UP}{f'; or {device}' if device else ''}; umount works without quorum"
+        return f"{BRING_UP}{f'; or {device}' if device else ''}{umount}"
     if device:
         return device
     if votes.expected > votes.of(nodes):

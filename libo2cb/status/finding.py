@@ -34,7 +34,7 @@ class Finding:
         verdict: how bad.
         head: the sentence of line one, after the time.
         seconds: for how long; None when nobody knows.
-        lines: key and text of what follows: why, do, at (the exact time), but, then, or a filesystem's name.
+        lines: key and text of what follows: why, do, at (the exact time), but, now, then, or a filesystem's name.
         group: UUID, when it is one group's.
         node: number, when it is one node's.
     """

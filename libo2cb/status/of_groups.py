@@ -101,7 +101,9 @@ def _since(facts: Facts, group: Group) -> Iterator[tuple[str, str]]:
         return
     if group.stopped_for is not None:
         yield ("at", moment_before(report.made, group.stopped_for))
-    if not report.freezes:
+    if report.freezes:
+        yield ("now", "whatever needs a new lock waits; so does umount")
+    else:
         unsafe = report.engine.quorate and any(not lost.fenced for lost in group.lost)
         fence = "; only a fence makes a lost writer safe" if unsafe else ""
         yield ("but", f"nothing is frozen: its members go on writing{fence}")

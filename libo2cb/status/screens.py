@@ -14,6 +14,7 @@ from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings
 from protocol.client import MOUNT_SERVICE
+from protocol.identity import UNKNOWN_BOOT
 
 _COLOURS = {
     Verdict.OK: "32",
@@ -294,8 +295,12 @@ def _queue(facts: Facts, node: TreeNode) -> str:
 
 
 def _members(group: Group) -> list[str]:
-    """The members, and with an exclamation mark those that are lost, by number."""
-    lost = {life.number: f"{life.name}!" for life in group.lost}
+    """The members, and with an exclamation mark those that are lost, by number.
+
+    A node without quorum takes each missing node for one that may have joined meanwhile. Those are left out.
+    """
+    doubts = any(condition.name == "quorum" and not condition.ok for condition in group.conditions)
+    lost = {x.number: f"{x.name}!" for x in group.lost if not (doubts and x.life == f"{x.number}/{UNKNOWN_BOOT}")}
     return [name for _, name in sorted(({member.number: member.name for member in group.members} | lost).items())]
 
 

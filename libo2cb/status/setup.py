@@ -69,8 +69,13 @@ class Setup:
     def begin_anew(self) -> str:
         """What to do when the engine serves another cluster than the daemons, which take the old one down as they end.
 
-        `ocfs2_hb_ctl --replace` would leave it standing, and the kernel has room for one.
+        `ocfs2_hb_ctl --replace` would leave it standing, and the kernel has room for one. With the driver dlm the
+        same holds for a new address of this node.
         """
+        if self.driver == "dlm":
+            by_hand = "end ocfs2_controld and after it o2cb_controld by SIGTERM, and start them again"
+            how = "systemctl restart ocfs2_controld o2cb_controld" if self.engine == "corosync" else by_hand
+            return f"unmount here and leave all other lockspaces, then {how}"
         if self.engine != "corosync" or self.driver == "sandbox":
             return "unmount here, then end the daemons of this node by SIGTERM, and start them again"
         daemons = "o2cb_controld" if self.driver == "classic" else "ocfs2_controld o2cb_controld"

@@ -212,9 +212,9 @@ def facts(config: Config, timeout: float = TIMEOUT) -> Facts:
     )
 
 
-def group_facts(config: Config) -> Facts:
+def group_facts(config: Config, timeout: float = SOON) -> Facts:
     """What ocfs2_controld alone says, for a wait that shows what it waits for: soon, or not at all."""
-    report = ask_for(Ocfs2Report, config, SOON)
+    report = ask_for(Ocfs2Report, config, timeout)
     setup = choose.choose_setup(config)
     return Facts(silent=(report,), setup=setup) if isinstance(report, Silent) else Facts(ocfs2=report, setup=setup)
 

@@ -119,7 +119,7 @@ def test_labels_slots_and_whose_a_lockspace_is(up: Up) -> None:
 
 
 @pytest.mark.long
-def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_an_umount_works(up: Up) -> None:
+def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_answered(up: Up) -> None:
     lab = up(3, DLM)
     n1, vm, late = lab["n1"], lab.volume("vm"), lab.volume("late")
     n1.mount(vm, "/vm")
@@ -131,6 +131,7 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_an_umount_wo
     assert "ocfs2_controld refused the join: no quorum (1/3" in ends(admitted, 32)
     said = ends(n1.tool("hb_ctl", "-I"), 2)
     assert said.startswith("FROZEN")
+    assert "stopped n1 - /vm" in said
     assert f"join of {late.uuid[:8]} refused" in said
 
     waiting = n1.begin_mount(late, "/late")
@@ -142,7 +143,7 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_an_umount_wo
 
 
 @pytest.mark.long
-def test_beside_dlm_controld_and_asked_to_end(up: Up) -> None:
+def test_beside_dlm_controld_asked_to_end_and_at_a_new_address(up: Up) -> None:
     lab = up(1, DLM, daemons=False)
     n1 = lab["n1"]
     with (n1.home.run / "dlm_controld.pid").open("w") as theirs:
@@ -163,6 +164,11 @@ def test_beside_dlm_controld_and_asked_to_end(up: Up) -> None:
     assert lab.hub("ask_shutdown", node="n1", timeout=60.0)["allowed"]
     lab.hub("engine", node="n1", do="start")
     lab.rest()
+    before = changes(n1)
+    lab.hub("readdress", node="n1", address="10.0.0.21")
+    n1.until_o2cb("the change waits", lambda report: "both daemons are restarted" in (report.nodes[0].queue or ""))
+    assert changes(n1) == before
+    assert "address was changed to 10.0.0.21" in ends(n1.begin_mount(lab.volume("vm"), "/vm"), 32)
     for daemon in (OCFS2, O2CB):
         n1.signal(daemon, signal.SIGTERM)
         assert n1.exit_code(daemon) == 0
