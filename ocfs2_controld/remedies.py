@@ -18,7 +18,7 @@ def for_engine(state: State) -> str:
         return engine.do or state.settings.setup.start_engine
     if engine.quorate or engine.ring is None:
         return ""
-    return for_quorum(engine.votes, engine.members, (n.number for n in engine.nodes))
+    return for_quorum(engine.votes, engine.members, (n.number for n in engine.nodes), state.settings.setup.driver)
 
 
 def for_channel(state: State, now: float) -> str:

@@ -75,7 +75,7 @@ def of_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
     here = f"{len(members.members)} of {len(engine.nodes)} nodes" + (f", missing: {missing}" if missing else "")
     if members.quorate:
         return wrong("quorum", f"quorate with {here}", BRING_UP) if missing else fine("quorum", f"quorate with {here}")
-    do = for_quorum(engine.votes, members.members, (node.number for node in engine.nodes))
+    do = for_quorum(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
     return (note if config.kernel.driver == "classic" else wrong)("quorum", f"no quorum with {here}", do)
 
 

@@ -4,6 +4,7 @@ from libo2cb.engine.port import ChannelDown
 from libo2cb.events import Log
 from libo2cb.status.setup import PLAIN, Setup
 from ocfs2_controld.state import FencingKind
+from tests.cluster.dlm.world import DlmWorld
 from tests.cluster.machines import SimNode
 from tests.cluster.world import World
 from tests.unit.ocfs2_controld.test_report import cluster
@@ -19,9 +20,17 @@ class Heard(World):
         self.causes += (str(dict(entry.fields).get("cause", "")),)
 
 
+class HeardDlm(Heard, DlmWorld):
+    """The same on stock kernels."""
+
+
+def heard(driver: str) -> type[Heard]:
+    return HeardDlm if driver == "dlm" else Heard
+
+
 def mounted(setup: Setup = PLAIN, fencing: FencingKind = FencingKind.COMMAND) -> World:
     """Three nodes; n1 and n2 have F mounted. A fence is answered when the scene says so."""
-    world = cluster(3, Heard, fencing=fencing, setup=setup)
+    world = cluster(3, heard(setup.driver), fencing=fencing, setup=setup)
     world.manual_fences = True
     for number in (1, 2):
         world.client(number, "F")
@@ -69,7 +78,7 @@ def engine_hangs(setup: Setup = PLAIN) -> World:
 
 
 def no_seat(setup: Setup = PLAIN) -> World:
-    world = cluster(1, Heard, setup=setup)
+    world = cluster(1, heard(setup.driver), setup=setup)
     why = "node 1 does not join the channel: 130 nodes are configured; take nodes out of the nodelist"
     world.ocfs2(1, ChannelDown(why))
     world.settle()
@@ -110,7 +119,7 @@ def daemon_away(setup: Setup = PLAIN) -> World:
 
 def needed_for_its_vote(setup: Setup = PLAIN) -> World:
     """n4 is off and n3's daemon hangs: n3 has to go, and is the third of four."""
-    world = cluster(4, Heard, setup=setup)
+    world = cluster(4, heard(setup.driver), setup=setup)
     world.client(1, "F")
     world.settle()
     world.power_off(4)

@@ -96,7 +96,7 @@ RULES: Final = (
     Rule(r"start\w*:? .*ocfs2_controld|--fenced|fencing|LINKS|\blinks?\b|live regions|relabel", links),
     Rule(r"(?i)lockspace|\bdlm\b|ocfs2_stack_user", dlm),
     Rule(
-        r"ocfs2_nodemanager|\bregions?\b|REGION|nothing is frozen|with links",
+        r"ocfs2_nodemanager|\bregions?\b|REGION|nothing is frozen|with links|umount works",
         lambda c: not dlm(c),
     ),
     Rule(r"quorum\b|quorate|nothing can be mounted", links),
