@@ -2,6 +2,7 @@
 
 python -m tests.real.vm run 'uname -a'      a command
 python -m tests.real.vm story 0 [ocfs2]     a story of the race on a real kernel, with this daemon killed in it
+python -m tests.real.vm demo                two: the race on the stock kernel, without our daemons and with them
 python -m tests.real.vm fetch               none: the cache is filled, and that is all
 """
 
@@ -10,7 +11,8 @@ import os
 import sys
 
 from libo2cb.status.screens import wants_colour
-from tests.real.vm import debian, kernel, module
+from tests.demo.paper import Paper
+from tests.real.vm import debian, demo, kernel, module
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.lab import Regions, VmLab
 
@@ -24,6 +26,9 @@ def main() -> int:
     parser.add_argument("words", nargs="*")
     options = parser.parse_args()
     try:
+        if options.do == "demo":
+            demo.show(Paper(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
+            return 0
         with VmLab.up() as lab:
             return _do(lab, options.do, options.words)
     except Unavailable as why:
@@ -42,10 +47,6 @@ def _do(lab: VmLab, what: str, words: list[str]) -> int:
     with guest.scene(what):
         if what == "run":
             done = guest.run(" ".join(words), seconds=3600)
-        elif what == "demo":
-            colour = "colour" if wants_colour(os.environ, terminal=sys.stdout.isatty()) else "plain"
-            lab.load(guest, Regions.LINKING, "ocfs2", "loop")
-            done = guest.call("tests.real.vm.demo", "show", colour, seconds=600)
         else:
             name, kill = (*words, "none")[:2]
             lab.load(guest, Regions.LINKING, "ocfs2", "loop")

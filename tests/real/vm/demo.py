@@ -1,92 +1,138 @@
-"""Story 0 on a real kernel, in one screen: the naive way, and the two daemons. `show` is what a guest calls."""
+"""The race on a stock kernel, in one screen: a node's death without an order between two listeners, and with ours."""
 
-import errno
-import os
-import sys
-from pathlib import Path
+import re
+from collections.abc import Iterator
+from datetime import datetime
 from typing import Final
 
-from tests.demo.paper import Paper
-from tests.demo.telling import Names
-from tests.demo.timeline import Timeline
-from tests.process.lab import CLUSTER, OCFS2, until
-from tests.process.stories import SETTINGS, alone, fenced, mounted
-from tests.real.vm.cluster import RealLab
-from tests.real.vm.trace import TREE
+from tests.demo.paper import WIDTH, Paper
+from tests.demo.telling import Step
+from tests.real.vm.corosync import O2CB, OCFS2
+from tests.real.vm.dlm_audit import CLUSTER, TREE, calls_of, meaning
+from tests.real.vm.scenes import Stage
+from tests.real.vm.stock import Rig, StockCluster, stock
 
-LAST_LINE: Final = "demo-kernel: 0 laws broken, and no rmdir under a link by strace's word"
-VERBS: Final = ("HEARS", "STOP", "QUEUED", "FENCED", "UNLINK", "START", "STARTED", "UNLOCK", "RMDIR", "FINISH")
-REGION: Final = "94A94C12FF614DD894BF9D0CF62F3987"
-
-
-def show(colour: str) -> int:
-    """Play it; 0 when all went as it must."""
-    paper = Paper(sys.stdout, colour=colour == "colour")
-    paper.text(
-        f"Linux {os.uname().release} in QEMU: real kernel, real configfs, and Debian's own ocfs2_nodemanager, rebuilt "
-        "with the lines that let a region take links. n1 is this guest; n2 and the engine are of the sandbox."
-    )
-    paper.scene("The naive way", "n2 has died, and whoever hears of it first removes it, at once.")
-    _naive(paper)
-    return _ours(paper)
+FILES: Final = 16
+"""The kernel finds a lock's master by a hash, so about half of them need n2 for it."""
+_CALLS: Final = {
+    "stop": (OCFS2, "STOPPED", "control = 0: the lockspace grants no lock"),
+    "unlink": (OCFS2, "UNLINKED", "rmdir spaces/vol0/nodes/2"),
+    "remove": (O2CB, "REMOVED", "rmdir comms/2: nothing pins it any more"),
+    "start": (OCFS2, "STARTED", "control = 1, with n1 alone"),
+}
 
 
-def _naive(paper: Paper) -> None:
-    """Rmdir under a link, by hand, as a daemon without queue would call it."""
-    cluster = Path(TREE) / "naive"
-    node, region = cluster / "node" / "n2", cluster / "heartbeat" / REGION
-    cluster.mkdir()
-    for path in (node, region):
-        path.mkdir()
-    (region / "n2").symlink_to(node)
-    said = _rmdir(node)
-    paper.line(f"  rmdir node/n2            {said}: {os.strerror(errno.EBUSY)}")
-    paper.line("  ... and forgotten: the link goes later, and n2 stays in the kernel with its old address.")
-    (region / "n2").unlink()
-    for path in (node, region, cluster):
-        path.rmdir()
-
-
-def _rmdir(node: Path) -> str:
-    """What the kernel says to an rmdir under a link.
+def show(paper: Paper) -> None:
+    """Play it.
 
     Raises:
-        AssertionError: something else than EBUSY.
+        AssertionError: something went otherwise than it is told.
     """
-    try:
-        node.rmdir()
-    except OSError as refusal:
-        if refusal.errno == errno.EBUSY:
-            return "EBUSY"
-        raise AssertionError(f"rmdir under a link: {refusal}") from refusal
-    raise AssertionError("the kernel has removed a node under a link")
+    paper.text("Two guests boot in QEMU, with Debian's own kernel, corosync and ocfs2-tools, and one shared disk.")
+    with stock(Rig(traced=True)) as cluster:
+        paper.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').worked().strip()}, and mount the volume vol0.")
+        _without_order(paper, cluster)
+        # That kernel is ruined on purpose, and is not judged.
+        while cluster.lives:
+            cluster.lives.pop().close()
+        cluster.format(0, cluster.rig.label)
+        cluster.power_on(1, 2)
+        _with_order(paper, Stage(cluster))
 
 
-def _ours(paper: Paper) -> int:
-    with RealLab.up(2, SETTINGS) as lab:
-        n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
-        paper.scene(
-            "Story 0: lock and queue",
-            "ocfs2_controld hears of n2's death and stops; o2cb_controld is told to remove n2, but the link pins it.",
-        )
-        timeline = Timeline(lab.sandbox.root, Names({vm.uuid: "vm"}, {1: "n1", 2: "n2"}))
-        lab.write_journal()
-        timeline.begin()
-        lab.hold("n1", "o2cb_controld")
-        lab.power_off("n2")
-        n1.event(OCFS2, "group_stopped", fs=vm.uuid)
-        lab.release("n1", "o2cb_controld")
-        n1.queued("n2")
-        pinned = Path(TREE) / CLUSTER / "node" / "n2"
-        said = _rmdir(pinned)
-        fenced(lab)
-        alone(lab, vm)
-        until("n2 is gone", lambda: not pinned.exists())
-        lab.write_journal()
-        paper.steps(timeline.more({"n1": VERBS}), timeline.zero)
-        paper.line(f"  While it was queued, an rmdir by hand said {said}: the kernel's own pin.")
-        broken, found = lab.judged(), lab.audit()
-        paper.line(f"  strace: {found.links} links, {found.removals} rmdir of nodes, {found.refused} of them EBUSY.")
-        n1.umount("/mnt/vm")
-        paper.line(broken or LAST_LINE)
-        return 1 if broken else 0
+def _share(cluster: StockCluster) -> None:
+    """Both mount. n2 makes files, and so is the master of their locks; n1 has read some."""
+    cluster.mount_all()
+    cluster.run(2, f"cd /mnt/0; mkdir p{{1..{FILES}}}; for p in p*; do echo n2 >$p/file; done; sync").worked()
+    cluster.run(1, f"cd /mnt/0; ls -ld p*; cat p{{1..{FILES // 4}}}/file").worked()
+
+
+def _applications(cluster: StockCluster) -> None:
+    """On n1, one process for each file appends to it."""
+    script = f"for n in {{1..{FILES}}}; do (echo n1 >>/mnt/0/p$n/file && echo ok) & done; wait"
+    cluster.begin(1, f"bash -c '{script}'", "applications")
+
+
+def _outcomes(cluster: StockCluster) -> list[str]:
+    file = cluster.guests[1].out / "applications.said"
+    return (
+        [line.partition("line 1: ")[2] or line for line in file.read_text().split("\n")[:-1]] if file.exists() else []
+    )
+
+
+def _without_order(paper: Paper, cluster: StockCluster) -> None:
+    paper.scene(
+        "Without an order",
+        "n2 dies. Who keeps the nodes hears of it first, and removes n2; who keeps the lockspace stops it too late. "
+        "Our daemons are frozen, and a shell plays both, with a gap of seconds in place of milliseconds.",
+    )
+
+    def say(who: str, text: str) -> None:
+        paper.line(f"  {who:<13} {text}"[:WIDTH])
+
+    def kernel(pattern: str) -> None:
+        lines = cluster.until(f"the kernel says {pattern}", lambda: cluster.guests[1].messages(pattern))
+        say("kernel", re.sub(r"^\(.*?\):\S+ |CPU: \d+ PID: \d+ |\+0x.*| on resource.*", "", lines[0]))
+
+    uuid = cluster.disks[0].uuid
+    _share(cluster)
+    cluster.run(1, "echo 0 >/proc/sys/kernel/panic_on_oops; pkill -STOP _controld").worked()
+    cluster.power_off(2)
+    cluster.run(1, f"rmdir {TREE}{CLUSTER}comms/2").worked()
+    say("shell", "rmdir comms/2 succeeds, though the lockspace runs with n2")
+    _applications(cluster)
+    say("application", cluster.until("one fails", lambda: [it for it in _outcomes(cluster) if it != "ok"])[0])
+    kernel("WARNING: .*midcomms")
+    kernel("DLM error")
+    cluster.begin(1, "sh -c 'sleep 2; echo 2 >/proc/sys/vm/drop_caches'", "squeeze")
+    say("shell", "inodes leave the cache, as when memory is short")
+    kernel("kernel BUG")
+    control = f"{TREE}dlm/{uuid}/control"
+    cluster.run(
+        1, f"echo 0 >{control} && rmdir {TREE}{CLUSTER}spaces/{uuid}/nodes/2 && echo 1 >{control} && sleep 5"
+    ).worked()
+    say("shell", "stops the lockspace, unlinks n2, starts it, and waits for five seconds")
+    ended = _outcomes(cluster)
+    worked = ended.count("ok")
+    say("application", f"of {FILES} appends {worked} worked, {len(ended) - worked} failed, {FILES - len(ended)} hang")
+
+
+def _with_order(paper: Paper, stage: Stage) -> None:
+    paper.scene(
+        "With our daemons",
+        "New guests, a new volume, writers on both, the same death. Again o2cb_controld hears first: ocfs2_controld "
+        "is frozen until the same appends have begun. Calls to the kernel are as strace saw them.",
+    )
+    cluster = stage.cluster
+    _share(cluster)
+    with stage.death(2):
+        zero = float(cluster.run(1, f"pkill -STOP -x {OCFS2}; date +%s.%N").worked())
+        queued = len(cluster.lines(1, O2CB, "change_queued"))
+        cluster.power_off(2)
+        cluster.until("the removal is queued", lambda: cluster.lines(1, O2CB, "change_queued")[queued:])
+        _applications(cluster)
+        cluster.run(1, f"sleep 2; pkill -CONT -x {OCFS2}").worked()
+    first: dict[str, Step] = {}
+    for when, who, verb, text in sorted(_moments(cluster)):
+        if when > zero:
+            first.setdefault(verb, Step(int(when * 1e9), "n1", who, verb, text))
+    paper.steps(first.values(), int(zero * 1e9))
+    assert list(first) == ["QUEUED", "STOPPED", "FENCED", "UNLINKED", "REMOVED", "STARTED"]
+    paper.line(f"  kernel        {cluster.guests[1].messages('End replay journal')[0]}")
+    cluster.until("all appends end", lambda: len(_outcomes(cluster)) == FILES)
+    assert set(_outcomes(cluster)) == {"ok"}
+    paper.line(f"  application   all {FILES} appends worked")
+    said = stage.finish()
+    cluster.judge()
+    paper.line()
+    paper.text(said)
+
+
+def _moments(cluster: StockCluster) -> Iterator[tuple[float, str, str, str]]:
+    """When, who, verb and text of what happened on n1."""
+    for daemon, event, verb in ((O2CB, "change_queued", "QUEUED"), (OCFS2, "life_fenced", "FENCED")):
+        for line in cluster.lines(1, daemon, event):
+            yield datetime.fromisoformat(line["time"]).timestamp(), daemon, verb, line["cause"]
+    for call in calls_of(cluster.guests[1].out):
+        if call.worked and (told := _CALLS.get(meaning(call)[0])):
+            yield (call.entry, *told)

@@ -25,7 +25,6 @@ PRELOADED: Final = (
     "libo2cb.tools.mount",
     "libo2cb.tools.umount",
     "tests.real.vm.clients",
-    "tests.real.vm.demo",
     "tests.real.vm.station",
     "tests.real.vm.stories",
 )

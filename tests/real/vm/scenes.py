@@ -185,6 +185,15 @@ def cut_that_heals(stage: Stage, one: int) -> None:
     assert cluster.on == on
 
 
+def long_cut_that_heals(stage: Stage, one: int) -> None:
+    """The same, and TCP gives up meanwhile, as it does after a quarter of an hour. The kernels send again."""
+    cluster = stage.cluster
+    cluster.each(lambda number: cluster.run(number, "sysctl net.ipv4.tcp_retries2=3").worked(), cluster.on)
+    cut_that_heals(stage, one)
+    assert any(cluster.guests[number].messages("sk_err=110") for number in cluster.on), "no connection broke"
+    cluster.each(lambda number: cluster.run(number, "sysctl net.ipv4.tcp_retries2=15").worked(), cluster.on)
+
+
 def restart(stage: Stage, number: int, daemon: str, how: str) -> None:
     """A daemon is "killed", "restarted" as systemd does it, or "replaced" by a new interpreter."""
     cluster = stage.cluster

@@ -182,7 +182,7 @@ class StockCluster(Cluster):
     def _new_life(self, number: int) -> None:
         images = [disk.image for disk in self.disks]
         hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images, suite=self.rig.suite)
-        if not self.lives and self.rig.control == "ours":
+        if not self.guests and self.rig.control == "ours":
             try:
                 self._saved = warm.save(hardware, DLM.modules, self.lab.home)
             except AssertionError as why:

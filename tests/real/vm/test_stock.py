@@ -1,0 +1,84 @@
+"""OCFS2 on Debian's stock kernels, with corosync and our two daemons. With -s the scenes print what they measure.
+
+Each test ends with all fsynced files read, fsck and, where the daemons are traced, the audit (scenes.staged).
+"""
+
+import io
+from dataclasses import replace
+
+import pytest
+
+from tests.demo.paper import WIDTH, Paper
+from tests.real.vm import demo, refusals, scenes
+from tests.real.vm.corosync import OCFS2
+from tests.real.vm.scenes import staged
+from tests.real.vm.stock import Rig
+
+pytestmark = pytest.mark.usefixtures("vms")
+
+MANUAL = 'kind = "manual"'
+OWN, TRIXIE = Rig(label="pcmk"), Rig(suite="trixie", label="cman")
+both = pytest.mark.parametrize("rig", [OWN, TRIXIE], ids=["own-pcmk", "trixie-cman"])
+
+
+@pytest.mark.parametrize(
+    "rig",
+    [
+        pytest.param(replace(OWN, label="cman"), id="own-cman"),
+        pytest.param(replace(TRIXIE, label="pcmk"), id="trixie-pcmk", marks=pytest.mark.long),
+    ],
+)
+def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
+    with staged(replace(rig, volumes=2, traced=True)) as stage:
+        refusals.other_label(stage)
+        refusals.no_slot(stage)
+        with stage.death(2):
+            recoveries = stage.recoveries()
+            scenes.restart(stage, 1, OCFS2, "killed")
+            stage.writers.go_on()
+            assert stage.recoveries() == recoveries
+            stage.cluster.power_off(2)
+        assert stage.did(1, "remove")
+
+
+@pytest.mark.apart
+@both
+def test_a_node_that_could_write_on_is_fenced_first(rig: Rig) -> None:
+    with staged(replace(rig, nodes=3, traced=True)) as stage:
+        scenes.cut_for_good(stage, 1)
+        stage.back(1)
+        scenes.lose_corosync(stage, 2, "KILL")
+        stage.back(2)
+        scenes.lose_corosync(stage, 3, "STOP")
+
+
+@pytest.mark.apart
+@both
+def test_cuts_refusals_and_a_pause_without_a_fence_device(rig: Rig) -> None:
+    with staged(replace(rig, nodes=3, volumes=3, fencing=MANUAL)) as stage:
+        scenes.cut_that_heals(stage, 1)
+        refusals.refused_mounts(stage)
+        scenes.long_cut_that_heals(stage, 2)
+        scenes.pause(stage, 3)
+
+
+@pytest.mark.apart
+@both
+def test_links_and_daemons_come_and_go_under_writers(rig: Rig) -> None:
+    with staged(replace(rig, transport="knet", networks=("10.9.0.", "10.9.1."))) as stage:
+        refusals.cut_links(stage)
+        scenes.restarts(stage, 2, "killed", "restarted", "replaced")
+        scenes.remount_after_a_restart(stage, 1, 2)
+        stage.cluster.run(1, "ours park no").worked()
+        stage.cluster.rig = replace(stage.cluster.rig, parks=False)
+        scenes.restarts(stage, 1, "killed")
+
+
+@pytest.mark.apart
+def test_the_demo_fits_one_screen() -> None:
+    screen = io.StringIO()
+    demo.show(Paper(screen, colour=False))
+    lines = screen.getvalue().splitlines()
+    print(*lines, sep="\n")
+    assert len(lines) <= 40
+    assert max(map(len, lines)) <= WIDTH
