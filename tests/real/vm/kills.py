@@ -22,10 +22,6 @@ from tests.real.vm.scenes import Stage, staged
 from tests.real.vm.stock import Rig
 
 
-def _plain(stage: Stage, victim: int, _: int) -> None:
-    scenes.kill(stage, victim)
-
-
 def _away(daemon: str, stage: Stage, victim: int, other: int) -> None:
     """A survivor's daemon does not hear of the death at all."""
     cluster = stage.cluster
@@ -48,20 +44,22 @@ def _fencing(stage: Stage, victim: int, _: int) -> None:
         cluster.start(actor, OCFS2)
 
 
+def _arm(stage: Stage, number: int, daemon: str) -> None:
+    """This daemon will stand still right after its next rmdir."""
+    stage.cluster.stop(number, daemon)
+    stage.cluster.start(number, daemon, "-e", "inject=rmdir:signal=STOP:when=1")
+
+
 def _die_until_rmdir(stage: Stage, victim: int, other: int, daemon: str) -> None:
-    """The victim dies, and this daemon of the other node stands still right after the rmdir that is its part."""
-    cluster, verb = stage.cluster, "remove" if daemon == O2CB else "unlink"
-    cluster.stop(other, daemon)
-    cluster.start(other, daemon, "-e", "inject=rmdir:signal=STOP:when=1")
+    """The victim dies, and this daemon of the other node makes the rmdir that is its part."""
+    verb = "remove" if daemon == O2CB else "unlink"
     before = stage.did(other, verb)
-    stage.writers.go_on()
-    cluster.power_off(victim)
-    cluster.until(
-        f"{daemon} of n{other} has made its rmdir", lambda: time.sleep(0.5) or stage.did(other, verb) > before
-    )
+    stage.cluster.power_off(victim)
+    stage.cluster.until(f"{daemon} of n{other}: rmdir", lambda: time.sleep(0.5) or stage.did(other, verb) > before)
 
 
 def _after_rmdir(caller: str, killed: tuple[str, ...], stage: Stage, victim: int, other: int) -> None:
+    _arm(stage, other, caller)
     with stage.death(victim):
         starts = stage.did(other, "start")
         _die_until_rmdir(stage, victim, other, caller)
@@ -77,6 +75,8 @@ def _second(stage: Stage, victim: int, other: int, *, in_kernel: bool) -> None:
     cluster = stage.cluster
     (last,) = set(cluster.on) - {victim, other}
     before = {number: cluster.replays(number) for number in (victim, other)}
+    if in_kernel:
+        _arm(stage, other, O2CB)
     with stage.load():
         if in_kernel:
             starts = stage.did(last, "start")
@@ -95,7 +95,7 @@ def _second(stage: Stage, victim: int, other: int, *, in_kernel: bool) -> None:
 
 
 WAYS: Final[dict[str, Callable[[Stage, int, int], None]]] = {
-    "and nothing else": _plain,
+    "and nothing else": lambda stage, victim, _: scenes.kill(stage, victim),
     "and n{} while the kernel recovers": partial(_second, in_kernel=True),
     "and ocfs2_controld of n{} right after its unlink": partial(_after_rmdir, OCFS2, (OCFS2,)),
     "and o2cb_controld of n{} right after its rmdir": partial(_after_rmdir, O2CB, (O2CB,)),
@@ -104,6 +104,9 @@ WAYS: Final[dict[str, Callable[[Stage, int, int], None]]] = {
     "and both daemons of n{} between rmdir and START": partial(_after_rmdir, O2CB, (O2CB, OCFS2)),
     "while o2cb_controld of n{} is away": partial(_away, O2CB),
     "and the ocfs2_controld that fences it": _fencing,
+    "by the fence, being cut off": lambda stage, victim, _: scenes.cut_for_good(stage, victim),
+    "after its corosync alone": lambda stage, victim, _: scenes.lose_corosync(stage, victim, "KILL"),
+    "after its corosync hung": lambda stage, victim, _: scenes.lose_corosync(stage, victim, "STOP"),
 }
 
 

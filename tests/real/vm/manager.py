@@ -40,6 +40,7 @@ PROGRAMS: Final = {
     "mount.ocfs2": "libo2cb.tools.mount",
     "umount.ocfs2": "libo2cb.tools.umount",
     "ocfs2_hb_ctl": "libo2cb.tools.hb_ctl",
+    "ocfs2_grow": "libo2cb.tools.grow",
 }
 CHOSEN: Final = (
     *(f"libo2cb.engine.corosync.{name}" for name in ("membership", "channel")),

@@ -22,7 +22,8 @@ class Stage:
 
     def __init__(self, cluster: StockCluster) -> None:
         self.cluster = cluster
-        self.writers = Writers(cluster)
+        # Under strace a daemon needs the processor that eager writers would take.
+        self.writers = Writers(cluster, rest=600 if cluster.rig.traced else 300)
 
     @contextmanager
     def load(self) -> Iterator[None]:
@@ -73,6 +74,8 @@ class Stage:
     def finish(self) -> str:
         """Check all files once more, unmount, fsck and audit; what was seen."""
         cluster = self.cluster
+        # Alone, a node reads without asking anybody for a lock.
+        cluster.each(lambda number: cluster.umount(number).worked(), cluster.on[:-1])
         files = self.writers.check(cluster.on[-1], again=True)
         cluster.umount_all()
         for volume in range(cluster.rig.volumes):

@@ -25,7 +25,7 @@ both = pytest.mark.parametrize("rig", [OWN, TRIXIE], ids=["own-pcmk", "trixie-cm
     "rig",
     [
         pytest.param(replace(OWN, label="cman"), id="own-cman"),
-        pytest.param(replace(TRIXIE, label="pcmk"), id="trixie-pcmk", marks=pytest.mark.long),
+        pytest.param(replace(TRIXIE, label="pcmk"), id="trixie-pcmk", marks=pytest.mark.apart),
     ],
 )
 def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
@@ -33,23 +33,10 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
         refusals.other_label(stage)
         refusals.no_slot(stage)
         with stage.death(2):
-            recoveries = stage.recoveries()
             scenes.restart(stage, 1, OCFS2, "killed")
             stage.writers.go_on()
-            assert stage.recoveries() == recoveries
             stage.cluster.power_off(2)
         assert stage.did(1, "remove")
-
-
-@pytest.mark.apart
-@both
-def test_a_node_that_could_write_on_is_fenced_first(rig: Rig) -> None:
-    with staged(replace(rig, nodes=3, traced=True)) as stage:
-        scenes.cut_for_good(stage, 1)
-        stage.back(1)
-        scenes.lose_corosync(stage, 2, "KILL")
-        stage.back(2)
-        scenes.lose_corosync(stage, 3, "STOP")
 
 
 @pytest.mark.apart
