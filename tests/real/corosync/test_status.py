@@ -8,8 +8,9 @@ import pytest
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
 from libo2cb.status.verdict import findings
-from tests.process.node import Node, until
-from tests.real.corosync.lab import RealLab
+from tests.process.node import DAEMONS, O2CB, Node, until
+from tests.real.corosync import cluster
+from tests.real.corosync.lab import RealLab, Settings
 
 pytestmark = pytest.mark.process
 
@@ -39,3 +40,58 @@ def test_a_node_that_a_reload_renumbers_has_to_be_restarted_and_then_all_is_well
         lab.cluster.start(2)
         until("both are well", lambda: not any(findings(Facts(n.o2cb(), n.ocfs2())) for n in (n1, n2)))
         assert n1.addresses() == n2.addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"}
+
+
+def with_dlm(lab: RealLab, *networks: str) -> None:
+    """Start everything anew with the driver dlm, and a link in each network."""
+    for number, seat in lab.cluster.seats.items():
+        lab.cluster.stop(number)
+        seat.member = replace(seat.member, addresses=tuple(f"{network}{number}" for network in networks))
+        lab.cluster.machines.address(number, seat.member.addresses)
+    lab.cluster.configure()
+    lab.cluster.start_all()
+    for node in lab.nodes.values():
+        node.home.config.write_text(node.home.config.read_text().replace('driver = "sandbox"', 'driver = "dlm"'))
+        for daemon in DAEMONS:
+            node.start(daemon)
+
+
+@pytest.mark.long
+def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> None:
+    with RealLab.of(2, Settings(corosync=cluster.Settings(transport="knet", token=3000)), daemons=False) as lab:
+        with_dlm(lab, "10.99.0.", "10.99.1.")
+        n1, network = lab["n1"], lab.cluster.machines
+
+        def links_down(count: int) -> bool:
+            return all(lab.cluster.run(n, ("corosync-cfgtool", "-s")).stdout.count("disconn") == count for n in (1, 2))
+
+        n1.ready()
+        until("both links are up", lambda: links_down(0))
+        n1.until_o2cb("no link is cut", lambda report: not report.cut_links)
+        n1.mark()
+        network.mute(1, ["10.99.1.2"])
+        until("link 1 is down", lambda: links_down(1))
+        time.sleep(3.0)  # some looks; a machine that is too slow for them proves less, and fails nothing
+        assert not [line for line in n1.lines(O2CB, "note") if "link 1" in line["cause"]]
+        network.unmute(1, ["10.99.1.2"])
+        until("both links are up", lambda: links_down(0))
+
+        network.mute(1, ["10.99.0.2"])
+        cut = time.monotonic()
+        assert finding(n1, "link 0 to n2 is cut").tells("mend the network to 10.99.0.2")
+        assert finding(lab["n2"], "link 0 to n1 is cut").verdict is Verdict.ACTION
+        print(f"named on both nodes after {time.monotonic() - cut:.1f} s")
+        network.unmute(1, ["10.99.0.2"])
+        n1.until_o2cb("no link is cut", lambda report: not report.cut_links)
+
+
+@pytest.mark.long
+def test_a_cluster_with_ipv6_alone_is_refused_by_name() -> None:
+    with RealLab.of(1, daemons=False) as lab:
+        with_dlm(lab, "fd00::")
+        n1 = lab["n1"]
+        assert finding(n1, "fd00::1 is IPv6").tells("add one as ring1_addr")
+        n1.until_ocfs2("the engine is heard", lambda report: report.engine.quorate)
+        mount = n1.begin_mount(lab.volume("vm"), "/vm")
+        assert mount.wait() == 32
+        assert "fd00::1 is IPv6" in mount.said()
