@@ -92,17 +92,23 @@ class Sightings:
         daemons: node to when the present run of its daemon was first seen in a change.
         joiners: filesystem and life to when its wish to join was first seen.
         failures: life to how often its fence has failed: who acts takes back that it has begun.
+        barred: since when joins are barred; None while they are not.
     """
 
     def __init__(self) -> None:
         self.daemons: dict[int, float] = {}
         self.joiners: dict[tuple[str, Life], float] = {}
         self.failures: dict[Life, int] = {}
+        self.barred: float | None = None
         self._present: FrozenMap[int, Present] = EMPTY
         self._table: GroupTable | None = None
 
     def look(self, state: State, now: float) -> None:
         """Take in a state. Costs nothing while neither table nor members change."""
+        if state.barred is None:
+            self.barred = None
+        elif self.barred is None:
+            self.barred = now
         if state.present is not self._present:
             old, self._present = self._present, state.present
             runs = {n: p.incarnation for n, p in old.items()}
@@ -183,6 +189,7 @@ class Questions:
             daemons=self._sightings.daemons,
             joiners=self._sightings.joiners,
             failures=self._sightings.failures,
+            barred=self._sightings.barred,
             notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
         )
         report = build(self._state(), self._now(), facts)

@@ -14,6 +14,7 @@ from libo2cb.status.schema import (
     ForgottenCondition,
     Group,
     Holder,
+    JoinBar,
     Joiner,
     LastDeath,
     Lost,
@@ -26,6 +27,7 @@ from libo2cb.status.schema import (
 )
 from ocfs2_controld import explain, remedies
 from ocfs2_controld.explain import called, named, one_a_node, unfenced, who_fences
+from ocfs2_controld.rival.mind import NOT_LOOKED
 from ocfs2_controld.state import FencePhase, FencingKind, Local, State, Usage
 from ocfs2_controld.waits import waits
 from protocol.group import Group as TableGroup
@@ -74,6 +76,7 @@ class Facts:
         joiners: filesystem and life to when its wish to join was first seen, likewise.
         failures: life to how often its fence has failed, as all nodes hear.
         notes: what an operator should know of this kernel.
+        barred: since when joins are barred, on the mind's clock; None while they are not.
     """
 
     process: Process
@@ -85,6 +88,7 @@ class Facts:
     joiners: Mapping[tuple[str, Life], float] = field(default_factory=dict)
     failures: Mapping[Life, int] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
+    barred: float | None = None
 
 
 def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
@@ -117,6 +121,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         unfenced=tuple(_lost(state, x, now, facts) for x in (state.table.unseen if state.table else ())),
         last_death=_last_death(state, now, facts),
         live_regions=sum(local.region for local in state.locals.values()),
+        barred=_bar(state, 0.0 if facts.barred is None else now - facts.barred),
         admissions=tuple(_admission(state, state.sessions[c].fs, x.deadline, now) for c, x in state.mounters.items()),
         refused_joins=tuple(
             RefusedJoin(
@@ -130,6 +135,13 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
             for x in reversed(state.refused_joins)
         ),
     )
+
+
+def _bar(state: State, seconds: float) -> JoinBar | None:
+    if state.barred is None or state.barred.why == NOT_LOOKED:  # that the engine is away, status says anyway
+        return None
+    lasting = state.barred.sure or seconds >= state.settings.naming_seconds
+    return JoinBar(why=state.barred.why, seconds=seconds, lasting=lasting)
 
 
 def _admission(state: State, fs: str, deadline: float, now: float) -> Admission:

@@ -128,7 +128,11 @@ def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple
 
 
 def of_unseen(facts: Facts) -> Iterator[Finding]:
-    """Lives that nobody has seen since the cluster came up."""
+    """Lives that nobody has seen since the cluster came up; or that dlm_controld runs there, and nobody is fenced."""
+    if facts.ocfs2 and (bar := facts.ocfs2.barred):
+        how = Verdict.ACTION if bar.lasting else Verdict.CHANGING
+        yield Finding(how, f"no lockspace can be joined: {bar.why}", bar.seconds)
+        return
     told = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
         if not lost.fenced and lost.number not in told:

@@ -17,7 +17,7 @@ from typing import Final, Literal, TypeVar
 
 from pydantic import ConfigDict, Field, ValidationError
 
-from libo2cb.status.schema_dlm import Admission, CutLink, ForgottenCondition, PosixLocks, RefusedJoin
+from libo2cb.status.schema_dlm import Admission, CutLink, ForgottenCondition, JoinBar, PosixLocks, RefusedJoin
 from libo2cb.status.schema_groups import (
     Change,
     Condition,
@@ -46,6 +46,7 @@ __all__ = [
     "Group",
     "Holder",
     "Identity",
+    "JoinBar",
     "Joiner",
     "LastDeath",
     "LinkGone",
@@ -277,6 +278,7 @@ class Ocfs2Report(_Report):
         unfenced: lives in no group's list that block the first mount after a cluster start.
         last_death: the last recovered death.
         live_regions: heartbeat regions standing in this node's kernel; with the driver dlm, lockspaces.
+        barred: why no lockspace can be joined here; None when one can.
         admissions: with the driver dlm, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: of each lockspace that has any.
@@ -292,6 +294,7 @@ class Ocfs2Report(_Report):
     unfenced: tuple[Lost, ...] = ()
     last_death: LastDeath | None = None
     live_regions: int = 0
+    barred: JoinBar | None = None
     admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()

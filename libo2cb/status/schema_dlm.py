@@ -83,3 +83,17 @@ class CutLink(Part):
     link: int
     address: Text
     seconds: Seconds
+
+
+class JoinBar(Part):
+    """A dlm_controld on another node keeps this one from joining lockspaces. Those that run go on.
+
+    Attributes:
+        why: the reason, with what to do.
+        seconds: since when.
+        lasting: somebody has to act. Else it may be a daemon of ours that is just starting.
+    """
+
+    why: Text
+    seconds: Seconds
+    lasting: bool

@@ -11,6 +11,7 @@ from libo2cb.status.process import Process
 from libo2cb.status.schema import Group, Ocfs2Report, dump, parse
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import Verdict, findings
+from ocfs2_controld.events import Barred
 from ocfs2_controld.questions import Sightings
 from ocfs2_controld.report import Facts, build, life_text
 from ocfs2_controld.state import FencingKind
@@ -409,3 +410,21 @@ def test_no_two_nodes_reports_of_any_state_contradict_the_schema(mounted: World)
         mounted.do(choices[0])
     assert {"stopped", "joining", "running"} <= states
     assert [m.phase for m in only(report(mounted, 1)).members] == ["running", "running"]
+
+
+def test_beside_dlm_controld_status_names_it_and_advises_no_fence() -> None:
+    world = World(3, fencing=FencingKind.MANUAL)
+    for number in (1, 2):
+        world.power_on(number)
+    world.wait(6)
+
+    def shown(barred: Barred | None, seconds: float = 0.0) -> str:
+        world.nodes[1].ocfs2.barred = barred
+        return "\n".join(status(Both(ocfs2=report(world, 1, barred=world.now - seconds))))
+
+    assert "may still write" in shown(None)
+    said = shown(Barred("dlm_controld runs on n3", sure=True))
+    assert said.startswith("ACTION 0 s  no lockspace can be joined: dlm_controld runs on n3")
+    assert "--fenced" not in said
+    assert shown(Barred("it may run")).startswith("CHANGING")
+    assert shown(Barred("it may run"), 6.0).startswith("ACTION")
