@@ -26,6 +26,7 @@ class Rivals:
         starting: dlm_controlds that wait for a handshake.
         running: those that serve mounts.
         evicted: those of these whose node the engine was asked to evict.
+        changing: nodes of the cluster that have run dlm_controld, and do not run our daemon yet.
     """
 
     inside: bool = True
@@ -34,6 +35,7 @@ class Rivals:
     starting: frozenset[ChannelMember] = frozenset()
     running: frozenset[ChannelMember] = frozenset()
     evicted: frozenset[ChannelMember] = frozenset()
+    changing: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,11 +61,12 @@ def heard(known: Rivals, event: ChannelEvent) -> Rivals:
         case ChannelDown():
             return Rivals()
         case ChannelMembers() if not known.inside and known.running.isdisjoint(event.members):
-            return Rivals()  # others may have started meanwhile: only a member hears what they are
+            # Others may have started meanwhile: only a member hears what they are.
+            return Rivals(changing=known.changing)
         case ChannelMembers():
             now = frozenset(event.members)
-            kept = (each & now for each in (known.ours, known.starting, known.running, known.evicted))
-            return Rivals(known.inside, now, *kept)
+            kept = (known.ours & now, known.starting & now, known.running & now, known.evicted & now)
+            return Rivals(known.inside, now, *kept, known.changing)
         case Delivered(sender, payload) if running_version(payload) == 0:
             return replace(known, starting=known.starting | {sender})
         case Delivered(sender, payload) if running_version(payload) not in {None, OURS}:
@@ -75,7 +78,10 @@ def heard(known: Rivals, event: ChannelEvent) -> Rivals:
 def decide(known: Rivals, state: State) -> tuple[Rivals, list[RivalAction]]:
     """What follows from that, and from the state of the daemon."""
     ours = {ChannelMember(each.node, each.pid) for each in state.channel.members}
-    known = replace(known, ours=known.ours | ours)
+    # B's dlm_controld, the last one, is stopped, and its operator is about to start ours. A mount on A just now would
+    # have B fenced, as a node that was never seen.
+    changing = (known.changing | {each.node for each in known.running}) & state.engine.members
+    known = replace(known, ours=known.ours | ours, changing=changing - {each.node for each in ours})
     if not known.running:
         if not state.engine.local:
             return known, []
@@ -97,4 +103,7 @@ def bar(known: Rivals, state: State) -> tuple[str, bool]:
     nodes = ", ".join(state.engine.name(each.node) for each in sorted(known.running or known.members - known.ours))
     if known.running:
         return f"dlm_controld runs on {nodes}, and two lock managers destroy a volume: stop it on every node", True
+    if known.changing:
+        nodes = ", ".join(map(state.engine.name, sorted(known.changing)))
+        return f"dlm_controld has ended on {nodes}: start o2cb_controld and ocfs2_controld there", False
     return (f"dlm_controld may be running on {nodes}: stop it there" if nodes else ""), False

@@ -65,6 +65,10 @@ class RivalWatch:
         await self._channel.close()
 
     def _hear(self, event: ChannelEvent) -> None:
+        if self._outside is None:  # else it comes from the channel that is being closed
+            self._take(event)
+
+    def _take(self, event: ChannelEvent) -> None:
         self._known = heard(self._known, event)
         self._act()
 
@@ -92,7 +96,6 @@ class RivalWatch:
         while not self._known.inside:
             await asyncio.sleep(LOOK_SECONDS)
             with contextlib.suppress(O2cbError, OSError):  # corosync is away: the bar stays
-                self._hear(ChannelMembers(await in_thread(self._members, "dlm_controld"), (), ()))
-        self._known, self._channel, self._outside = Rivals(), self._make(), None
-        self._act()
+                self._take(ChannelMembers(await in_thread(self._members, "dlm_controld"), (), ()))
+        self._channel, self._outside = self._make(), None
         await self._channel.start(self._hear)

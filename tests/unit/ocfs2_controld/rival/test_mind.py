@@ -60,3 +60,12 @@ def test_one_that_runs_beside_our_mounts_is_evicted_once_and_only_with_quorum():
     known, done, _ = play(alone, group(A, B, C), RUNS)
     assert done == []
     assert play(MOUNTED, RUNS, RUNS, group(A, B), known=known)[1:] == ([EvictRival(3)], FREE)
+
+
+def test_mounts_wait_for_a_node_between_the_two_kinds_of_daemon():
+    three = replace(IDLE.engine, members=frozenset({1, 2, 3}))
+    known, _, (why, _) = play(replace(IDLE, engine=three), group(A, C), RUNS, group(), group(A, B))
+    assert why.startswith("dlm_controld has ended on n3")
+    assert play(replace(state_of(A, B, C), engine=three), group(A, B, C), known=known)[2] == FREE
+    gone = replace(three, members=frozenset({1, 2}))
+    assert play(replace(IDLE, engine=gone), group(A, B), known=known)[2] == FREE
