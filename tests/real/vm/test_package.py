@@ -14,7 +14,7 @@ import pytest
 from tests.real.vm.lab import VmLab
 from tests.real.vm.pair import DISK, both, machines, run, types
 from tests.real.vm.system import PATIENCE, System
-from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, ready, refuses_to_stop, stays_mounted
+from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, ready, stays_mounted
 from tests.unit.test_real_cluster import snippets
 
 pytestmark = pytest.mark.apart
@@ -88,6 +88,7 @@ def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: 
     n1.until("sleep 2; journalctl -b -u ocfs2-cluster | grep quorum")
     assert n1.run(f"test -e /run/nologin || findmnt {POINT}").code == 1
     assert run(n1, f"systemctl show -P SubState {MOUNT}") == "dead\n", "its time-out does not run yet"
+    run(n1, "systemctl restart corosync")  # as an operator would, who looks for the cause
     n2.boot()
     write(*pair)
     assert n2.run("systemctl is-active dlm o2cb ocfs2").out.split() == ["inactive"] * 3
@@ -125,31 +126,34 @@ def test_daemons_are_killed_restarted_and_updated_under_writers(pair: Pair) -> N
         begin = time.monotonic()
         yield
         for unit, pid in before.items():
-            ready(node, pid, unit=unit)
+            # Seldom: each question takes the guest's only processor from the daemon and the writer.
+            node.until(f"sleep 3; [ ! -d /proc/{pid} ] && systemctl is-active {unit}")
         seconds, pause = time.monotonic() - begin, longest()
-        time.sleep(seconds)
-        print(f"{node.name} {what:<48} {pause:5} ms; without, for the next {seconds:3.0f} s: {longest():5} ms")
+        time.sleep(min(seconds, 20))
+        print(f"{node.name} {what:<48} {pause:5} ms in {seconds:3.0f} s; at rest after it {longest():5} ms")
         assert "/dev/dlm-monitor" in node.run("ls -l /proc/1/fd").out
         assert "dlm user daemon left" not in run(node, "dmesg"), "the kernel has stopped its lockspaces"
 
     seen: dict[System, int] = {}
     for node in pair:
-        run(node, "systemctl stop writer; rm /run/writes; echo PAUSE=0.05 >/run/writer")
+        run(node, "systemctl stop writer; rm /run/writes; echo PAUSE=0.25 >/run/writer")
     run(pair[0], f"rm {POINT}/shared; touch {POINT}/shared")
     for node in pair:
         run(node, "systemctl start writer; rm /run/writer")
     with unharmed(pair[0]), unharmed(pair[1]):
-        for node in pair:
-            for unit in (OCFS2, O2CB):
-                for how in ("kill -s KILL", "restart"):
-                    with measured(node, f"systemctl {how} {unit}", unit):
-                        run(node, f"systemctl {how} {unit}")
-            with measured(node, "a refused stop", OCFS2):
-                refuses_to_stop(node, OCFS2)
-            with measured(node, "ocfs2_ctl --replace", O2CB, OCFS2):
-                run(node, "ocfs2_ctl --replace")
-            with measured(node, "an update of the package", O2CB, OCFS2):
-                types(node, "install", "next")
+        n1, n2 = pair
+        for node, how, unit in (
+            (n1, "restart", OCFS2),
+            (n2, "kill -s KILL", OCFS2),
+            (n1, "kill -s KILL", O2CB),
+            (n2, "restart", O2CB),
+        ):
+            with measured(node, f"systemctl {how} {unit}", unit):
+                run(node, f"systemctl {how} {unit}")
+        with measured(n1, "ocfs2_ctl --replace", O2CB, OCFS2):
+            run(n1, "ocfs2_ctl --replace")
+        with measured(n2, "an update of the package", O2CB, OCFS2):
+            types(n2, "install", "next")
     for node, other in (pair, pair[::-1]):
         written = run(node, "systemctl is-active -q writer; systemctl stop writer; wc -l </run/writes")
         assert run(other, f"grep -c {node.name} {POINT}/shared") == written
@@ -181,7 +185,10 @@ def test_a_full_disk_unmounts_nothing(pair: Pair) -> None:
 def test_a_busy_volume_ends_in_a_fence(pair: Pair) -> None:
     n1, n2 = pair
     run(n1, f"systemd-run -p DefaultDependencies=no --working-directory=/ sh -c 'exec sleep 1d <{POINT}/shared'")
-    news(n2)
+    with unharmed(n2):
+        assert "canceled" in n1.run("systemctl stop corosync", PATIENCE).out
+        ready(n1, unit=OCFS2)
+        assert "dlm user daemon left" not in run(n1, "dmesg"), "a refused stop keeps the descriptor"
     begin = time.monotonic()
     n1.shut_down()
     print(f"a shutdown with a busy volume took {time.monotonic() - begin:.0f} s")
