@@ -14,6 +14,7 @@
     votes.py       how votes are counted, and a node's number at its next start (pure)
     assembler.py   one Members event from corosync's two callbacks (pure)
     session.py     connects, and again whenever corosync went away
+    cuts.py        members that are reached, but not over the link that the DLM uses
     membership.py  MembershipPort           channel.py   ChannelPort
 
 What each call and callback really does: docs/corosync.md.
