@@ -12,7 +12,7 @@ from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, Channe
 from ocfs2_controld.state import State
 from protocol.dlm_controld import OURS, running_version
 
-NOT_LOOKED = "corosync has not said yet whether dlm_controld runs on another node"
+NOT_LOOKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,5 +105,5 @@ def bar(known: Rivals, state: State) -> tuple[str, bool]:
         return f"dlm_controld runs on {nodes}, and two lock managers destroy a volume: stop it on every node", True
     if known.changing:
         nodes = ", ".join(map(state.engine.name, sorted(known.changing)))
-        return f"dlm_controld has ended on {nodes}: start o2cb_controld and ocfs2_controld there", False
-    return (f"dlm_controld may be running on {nodes}: stop it there" if nodes else ""), False
+        return f"{nodes}: dlm_controld has ended there; start o2cb_controld and ocfs2_controld", False
+    return (f"{nodes}: dlm_controld may be running there; stop it" if nodes else ""), False

@@ -29,7 +29,7 @@ def play(state, *events, known=None):
 def test_nothing_is_joined_before_the_group_is_known_to_be_ours():
     assert play(IDLE)[2] == play(IDLE, group(A, B), ChannelDown("gone"))[2] == (NOT_LOOKED, False)
     assert play(IDLE, group(A, B))[2] == FREE
-    assert play(IDLE, group(A, B, C))[2] == ("dlm_controld may be running on n3: stop it there", False)
+    assert play(IDLE, group(A, B, C))[2] == ("n3: dlm_controld may be running there; stop it", False)
 
 
 def test_a_daemon_of_ours_that_ends_is_no_rival():
@@ -65,7 +65,7 @@ def test_one_that_runs_beside_our_mounts_is_evicted_once_and_only_with_quorum():
 def test_mounts_wait_for_a_node_between_the_two_kinds_of_daemon():
     three = replace(IDLE.engine, members=frozenset({1, 2, 3}))
     known, _, (why, _) = play(replace(IDLE, engine=three), group(A, C), RUNS, group(), group(A, B))
-    assert why.startswith("dlm_controld has ended on n3")
+    assert why.startswith("n3: dlm_controld has ended")
     assert play(replace(state_of(A, B, C), engine=three), group(A, B, C), known=known)[2] == FREE
     gone = replace(three, members=frozenset({1, 2}))
     assert play(replace(IDLE, engine=gone), group(A, B), known=known)[2] == FREE
