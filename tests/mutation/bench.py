@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from enum import Enum
+from importlib.util import cache_from_source
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 from queue import SimpleQueue
@@ -115,12 +116,18 @@ def tried(copy: Path, mutation: Mutation | None, trial: Trial) -> Finding:
         return _run(copy, trial, O2CB, sorted(set(NOTICED.values())) if trial.hints else [], every=True)
     path = copy / mutation.file
     before = path.read_text()
-    path.write_text(applied(mutation, before))
+    _write(path, applied(mutation, before))
     hints = [NOTICED[mutation.name]] if trial.hints and mutation.name in NOTICED else []
     try:
         return _run(copy, trial, mutation.file.partition("/")[0], hints)
     finally:
-        path.write_text(before)
+        _write(path, before)
+
+
+def _write(path: Path, text: str) -> None:
+    """Bytecode is kept from trial to trial. Python would take it for good after an edit of the same size and second."""
+    path.write_text(text)
+    Path(cache_from_source(str(path))).unlink(missing_ok=True)
 
 
 def tried_all(mutations: Sequence[Mutation], trial: Trial, jobs: int) -> Iterator[tuple[Mutation, Finding]]:
@@ -148,7 +155,7 @@ def tried_all(mutations: Sequence[Mutation], trial: Trial, jobs: int) -> Iterato
 def _run(copy: Path, trial: Trial, mind: str, hints: Sequence[str], *, every: bool = False) -> Finding:
     limit = trial.limit * (4 if every else 1)
     # From the first import on: an edit may be in what is run then.
-    command = ["prlimit", f"--cpu={limit}", sys.executable, "-B", "-m", "tests.mutation.trial"]
+    command = ["prlimit", f"--cpu={limit}", sys.executable, "-m", "tests.mutation.trial"]
     command += ["--steps", str(trial.steps)]
     command += ["--seeds", *map(str, trial.seeds), "--mind", mind]
     if not trial.stories:

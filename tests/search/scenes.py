@@ -303,13 +303,18 @@ _ONLY_DLM = (
 )
 DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM))
 
-OPEN = (
+_OPEN = (
     *("ordering-return-join", "ordering-return-o-killed", "ordering-return-c-killed"),
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
+OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN))
 """What was never searched to its end: after all others, with the time that these leave."""
-_LONGEST = ("group3-cut-leave", "ordering-return-mount", "group3-return", *OPEN)
+_LONGEST = (
+    *("group3-cut-leave", "ordering-return-mount", "group3-return"),
+    *("dlm-group3-cut-leave", "dlm-ordering-both-killed", "dlm-ordering-return", "dlm-group3-return"),
+    *("dlm-ordering-return-mount", *OPEN),
+)
 
 SCENES: Mapping[str, Scene] = {
     s.name: s
@@ -335,5 +340,11 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
+    *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
+    *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )
 """Each is searched to the end in a few seconds."""
+LONGER = tuple(
+    name for s in DLM if (name := s.name) not in SHORT and name[4:] in (*SHORT, *(x.name for x in _ONLY_DLM))
+)
+"""With the driver dlm: the others of these, and its own worlds."""

@@ -13,7 +13,7 @@ from tests.search.__main__ import main
 from tests.search.broken import break_minds
 from tests.search.explore import Finding, search, story
 from tests.search.scene import Scene
-from tests.search.scenes import SCENES, SHORT
+from tests.search.scenes import LONGER, SCENES, SHORT
 from tests.search.world import SearchWorld
 
 
@@ -21,7 +21,7 @@ def told(scene: Scene, findings: list[Finding]) -> str:
     return "\n".join(line for finding in findings for line in story(scene, finding))
 
 
-@pytest.mark.parametrize("name", SHORT)
+@pytest.mark.parametrize("name", [*SHORT, *(pytest.param(name, marks=pytest.mark.long) for name in LONGER)])
 def test_no_state_of_a_small_world_breaks_a_law_and_each_has_a_way_to_rest(name: str) -> None:
     scene = SCENES[name]
     result = search(scene, 50_000)
@@ -34,7 +34,8 @@ def test_no_state_of_a_small_world_breaks_a_law_and_each_has_a_way_to_rest(name:
     "name",
     [
         *("group2-join", "group2-join-leave", "group2-give-up", "group2-c-killed", "group2-expelled"),
-        *("group2-death", "group3-death"),
+        *("group2-death", "group3-death", "dlm-group2-give-up", "dlm-group2-c-killed"),
+        *(pytest.param(name, marks=pytest.mark.long) for name in ("dlm-group2-death", "dlm-group3-death")),
         *(pytest.param(name, marks=pytest.mark.slow) for name in ("group2-grace", "group2-return")),
     ],
 )
@@ -111,6 +112,9 @@ FOUND, FRESH, RESTART, ALONE = (
         (["words-of-another-change"], "group2-join-c-killed", "law 7"),
         (["a-statement-of-another-view"], "group2-return", "law 7"),
         ([FOUND, ALONE], "group2-c-killed", "law 3"),
+        (["start-on-the-old-entry"], "dlm-ordering-death", "law 19"),
+        (["the-lock-of-the-dead-is-kept"], "dlm-ordering-death", "law 3"),
+        (["the-unseen-are-reset"], "dlm-all-killed", "law 5"),
         ([RESTART, ALONE], "group4-halves", "law 3"),
         pytest.param(["zero-for-an-elder-start"], "group3-unanswered", "law 10", marks=pytest.mark.slow),
     ],

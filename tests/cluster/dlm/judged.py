@@ -3,6 +3,7 @@
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
+from o2cb_controld.changes import LOOK_AT_LEISURE
 from ocfs2_controld.events import Event
 from tests.cluster.dlm.lawful import DlmLawful
 from tests.cluster.dlm.port import ModelPort
@@ -32,11 +33,19 @@ class DlmJudged(Judged, DlmLawful):
         """Law 20: no join holds up the other mounts and umounts of its node for longer than is set."""
         super().judge_waits()
         for n, node in self.nodes.items():
+            self._judge_leisure(node)
             event = ModelPort(node).waiting()
             idle = node.ocfs2 is not None and OCFS2 not in node.paused and not node.ocfs2_todo and not node.ocfs2_inbox
             waits = idle and not node.kernel.uevent and event is not None and event[1] is Waits.JOIN
             if waits and self.now > self._read_at[n] + self.join_seconds:
                 raise Broken(f"law 20: on n{n} the join of {short(event[0])} waits past its time")
+
+    def _judge_leisure(self, node: SimNode) -> None:
+        """Law 3: no entry is renewed at leisure while a lock waits for that."""
+        for request in node.o2cb.requests.values() if node.o2cb is not None and not node.o2cb_todo else ():
+            slot = node.o2cb.slots.get(request.identity.number)
+            if request.looked and slot is not None and slot.kept_back and slot.look_at > self.now + LOOK_AT_LEISURE / 2:
+                raise Broken(f"law 3: on n{node.number} a lock of n{request.identity.number} waits, and nobody looks")
 
     def finish(self) -> None:
         for n, node in self.nodes.items():

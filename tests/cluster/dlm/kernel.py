@@ -1,7 +1,7 @@
 """The kernel of a simulated node with fs/dlm: the sandbox's model of it, the flocks, and the programs inside."""
 
 from dataclasses import dataclass, replace
-from errno import EBUSY, ENOENT
+from errno import ENOENT
 from socket import inet_aton, inet_ntoa
 
 from libo2cb.kernel.dlm.port import Waits
@@ -95,13 +95,7 @@ class StockKernel(KernelModel):
         return self.having(dlm)
 
     def remove_node(self, name: str) -> "StockKernel":
-        """ENOENT. No link pins it.
-
-        The one guard that is kept: this node gets another address while the monitor is open, and nothing but the
-        port's look for lockspaces says EBUSY. One that is made between that look and the rmdir is not modelled.
-        """
-        if name == self.dlm.ours and self.dlm.spaces and not self.holds("service", True, "o2cb"):
-            raise Refusal(EBUSY)
+        """ENOENT. Nothing pins it."""
         if name not in self.dlm.comms:
             raise Refusal(ENOENT)
         return self.having(self.dlm.remove_comm(name))

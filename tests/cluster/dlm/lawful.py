@@ -5,13 +5,13 @@ know: who has died with a filesystem mounted, and who can still write.
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.sandbox.kernel.dlm import model
 from libo2cb.sandbox.kernel.dlm.barrier import Barrier
+from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from o2cb_controld import actions as o2do
 from ocfs2_controld import actions as ocdo
 from ocfs2_controld.events import Call, KernelDone
@@ -19,7 +19,6 @@ from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.dlm.world import DlmWorld
-from tests.cluster.kernel import Refusal
 from tests.cluster.lawful import Broken, Lawful
 from tests.cluster.machines import short
 from tests.cluster.world import SimNode
@@ -73,10 +72,11 @@ class DlmLawful(Lawful, DlmWorld):
         """An entry is about to go."""
         self.truth = replace(self.truth, outlived=self.truth.outlived - {(node.number, number)})
         try:
-            with suppress(Refusal):
-                node.kernel.remove_node(str(number))
+            node.kernel.remove_node(str(number))
         except model.Broken as rule:
             raise Broken(f"law {21 if number == node.number else 1}: on n{node.number} {rule}") from None
+        if str(number) == node.kernel.dlm.ours and node.kernel.dlm.monitor is Monitor.HELD:
+            raise Broken(f"law 21: on n{number} the local comms entry goes while a lockspace can be made")
 
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[KernelDone]:
         if call.call is Call.UNLINK:

@@ -1,0 +1,112 @@
+"""Whole clusters on stock kernels under the seeded scheduler; and each rule of fs/dlm, broken once."""
+
+import pytest
+
+from o2cb_controld.actions import RemoveNode
+from ocfs2_controld.actions import CallKernel
+from ocfs2_controld.events import Call
+from tests.cluster.judged import Broken
+from tests.cluster.world import uuid
+from tests.search.broken import break_minds
+from tests.simulation.coverage import Coverage
+from tests.simulation.dlm import DlmRun
+from tests.simulation.many import everywhere
+from tests.simulation.nemesis import Replay
+from tests.simulation.shrink import failure_of
+from tests.transcripts.cluster_story import Story
+from tests.transcripts.cluster_told import Told
+
+F = uuid("F")
+STOP, START, ANSWER = (CallKernel(call, F) for call in (Call.STOP, Call.START, Call.ANSWER))
+LINK, UNLINK = (CallKernel(call, F, 2) for call in (Call.LINK, Call.UNLINK))
+
+
+def test_no_seed_breaks_a_law() -> None:
+    coverage = Coverage()
+    for seed in range(20):
+        coverage.add(DlmRun(seed).go())
+    assert {"mount", "join", "umount", "kill", "power off", "cut", "read all"} <= coverage.faults.keys()
+    assert coverage.starts > 80
+    assert coverage.mounts > 30
+
+
+@pytest.mark.long
+def test_no_seed_of_two_hundred_breaks_a_law() -> None:
+    assert list(everywhere(10_000, 10_200, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
+
+
+def test_the_decisions_of_a_run_are_the_run() -> None:
+    run = DlmRun(11)
+    run.go()
+    again = Replay(run, run.decisions)
+    again.go()
+    assert again.story == run.story
+
+
+def test_a_start_on_the_old_entry_is_found_by_chance(monkeypatch: pytest.MonkeyPatch) -> None:
+    break_minds(monkeypatch, ["start-on-the-old-entry"])
+    assert any("old comms entry" in str(failure_of(DlmRun(seed))) for seed in range(40))
+
+
+def after(*lines: str) -> Told:
+    """F runs on n1 and n2; then these lines of a story."""
+    story = Story()
+    for line in ("set driver dlm", "running 3 F n1 n2", *lines):
+        story.command(line)
+    return story.world
+
+
+@pytest.mark.parametrize(
+    ("lines", "calls", "rule"),
+    [
+        ((), (STOP, START), "law 19: .* before all survivors have stopped"),
+        ((), (START,), "law 19: .* on a running lockspace"),
+        ((), (UNLINK,), "law 19: .* from a lockspace that runs"),
+        (("cut n1 n3 | n2",), (UNLINK,), "law 19: .* before its fence"),
+        (("fail n2",), (UNLINK, START), "law 19: .* old comms entry stands"),
+        ((), (ANSWER,), "law 20: .* written twice"),
+        (("hold n1 kernel", "umount n1 F", "step n1 kernel"), (STOP,), "law 21: .* after an answered leave"),
+    ],
+)
+def test_a_harmful_call_breaks_the_run(lines: tuple[str, ...], calls: tuple[CallKernel, ...], rule: str) -> None:
+    world = after(*lines)
+    world.nodes[1].ocfs2_todo.extend(calls)
+    with pytest.raises(Broken, match=rule):
+        world.ocfs2(1)
+
+
+def test_no_entry_goes_under_a_running_lockspace() -> None:
+    world = after()
+    with pytest.raises(Broken, match=r"law 1: .* while a running lockspace has it"):
+        world._removing(world.nodes[1], 2)
+
+
+def test_the_local_entry_does_not_go_under_a_join() -> None:
+    world = after("hold n3 uevent", "join n3 F")
+    world.nodes[3].o2cb_todo.append(RemoveNode(3, "3"))
+    with pytest.raises(Broken, match=r"law 21: .* local comms entry"):
+        world.do(("o2cb acts", "3"))
+
+
+def test_who_comes_back_on_its_old_link_breaks_the_run() -> None:
+    world = after("pause n1 ocfs2", "umount n2 F", "join n2 F")
+    for call in (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), LINK):
+        world._carry_out(world.nodes[2], call)
+    with pytest.raises(Broken, match=r"law 19: .* n1 keeps its old locks"):
+        world._carry_out(world.nodes[2], START)
+
+
+def test_an_event_that_is_never_answered_breaks_the_run() -> None:
+    world = after("hold n1 uevent", "umount n1 F")
+    world._uevents(world.nodes[1])
+    with pytest.raises(Broken, match="law 20: n1 leaves the leave of F waiting"):
+        world.judge()
+    with pytest.raises(Broken, match=r"law 20: .* in the kernel for good"):
+        world.finish()
+
+
+def test_a_join_that_waits_too_long_breaks_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    break_minds(monkeypatch, ["a-join-waits-for-ever"])
+    world = after("kill n1 o2cb", "join n3 F", "wait 11")
+    with pytest.raises(Broken, match=r"law 20: .* past its time"):
+        world.judge_waits()
