@@ -92,9 +92,9 @@ class Compared:
         assert group._packed(new) == self.old["protocol.group"]._packed(old)
         self.tables[id(new)] = new, old
 
-    def reconcile(self, view: group.View, statements: Any) -> Any:
+    def reconcile(self, view: group.View, statements: Any, *, dlm: bool) -> Any:
         """A change, by both."""
-        outcome = self.new[0](view, statements)
+        outcome = self.new[0](view, statements, dlm=dlm)
         if outcome.minor == 0:
             said = [self._read(s) for s in statements]
             old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said)
