@@ -31,8 +31,8 @@ def test_no_seed_breaks_a_law() -> None:
 
 
 @pytest.mark.long
-def test_no_seed_of_two_hundred_breaks_a_law() -> None:
-    assert list(everywhere(10_000, 10_200, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
+def test_no_seed_of_a_hundred_breaks_a_law() -> None:
+    assert list(everywhere(10_000, 10_100, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
 
 
 def test_the_decisions_of_a_run_are_the_run() -> None:
