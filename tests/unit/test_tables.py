@@ -180,7 +180,7 @@ FURTHER = {
 def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
     """Transitions of these three kinds that are seen while the test runs."""
     found: dict[str, set[tuple[Enum, Enum]]] = {name: set() for name in FURTHER}
-    step, reconcile, answer = phases._step, change._reconcile_group, usage._answer
+    step, reconcile, answer = phases._step, change._reconcile_group, usage.answer_mount
 
     def note(name: str, before: Enum, after: Enum) -> None:
         if before is not after:
@@ -205,7 +205,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
 
     monkeypatch.setattr(phases, "_step", spied_step)
     monkeypatch.setattr(change, "_reconcile_group", spied_reconcile)
-    monkeypatch.setattr(usage, "_answer", spied_answer)
+    monkeypatch.setattr(usage, "answer_mount", spied_answer)
     return found
 
 
