@@ -176,7 +176,8 @@ def test_a_full_disk_unmounts_nothing(pair: Pair) -> None:
     n1, n2 = pair
     with stays_mounted(n1), unharmed(n2):
         fill = "fallocate -l 4G /var/log/full; cat /dev/zero >/var/log/fuller; journalctl --rotate"
-        assert "No space left" in n1.run(fill).out
+        n1.run(fill)
+        run(n1, "df /var/log | grep -q 100%")  # its output would need room too
         run(n1, f"systemctl restart {O2CB} {OCFS2}")
         write(n1)
         run(n1, "rm /var/log/full*; systemctl restart systemd-journald")
