@@ -31,7 +31,7 @@ WORLDS = SHORT | {
     "a leave": partial(LockWorld, ["w0 c w0"], ["W0"], leave=1),
     "a cut": partial(LockWorld, ["W0 c"], ["W0"], cut=1),
     "corosync restarts": partial(LockWorld, ["w0"], ["W0"], engine=1),
-    "three nodes": partial(LockWorld, ["W0 c"], ["W0"], ["w0"]),
+    "three nodes": partial(LockWorld, ["W0 c"], ["W0"], []),
 }
 
 

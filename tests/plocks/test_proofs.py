@@ -44,7 +44,7 @@ def test_simulation():
     assert sum(map(simulate, range(50))) > 10_000
 
 
-@pytest.mark.long
+@pytest.mark.apart
 @pytest.mark.parametrize("name", BREAKS)
 def test_a_broken_rule_is_noticed(monkeypatch, name):
     kind, method, old, new = BREAKS[name]

@@ -1,0 +1,17 @@
+"""POSIX locks on a real kernel. plocks.py has the command for all scenes, and for dlm_controld beside ours."""
+
+import pytest
+
+from tests.real.vm import plock_scenes as scenes
+from tests.real.vm.stock import Rig, stock
+
+pytestmark = [pytest.mark.slow, pytest.mark.apart, pytest.mark.usefixtures("vms")]
+
+
+def test_locks_hold_across_nodes_restarts_and_a_death():
+    with stock(Rig()) as cluster:
+        scenes.equip(cluster)
+        scenes.rules(cluster)
+        scenes.restarts(cluster)
+        scenes.sqlite(cluster, rows=40)
+        scenes.death(cluster)
