@@ -57,7 +57,9 @@ class Terminal:
 
     def ended(self) -> int:
         """Its exit code, once it has ended."""
+        end = time.monotonic() + DEADLINE
         while self.process.poll() is None:
+            assert time.monotonic() < end, "it does not end; a shell's `&` may have set SIGINT to be ignored"
             self._drain()
         self._drain()
         return self.process.returncode
