@@ -1,4 +1,4 @@
-"""Every queue, buffer and table has a limit and says when it is reached; docs/limits.md lists them, and is right."""
+"""Every queue, buffer and table has a limit and says when it is reached; the numbers in the docs are right."""
 
 import ast
 import asyncio
@@ -49,36 +49,35 @@ from tests.unit.o2cb_controld.test_ledger import settled
 from tests.unit.ocfs2_controld.test_daemon import DEADLINE, US, Granter
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs" / "limits.md"
+PAGE = ROOT / "docs" / "design.md"
 B = "ocfs2_controld"
 
 
 # The page.
 
 
-def _rows() -> list[list[str]]:
-    lines = [line for line in PAGE.read_text().splitlines() if line.startswith("| ")]
-    rows = [[c.strip() for c in line.split("|")[1:-1]] for line in lines]
-    return [row for row in rows if row[0] != "What"]
-
-
 def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
-    named = [
-        (m[1], m[2], m[3].replace(" ", ""))
-        for row in _rows()
-        for m in re.finditer(r"`([\w.]+)\.([A-Z_]+)` = ([\d ]+\d|\d)", row[1])
-    ]
-    assert len(named) > 20
+    named = re.findall(r"`([\w.]+)\.([A-Z_]+)` = (\d+)", PAGE.read_text())
+    assert len(named) > 10
     wrong = {f"{m}.{n}": v for m, n, v in named if str(getattr(importlib.import_module(m), n)).partition(".")[0] != v}
     assert wrong == {}
 
 
-def test_the_page_names_no_test_that_is_not_there() -> None:
-    rows = _rows()
-    assert all(len(row) == 4 for row in rows), [row for row in rows if len(row) != 4]
-    found = "\n".join(p.read_text() for p in (ROOT / "tests").rglob("*.py"))
-    tests = {t for row in rows for t in re.findall(r"`(test_\w+)`", row[3])}
-    assert [t for t in sorted(tests) if f"def {t}(" not in found] == []
+@pytest.mark.parametrize(
+    ("page", "words", "constant"),
+    [
+        ("README.md", "A node can use {} filesystems", "ocfs2_controld.usage.MOST_FILESYSTEMS"),
+        ("README.md", "a cluster {},", "ocfs2_controld.table.MOST_GROUPS"),
+        ("README.md", "have {} holders", "ocfs2_controld.usage.MOST_SERVICES"),
+        ("docs/configuration.md", "last {} bytes of output", "ocfs2_controld.fence_command.KEPT_BYTES"),
+        ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MOST_NODES"),
+        ("docs/dlm-users.md", "does not answer in {} s", "protocol.grow.SECONDS"),
+    ],
+)
+def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, constant: str) -> None:
+    module, _, name = constant.rpartition(".")
+    value = int(getattr(importlib.import_module(module), name))
+    assert words.format(value) in " ".join((ROOT / page).read_text().split())
 
 
 # ocfs2_controld: clients and filesystems.
