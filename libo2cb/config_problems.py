@@ -5,7 +5,6 @@ import json
 import re
 import shlex
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, get_args
 
@@ -14,9 +13,10 @@ from pydantic import BaseModel, ValidationError
 from libo2cb.config_syntax import diagnosis
 from libo2cb.config_text import Key, lines_of
 from libo2cb.config_values import SECRET, AtKey
+from protocol.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Problem:
     """One thing that is wrong with a configuration.
 

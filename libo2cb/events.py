@@ -4,9 +4,10 @@ Each log line carries time, boot, node, daemon, incarnation and event; the field
 named by `fs` (its UUID), a node life as "NUMBER/BOOTID", a START as "RING#COUNT", a change by its hash.
 """
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import TypeAlias
+
+from protocol.frozen import frozen
 
 Field: TypeAlias = str | int | float | bool | list[str] | list[int] | None
 
@@ -107,7 +108,7 @@ class Event(StrEnum):
     ACKNOWLEDGED = "acknowledged"  # life, uid: an operator says it is off
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Log:
     """A line for the log, as a pure mind says it.
 

@@ -1,36 +1,36 @@
 """What the mind of o2cb_controld can ask of its shell. Carried out in the order given."""
 
-from dataclasses import dataclass
 from typing import TypeAlias
 
 from libo2cb.events import Log
+from protocol.frozen import frozen
 from protocol.identity import NodeIdentity
 from protocol.ordering import Forgotten, Queued, Waiting
 from protocol.ordering import Refused as LockRefused
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReadKernel:
     """Read the clusters, and the nodes of this one. Answer: KernelRead or KernelUnread."""
 
     cluster: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MakeCluster:
     """Answer: ClusterMade or ClusterRefused."""
 
     cluster: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RemoveCluster:
     """Answer: ClusterRemoved or ClusterRefused."""
 
     cluster: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TryLock:
     """flock(LOCK_EX|LOCK_NB) on the number's file. Answer: LockTaken, LockBusy or Refused.
 
@@ -40,14 +40,14 @@ class TryLock:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Unlock:
     """Close the exclusive descriptor of the number. No answer."""
 
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ListLinks:
     """List the regions that link this directory, or in which it beats on disk. Answer: LinksListed or Refused."""
 
@@ -55,7 +55,7 @@ class ListLinks:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MakeNode:
     """mkdir and all attributes in the kernel's order. Answer: Made or Refused."""
 
@@ -63,7 +63,7 @@ class MakeNode:
     local: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RemoveNode:
     """rmdir. Answer: Removed or Refused.
 
@@ -76,7 +76,7 @@ class RemoveNode:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Grant:
     """Open the number's file, flock(LOCK_SH|LOCK_NB), hand LOCKED with the descriptor to the connection's stream.
 
@@ -89,7 +89,7 @@ class Grant:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Say:
     """Send a message of the ordering protocol."""
 
@@ -97,7 +97,7 @@ class Say:
     message: Queued | LockRefused | Waiting | Forgotten
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Drop:
     """Close a connection that broke the rules. Answer: Closed."""
 
@@ -105,24 +105,24 @@ class Drop:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClaimService:
     """flock(LOCK_EX|LOCK_NB) on the service lock. Answer: ServiceLock."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReleaseService:
     """Close the service lock. No answer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LookForUse:
     """Look for links, regions and mounts of the cluster; of any when None. Answer: UseFound."""
 
     cluster: str | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class AnswerShutdown:
     """Answer the engine's shutdown question."""
 
@@ -131,26 +131,26 @@ class AnswerShutdown:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ready:
     """Law 16 holds from here on."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NotReady:
     """Law 16 does not hold; why, in a sentence."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WakeAt:
     """Send Tick at this moment of the same clock; None: no wake-up. Replaces the one before."""
 
     at: float | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Exit:
     """End the process, at once and without touching the tree."""
 

@@ -22,7 +22,6 @@ overtakes nothing, and n3, which died, goes one errand of a thread sooner.
 import asyncio
 import errno
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -48,13 +47,13 @@ from o2cb_controld.mind import step
 from o2cb_controld.peers import Peers
 from o2cb_controld.state import State
 from protocol import ordering
-from protocol.frozen import replace
+from protocol.frozen import frozen, replace
 
 LAST_CALL_SECONDS: Final = 1.0
 """How long the end waits for the kernel to come back from a call."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ports:
     """What the daemon works with.
 

@@ -4,15 +4,15 @@ The engine's events (libo2cb.engine.port) come in as they are. Answers to action
 were given: the shell carries out what touches the kernel and the lock files one at a time.
 """
 
-from dataclasses import dataclass
 from typing import TypeAlias
 
 from libo2cb.engine.port import MembershipEvent
 from libo2cb.kernel.port import StandingNode
+from protocol.frozen import frozen
 from protocol.identity import Life, NodeIdentity, Ring
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelRead:
     """Answer to ReadKernel: what stands.
 
@@ -25,7 +25,7 @@ class KernelRead:
     nodes: tuple[StandingNode, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelUnread:
     """Answer to ReadKernel: the tree cannot be read.
 
@@ -38,38 +38,38 @@ class KernelUnread:
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClusterMade:
     """Answer to MakeCluster: it stands."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClusterRemoved:
     """Answer to RemoveCluster: it is gone."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClusterRefused:
     """Answer to MakeCluster or RemoveCluster: the kernel said no."""
 
     errno: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LockTaken:
     """Answer to TryLock: this number's lock is held exclusively."""
 
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LockBusy:
     """Answer to TryLock: somebody holds a granted descriptor, or one is on its way."""
 
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LinksListed:
     """Answer to ListLinks: the regions that link the node, listed under the exclusive lock.
 
@@ -84,7 +84,7 @@ class LinksListed:
     blind: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Made:
     """Answer to MakeNode: it stands complete."""
 
@@ -93,7 +93,7 @@ class Made:
     local: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Removed:
     """Answer to RemoveNode: the directory is gone (or was not there)."""
 
@@ -101,7 +101,7 @@ class Removed:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CallFailed:
     """Answer to TryLock, ListLinks, MakeNode or RemoveNode: it failed with this errno.
 
@@ -112,7 +112,7 @@ class CallFailed:
     errno: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Asked:
     """LOCK: a trusted connection asks for the lock of a node.
 
@@ -129,7 +129,7 @@ class Asked:
     ring: Ring | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Cancelled:
     """CANCEL: the request is taken back. It may cross its answer."""
 
@@ -137,7 +137,7 @@ class Cancelled:
     request: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ForgetAsked:
     """FORGET: a lockspace is to start without this life, and its entry must go first."""
 
@@ -146,7 +146,7 @@ class ForgetAsked:
     lockspace: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HintUnlocked:
     """UNLOCKED: the asker has closed this number's lock; look now."""
 
@@ -154,14 +154,14 @@ class HintUnlocked:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Closed:
     """The connection is gone, and every grant that was not read with it."""
 
     connection: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class GrantSent:
     """Answer to Grant: the descriptor is the stream's or the socket's; it goes out, or ends with the connection."""
 
@@ -169,7 +169,7 @@ class GrantSent:
     request: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class GrantUndeliverable:
     """Answer to Grant: no descriptor could be had (errno); the connection stands."""
 
@@ -178,21 +178,21 @@ class GrantUndeliverable:
     errno: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Signal:
     """A signal that asks this daemon to end, by name."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ServiceLock:
     """Answer to ClaimService: whether the service lock is held exclusively now."""
 
     ok: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UseFound:
     """Answer to LookForUse: what needs this daemon, each as the subject of a sentence ("A1B2 links n2").
 
@@ -202,12 +202,12 @@ class UseFound:
     uses: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Replace:
     """REPLACE: a successor is about to start; leave at once and leave everything standing."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tick:
     """The time that WakeAt named has come."""
 

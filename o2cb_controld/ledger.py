@@ -6,7 +6,6 @@ it, and outlives both daemons.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from errno import EBUSY, EINVAL, ENOENT, ESHUTDOWN
 from typing import TypeAlias
@@ -21,7 +20,7 @@ from o2cb_controld.events import Asked, Cancelled, ForgetAsked, GrantSent, Grant
 from o2cb_controld.reasons import BEING_CHANGED, standing_back, what, why
 from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
 from o2cb_controld.topology import why_unfit
-from protocol.frozen import replace
+from protocol.frozen import frozen, replace
 from protocol.identity import NodeIdentity
 from protocol.ordering import Queued
 from protocol.ordering import Refused as LockRefused
@@ -32,19 +31,19 @@ TRY_AGAIN = 1.0
 """Seconds until a grant that found no descriptor is tried again."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Now:
     """The lock may be granted at once."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Later:
     """Not yet, and why."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Never:
     """It can never be granted, and why."""
 

@@ -26,12 +26,11 @@ The links must be seen after the lock was asked for. What was seen earlier may h
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from o2cb_controld.actions import Say
 from o2cb_controld.events import ForgetAsked
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import Life, NodeIdentity
 from protocol.ordering import Forgotten
 
@@ -43,7 +42,7 @@ MOST_FORGETS: Final = 16_384
 """Unanswered FORGETs that one connection may have: sixteen lost nodes in each of a thousand lockspaces."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Lives:
     """What is known of the entries' lives.
 

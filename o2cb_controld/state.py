@@ -21,7 +21,7 @@ from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld.actions import Action
 from o2cb_controld.lives import Lives
 from o2cb_controld.topology import Difference, Need, difference
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import NodeIdentity, Ring
 
 
@@ -57,7 +57,7 @@ class Pin(Enum):
     KERNEL = "kernel"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Cause:
     """Why a change is queued.
 
@@ -150,7 +150,7 @@ class Requests(FrozenMap[tuple[int, int], Request]):
     __hash__ = FrozenMap.__hash__
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Engine:
     """What the engine has said.
 
@@ -205,7 +205,7 @@ class Ending(Enum):
     ENDED = "Exit was said"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Wish:
     """Who asks this daemon to end: a signal by name, or the engine's question."""
 
@@ -213,7 +213,7 @@ class Wish:
     question: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WaitMemory:
     """Memory of something that waits, for law 17.
 
@@ -230,7 +230,7 @@ class WaitMemory:
     named: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Totals:
     """Counted for status."""
 
@@ -281,7 +281,7 @@ class State:
     patience: float = 5.0
     fencing: str = ""
     setup: Setup = PLAIN
-    engine: Engine = Engine()
+    engine: Engine = field(default=Engine())
     tree: Tree = Tree.UNREAD
     standing: tuple[StandingNode, ...] = ()
     wanted: tuple[NodeIdentity, ...] = ()

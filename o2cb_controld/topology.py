@@ -4,7 +4,7 @@ Pure: no state is kept here. The queue of changes is this difference, taken anew
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from functools import lru_cache
 from typing import TypeAlias
 
 from libo2cb.engine.port import ConfiguredNode
@@ -12,19 +12,19 @@ from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import ANYWHERE, Remedies, check_identity
 from libo2cb.kernel.port import StandingNode
 from o2cb_controld.lives import Lives
-from protocol.frozen import replace
+from protocol.frozen import frozen, replace
 from protocol.identity import NodeIdentity
 
 ORPHANS = 0
 """The slot of directories that have no number yet and whose name nobody wants. No lock is ever granted for 0."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Nothing:
     """What is wanted stands, or nothing is wanted and nothing stands."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Remove:
     """This directory is in the way.
 
@@ -37,14 +37,14 @@ class Remove:
     again: NodeIdentity | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Make:
     """Nothing of this number stands, and nothing is in its way."""
 
     identity: NodeIdentity
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Held:
     """Another directory holds the name, or the address and port: it has to go first.
 
@@ -63,7 +63,7 @@ Need: TypeAlias = Nothing | Remove | Make | Held
 NOTHING = Nothing()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Unfit:
     """A configured node that o2cb cannot hold, why, and what to do."""
 
@@ -86,6 +86,7 @@ def _refusal(identity: NodeIdentity, remedies: Remedies) -> O2cbError | None:
     return None
 
 
+@lru_cache(maxsize=256)  # each step asks it of the local node
 def why_unfit(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> str | None:
     """Why o2cb cannot hold this node, and what to do, in a sentence; None if it can."""
     refusal = _refusal(identity, remedies)

@@ -1,19 +1,19 @@
 """All that waits in o2cb_controld: what, why, and what a person does about it (law 17). For log and status alike."""
 
-from dataclasses import dataclass
 from typing import Final
 
 from o2cb_controld import remedies
 from o2cb_controld.reasons import lock_of, standing_back, strangers, this_node, what, why
 from o2cb_controld.state import Ending, LockState, State
 from o2cb_controld.topology import ORPHANS
+from protocol.frozen import frozen
 
 TREE: Final = "the node tree"
 FOR_GOOD: Final = 60.0
 """Seconds after which what should pass by itself is taken for stuck."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Wait:
     """Something that waits.
 

@@ -1,28 +1,28 @@
 """What the mind wants done. The shell does it in this order, and tells what came of it as events."""
 
-from dataclasses import dataclass
 from typing import TypeAlias
 
 from libo2cb.events import Log
 from ocfs2_controld.events import Call
+from protocol.frozen import frozen
 from protocol.group import Envelope
 from protocol.identity import Life
 from protocol.ordering import OrderingMessage
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Multicast:
     """Say this on the channel."""
 
     envelope: Envelope
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LeaveChannel:
     """Leave the channel for good."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CallKernel:
     """Change the kernel's tree; answered by KernelDone.
 
@@ -37,7 +37,7 @@ class CallKernel:
     number: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Answer:
     """Send STATUS to a client."""
 
@@ -46,43 +46,43 @@ class Answer:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SayOrdering:
     """Send to o2cb_controld."""
 
     message: OrderingMessage
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeepLock:
     """Keep the descriptor that came with the message just told, as the lock of this identity."""
 
     key: tuple[int, str, int]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class DropLock:
     """Close the descriptor that came with the message just told: nobody asks for it any more."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CloseLock:
     """Close a kept descriptor."""
 
     key: tuple[int, str, int]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HoldService:
     """Take the service lock, shared; answered by ServiceAnswer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReleaseService:
     """Give the service lock back."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CheckDevice:
     """Find out whether anybody still uses the device; answered by DeviceAnswer.
 
@@ -95,7 +95,7 @@ class CheckDevice:
     path: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeepRefs:
     """Have the kernel count those who hold a region by hand, for a later run of the daemon.
 
@@ -108,7 +108,7 @@ class KeepRefs:
     count: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WatchProcess:
     """Tell when this process ends."""
 
@@ -116,7 +116,7 @@ class WatchProcess:
     started: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RunFence:
     """Switch a node off and verify it; answered by FenceDone.
 
@@ -132,7 +132,7 @@ class RunFence:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Evict:
     """Have the engine evict a node. That is no fence: the node may still write. Best effort; nothing answers it."""
 
@@ -140,7 +140,7 @@ class Evict:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class AnswerShutdown:
     """Answer the engine's question."""
 
@@ -149,14 +149,14 @@ class AnswerShutdown:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reset:
     """Reset this node at once (law 9)."""
 
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Exit:
     """End the daemon, after what was said before has gone out."""
 
@@ -164,7 +164,7 @@ class Exit:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ready:
     """Tell the service manager whether the daemon is ready."""
 

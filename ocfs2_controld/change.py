@@ -10,11 +10,10 @@ cluster that is updated node by node has the new rules from the change on in whi
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 from ocfs2_controld.table import advance, settled
 from protocol.framing import BadMessage
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import (
     NO_START,
     NOBODY,
@@ -35,7 +34,7 @@ RUNS_ON = 1
 """The minor version from which on a daemon that is away does not stop its groups."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Outcome:
     """What a complete collection comes to.
 
@@ -103,7 +102,7 @@ def _unknown(nodes: Iterable[int]) -> set[Life]:
     return {Life(n, UNKNOWN_BOOT) for n in nodes}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Known:
     """What all groups share while they are reconciled."""
 

@@ -6,7 +6,6 @@ import threading
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from concurrent.futures import TimeoutError as NotYet
-from dataclasses import dataclass
 from errno import ENOENT
 from os import strerror
 from pathlib import Path
@@ -21,7 +20,7 @@ from libo2cb.wording import shown
 from ocfs2_controld import events as told
 from ocfs2_controld.events import DeviceAnswer
 from protocol import client
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import EMPTY, FrozenMap, frozen
 
 PARTITIONS: Final = Path("/proc/partitions")
 SYS_CLASS_BLOCK: Final = Path("/sys/class/block")
@@ -30,7 +29,7 @@ LOOKUP_SECONDS: Final = 1.0
 """How long the superblock of a mounted device may take before the table is told without it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Looked:
     """What a MOUNT's device path leads to.
 

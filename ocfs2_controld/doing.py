@@ -1,7 +1,6 @@
 """The actions of the mind, carried out in their order."""
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from dataclasses import dataclass
 from errno import EAGAIN
 from typing import TypeAlias
 
@@ -22,9 +21,10 @@ from ocfs2_controld.ports import Ports
 from ocfs2_controld.questions import Questions
 from ocfs2_controld.state import State
 from ocfs2_controld.voice import Voice
+from protocol.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelCalls:
     """Calls to the kernel's tree that follow each other: one errand of the thread."""
 
@@ -49,7 +49,7 @@ def errands(actions: Iterable[do.Action]) -> Iterator[Deed]:
         yield KernelCalls(tuple(calls))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Parts:
     """The parts of the shell that do what the mind wants."""
 

@@ -1,6 +1,5 @@
 """What the mind is told. Time comes with each step, never from a clock."""
 
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TypeAlias
 
@@ -16,7 +15,7 @@ from libo2cb.engine.port import (
 )
 from libo2cb.kernel.dlm.port import Lockspace, Waits
 from protocol.client import ClientMessage
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import Envelope, ViewMember
 from protocol.identity import NodeIdentity
 from protocol.ordering import OrderingMessage
@@ -35,7 +34,7 @@ class Call(Enum):
     ANSWER = auto()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Heard:
     """An envelope in the channel's order."""
 
@@ -43,7 +42,7 @@ class Heard:
     envelope: Envelope
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Garbled:
     """Bytes in the channel's order that nobody understands."""
 
@@ -51,7 +50,7 @@ class Garbled:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tool:
     """A tool that works on a volume: fsck.ocfs2 and its like.
 
@@ -66,7 +65,7 @@ class Tool:
     started: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelFound:
     """What the kernel's tree shows when the daemon starts, before anything else.
 
@@ -87,7 +86,7 @@ class KernelFound:
     lockspaces: tuple[Lockspace, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LockspaceWaits:
     """The kernel waits for an answer to a join or a leave. May be told again until it is answered, never after."""
 
@@ -95,7 +94,7 @@ class LockspaceWaits:
     waits: Waits
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelDone:
     """A call to the kernel's tree has returned.
 
@@ -114,7 +113,7 @@ class KernelDone:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MountsRead:
     """The mount table, whole.
 
@@ -127,7 +126,7 @@ class MountsRead:
     sources: FrozenMap[str, tuple[str, str]] = EMPTY
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Peer:
     """Who is at the other end of a client's connection.
 
@@ -146,7 +145,7 @@ class Peer:
     trusted: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClientOpened:
     """A client connected. Connection numbers are never used twice."""
 
@@ -154,7 +153,7 @@ class ClientOpened:
     peer: Peer
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClientSaid:
     """A client's request.
 
@@ -173,7 +172,7 @@ class ClientSaid:
     label: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClientGarbled:
     """A record that is no request: the code and the sentence to answer."""
 
@@ -182,14 +181,14 @@ class ClientGarbled:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClientClosed:
     """A client's connection has ended, or an answer could not be delivered on it. Comes once."""
 
     connection: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ProcessEnded:
     """A watched process is no more."""
 
@@ -197,7 +196,7 @@ class ProcessEnded:
     started: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class DeviceAnswer:
     """Whether anybody still uses the device of a filesystem that was unmounted.
 
@@ -212,19 +211,19 @@ class DeviceAnswer:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OrderingUp:
     """Connected with o2cb_controld."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OrderingDown:
     """No connection with o2cb_controld; what was asked of it is forgotten there."""
 
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OrderingSaid:
     """A message of o2cb_controld.
 
@@ -237,14 +236,14 @@ class OrderingSaid:
     descriptor: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ServiceAnswer:
     """Whether the service lock is held now. It is not while o2cb_controld ends."""
 
     held: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FenceDone:
     """A fencing device has answered.
 
@@ -259,7 +258,7 @@ class FenceDone:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Acknowledged:
     """Root says by `dlm_tool fence_ack` that a node is off."""
 
@@ -267,7 +266,7 @@ class Acknowledged:
     uid: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Barred:
     """Whether another lock manager's daemon keeps this node from joining lockspaces. Those that run go on.
 
@@ -280,14 +279,14 @@ class Barred:
     sure: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SignalCame:
     """One of the four signals that ask a daemon to end."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tick:
     """Time has passed; nothing else happened."""
 

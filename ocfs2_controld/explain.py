@@ -5,16 +5,16 @@ Law 17: whatever waits longer than five seconds names what it waits for, in stat
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from libo2cb.wording import shown
 from ocfs2_controld.dlm import forgetting
 from ocfs2_controld.state import FencePhase, FencingKind, State, Usage
+from protocol.frozen import frozen
 from protocol.group import NOBODY, Group, Phase
 from protocol.identity import Life
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Condition:
     """One condition of a START.
 

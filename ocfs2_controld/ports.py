@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from libo2cb.choose import choose_setup, lock_protocol
 from libo2cb.config import Config
@@ -15,10 +14,11 @@ from ocfs2_controld.devices import Volumes
 from ocfs2_controld.dlm.presence import Presence
 from ocfs2_controld.hands import KernelHands
 from ocfs2_controld.state import FencingKind, Settings
+from protocol.frozen import frozen
 from protocol.handshake import standard
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ports:
     """What the daemon works with.
 
@@ -40,7 +40,7 @@ class Ports:
     volumes: Volumes
     locks: LockDirectory
     trusted: frozenset[int]
-    refs: RegionRefs = NoRefs()  # noqa: RUF009 (it has no state)
+    refs: RegionRefs = NoRefs()
     refusal: Callable[[], tuple[int, str] | None] = lambda: None
     dlm: Presence | None = None
 

@@ -7,7 +7,6 @@ import os
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from errno import EINVAL, ENOENT
 from typing import Protocol, TypeAlias, TypeGuard, runtime_checkable
 
@@ -32,7 +31,7 @@ from protocol.client import (
     status,
 )
 from protocol.framing import cut, to_bytes, to_text
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import GroupTable
 from protocol.identity import Life
 
@@ -46,7 +45,7 @@ def asks(message: object) -> TypeGuard[Question]:
     return isinstance(message, Question)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NoList:
     """Why there is no such list."""
 

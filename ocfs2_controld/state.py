@@ -16,7 +16,7 @@ from ocfs2_controld.actions import Action
 from ocfs2_controld.dlm.state import NEW, Mounter, RefusedJoin, Space, WaitingJoin
 from ocfs2_controld.events import Barred, Peer
 from ocfs2_controld.table import bound
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import NO_START, Group, GroupTable, Refuse, StartName, Statement, View, ViewMember, Word
 from protocol.identity import Life, NodeIdentity, Ring, life
 
@@ -32,7 +32,7 @@ class FencingKind(Enum):
     COMMAND = auto()  # a command of the operator's
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Settings:
     """What never changes while the daemon runs.
 
@@ -77,7 +77,7 @@ class Settings:
     fence_delay_seconds: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Engine:
     """What the membership port has told.
 
@@ -137,7 +137,7 @@ class Engine:
         return f"nodeid {number}" if node is None else node.name  # not "node 3": a machine may be called node3
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Present:
     """A member of the present change, by its own statement.
 
@@ -156,7 +156,7 @@ class Present:
     program: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Channel:
     """The channel's view, and the collection or change that it is in.
 
@@ -212,7 +212,7 @@ class ServiceKind(Enum):
     HAND = auto()  # a region started by hand: ends by UNMOUNT alone
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Service:
     """Somebody who uses the filesystem.
 
@@ -324,7 +324,7 @@ class Session:
     since: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Locks:
     """Our side of the ordering protocol.
 
@@ -378,7 +378,7 @@ class Fence:
     since: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Eviction:
     """A node that has to go, and that the engine is to evict unless it goes by itself.
 

@@ -19,7 +19,6 @@ device still held; the group is left when the kernel says that nobody uses the d
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum, auto
 from errno import EBUSY, EINVAL, ENOENT, ESHUTDOWN, ETIMEDOUT
 from typing import TypeAlias
@@ -32,7 +31,7 @@ from ocfs2_controld.explain import why_mount_waits
 from ocfs2_controld.services import ended, hands, holders, kind_of, mounts
 from ocfs2_controld.state import Local, Role, Service, ServiceKind, Session, Step, Usage
 from protocol.client import MOUNT_SERVICE
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import Join
 
 ALREADY = 114
@@ -68,7 +67,7 @@ class Happening(Enum):
     ADOPTED = auto()  # found in the kernel at start
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Details:
     """What comes with a happening.
 

@@ -1,7 +1,6 @@
 """All that waits in ocfs2_controld: what, why, and what an operator does about it (law 17). Pure."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
 
 from libo2cb.wording import shown
@@ -20,6 +19,7 @@ from ocfs2_controld.explain import (
 )
 from ocfs2_controld.state import Local, State, Usage
 from ocfs2_controld.table import lost_lives, needs_fence
+from protocol.frozen import frozen
 from protocol.group import Phase
 
 ASKING: Final = "cman"
@@ -28,7 +28,7 @@ MOUNT_SECONDS: Final = 60.0
 """A mount(2) that takes longer does more than to replay a journal."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Wait:
     """Something that waits.
 

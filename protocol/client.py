@@ -14,12 +14,13 @@ STATUS. Codes are positive errnos; 114 (EALREADY) tells a mounter to go on and m
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import astuple, dataclass
+from dataclasses import astuple
 from errno import EBADMSG
 from typing import ClassVar, Final, Protocol, TypeAlias, assert_never
 
 from protocol import framing
 from protocol.framing import MAX_TEXT, BadMessage, command, read, shown, spell, to_bytes, to_text
+from protocol.frozen import frozen
 
 MAX_ITEM: Final = MAX_TEXT - len("ITEM ")
 """Bytes of the longest ITEM."""
@@ -33,7 +34,7 @@ _UINT_MAX: Final = 2**32 - 1
 _STRTOL: Final = re.compile(r"[\t\n\v\f\r]*[+-]?[0-9]+")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Mount:
     """A client wants to mount, or to use the filesystem under another service.
 
@@ -53,7 +54,7 @@ class Mount:
     service: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MountResult:
     """How the mount went.
 
@@ -68,7 +69,7 @@ class MountResult:
     service: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Unmount:
     """A service ends."""
 
@@ -78,7 +79,7 @@ class Unmount:
     service: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Status:
     """An answer.
 
@@ -92,7 +93,7 @@ class Status:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ListFs:
     """Which filesystems are mounted in the cluster?"""
 
@@ -101,7 +102,7 @@ class ListFs:
     cluster: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ListMounts:
     """Which services use the filesystem here?"""
 
@@ -110,14 +111,14 @@ class ListMounts:
     uuid: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ListClusters:
     """Which cluster runs here?"""
 
     word: ClassVar[str] = "LISTCLUSTERS"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ItemCount:
     """A list begins; 0 to 2**32 - 1 items follow."""
 
@@ -125,7 +126,7 @@ class ItemCount:
     count: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Item:
     """One item, 1 to 250 bytes; blanks and newlines are kept. An empty one parses, but every reader refuses it."""
 
@@ -133,21 +134,21 @@ class Item:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Dump:
     """The debug log, as items to be joined with nothing in between."""
 
     word: ClassVar[str] = "DUMP"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Report:
     """Everything the daemon knows of itself: items whose joined text is one JSON document."""
 
     word: ClassVar[str] = "REPORT"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Fenced:
     """An operator's word that a node was fenced.
 
@@ -161,7 +162,7 @@ class Fenced:
     life: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Replace:
     """Exit at once and leave everything standing, for a successor."""
 

@@ -2,11 +2,11 @@
 
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import IntEnum, IntFlag
 from typing import Final, NamedTuple
 
 from protocol.framing import BadMessage, to_bytes, to_text
+from protocol.frozen import frozen
 
 SOCKETS: Final = ("@dlmc_query_sock", "@dlmc_sock")
 HEADER: Final = struct.Struct("=5IiII64s")
@@ -85,7 +85,7 @@ class ChangeCounts(NamedTuple):
     sequence: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ToolRequest:
     """A request's header. `body` is the number of bytes that follow it."""
 

@@ -26,7 +26,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import Any, TypeAlias
 
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.identity import Life, NodeIdentity, Ring, life
 
 MAJOR, MINOR = 1, 1
@@ -75,7 +75,7 @@ class Phase(StrEnum):
     RECOVER = "recover"  # lives were lost, or daemons away in the midst of a change: START waits for its conditions
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Group:
     """One mount group, as every daemon has it.
 
@@ -111,7 +111,7 @@ class Group:
         return not (self.members or self.lost or self.queue or self.joiner)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class GroupTable:
     """All groups, and what is known of nodes that are not here. A function of the channel's order alone.
 
@@ -144,7 +144,7 @@ NOBODY = ViewMember(0, 0)
 """Who has begun a fence and is gone with it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class View:
     """The ring, and the channel's members that owe a statement, sorted."""
 
@@ -159,7 +159,7 @@ class Inside(StrEnum):
     MEMBER = "member"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Claim:
     """What a member's own kernel shows of one group.
 
@@ -174,7 +174,7 @@ class Claim:
     started: StartName
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Statement:
     """What each member says in a collection, after its STOPs have returned from the kernel.
 
@@ -206,7 +206,7 @@ class Statement:
     doubt: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Expel:
     """A member of this view is expelled: it owes an answer, or says what cannot be understood. Acts at once."""
 
@@ -215,28 +215,28 @@ class Expel:
     cause: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Join:
     """The sender wants to mount."""
 
     fs: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Withdraw:
     """The sender no longer wants to mount; counts unless the join has finished before it in the order."""
 
     fs: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Leave:
     """The sender leaves; done at its delivery."""
 
     fs: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HaveLock:
     """The sender holds the locks that this join needs of it."""
 
@@ -244,7 +244,7 @@ class HaveLock:
     joiner: Life
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Refuse:
     """The sender cannot get a lock that this join needs: the join is undone.
 
@@ -259,7 +259,7 @@ class Refuse:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stopped:
     """The sender's kernel is stopped. Said in a running group: "mine is, all must start again"."""
 
@@ -267,7 +267,7 @@ class Stopped:
     start: StartName
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Started:
     """The sender has made this START."""
 
@@ -275,7 +275,7 @@ class Started:
     start: StartName
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Fenced:
     """This life is dead.
 
@@ -287,7 +287,7 @@ class Fenced:
     how: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FenceBegun:
     """The sender is about to have this life's node switched off; it does so once it has heard this itself.
 
@@ -299,14 +299,14 @@ class FenceBegun:
     by: ViewMember
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FenceFailed:
     """The sender's device could not: nothing is under way any more until somebody begins again."""
 
     life: Life
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Lost:
     """This life, whose daemon was away, has left the engine or stayed silent for the grace time."""
 
@@ -314,14 +314,14 @@ class Lost:
     cause: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Identify:
     """The sender's configuration gives it another identity since its statement: locks for it are asked with this."""
 
     identity: NodeIdentity
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Goodbye:
     """The sender is in no group and is about to go: a clean departure."""
 
@@ -349,7 +349,7 @@ GroupWord: TypeAlias = Join | Withdraw | Leave | HaveLock | Refuse | Stopped | S
 Json: TypeAlias = Any
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Envelope:
     """Words said together.
 

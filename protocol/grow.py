@@ -9,10 +9,10 @@ The 1 is the version. A request names a logical volume by its UUID alone: no wor
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Final
 
 from protocol.framing import BadMessage, human, number, read, shown, spell, to_bytes, to_text
+from protocol.frozen import frozen
 
 SOCKET: Final = "grow.sock"
 """In the run directory."""
@@ -24,7 +24,7 @@ _VERSION: Final = b"1 "
 _TOP: Final = 2**64 - 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Refresh:
     """Each node that has this logical volume active shall read it anew.
 
@@ -46,7 +46,7 @@ class Refresh:
         return (self.volume, str(self.size), self.lockspace, self.group)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RefreshAsked:
     """A request on the channel, with its sender's number for it."""
 
@@ -54,7 +54,7 @@ class RefreshAsked:
     refresh: Refresh
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Refreshed:
     """The answer to the request `serial` of the daemon `node`, `pid`."""
 

@@ -20,6 +20,7 @@ from operator import eq
 from typing import Final, NamedTuple
 
 from protocol.framing import BadMessage
+from protocol.frozen import frozen
 
 MAX_DATA: Final = 2**16 - 1
 """Bytes of the longest block's data."""
@@ -155,7 +156,7 @@ class Subsystem:
         return self.show(data) if self.length in (None, len(data)) else hexadecimal(data)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Refusal:
     """Why two nodes cannot be in one group, or why nobody can be in one with `node`.
 

@@ -17,12 +17,12 @@ also understands REPORT, DUMP and REPLACE, and their answers STATUS, ITEMCOUNT a
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import ClassVar, Final, TypeAlias
 
 from protocol import client, framing
 from protocol.client import Dump, Item, ItemCount, Replace, Report, Status
 from protocol.framing import BadMessage, command, number, read, shown, spell, to_bytes
+from protocol.frozen import frozen
 from protocol.identity import Life, NodeIdentity, Ring
 
 MAX_NAME: Final = 64
@@ -36,7 +36,7 @@ _SEQUENCE_MAX: Final = 2**64 - 1
 _PORT_MAX: Final = 2**16 - 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Lock:
     """Grant the lock of this node, once it stands with exactly this number, address and port.
 
@@ -50,7 +50,7 @@ class Lock:
     identity: NodeIdentity
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LockIn:
     """As Lock, to be answered from a membership that is as new as the asker's.
 
@@ -69,7 +69,7 @@ class LockIn:
     ring: Ring
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Forget:
     """Remove the entry of a node that this life of it has left behind, so that the lockspace can start without it.
 
@@ -86,7 +86,7 @@ class Forget:
     lockspace: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Forgotten:
     """Since exactly this FORGET was heard, the entry was removed.
 
@@ -98,7 +98,7 @@ class Forgotten:
     lockspace: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Locked:
     """Granted; a descriptor came along."""
 
@@ -106,7 +106,7 @@ class Locked:
     request: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Queued:
     """Not yet; said again when the reason changes. The reason is cut where it does not fit."""
 
@@ -115,7 +115,7 @@ class Queued:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Refused:
     """Never; the request is over.
 
@@ -130,7 +130,7 @@ class Refused:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Cancel:
     """The request is taken back. An answer to it may still be on its way, with a descriptor that must be closed."""
 
@@ -138,7 +138,7 @@ class Cancel:
     request: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Unlocked:
     """Hint: the lock of this node number was given up; look again now."""
 
@@ -146,7 +146,7 @@ class Unlocked:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Waiting:
     """Hint: a change of this node number waits for your links. The reason is cut where it does not fit."""
 

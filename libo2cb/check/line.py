@@ -1,10 +1,10 @@
 """One line of the check."""
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from libo2cb.wording import one_line
+from protocol.frozen import frozen
 
 EXIT_WRONG: Final = 2
 
@@ -18,7 +18,7 @@ class Grade(StrEnum):
     WRONG = "wrong"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CheckLine:
     """What was found of one thing.
 

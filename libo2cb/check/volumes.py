@@ -6,7 +6,6 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -24,6 +23,7 @@ from libo2cb.kernel.superblock import (
     relabel_offline_command,
 )
 from libo2cb.status.human import counted
+from protocol.frozen import frozen
 
 READ_SECONDS: Final = 20.0
 """For all devices together. One whose paths are down never answers."""
@@ -34,7 +34,7 @@ Seen = Mapping[str, Superblock | SuperblockError]
 """What each device holds, by path."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FstabLine:
     """A line of the type ocfs2. Its source is LABEL=..., UUID=..., or a path."""
 

@@ -8,11 +8,11 @@ import argparse
 import os
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NoReturn
 
 from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, load
+from protocol.frozen import frozen
 
 VERSION: Final = "0.1.0"
 PROTOCOL: Final = "1.0"
@@ -20,7 +20,7 @@ _MAX_PORT: Final = 65534
 FAILURE: Final = 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Options:
     """What the command line says.
 

@@ -26,7 +26,7 @@ def without(*names: str) -> Iterator[None]:
 
 @contextmanager
 def lean() -> Iterator[None]:
-    """For the imports of a daemon's program. Nothing of them is garbage, so nobody looks for garbage meanwhile."""
+    """For the imports of a daemon's program. Nothing of them is garbage, so the collector never looks at them."""
     # Some builds of Python take their hashes from OpenSSL alone.
     own_hashes = any(find_spec(name) for name in ("_sha256", "_sha2"))
     gc.disable()
@@ -34,4 +34,5 @@ def lean() -> Iterator[None]:
         with without("ssl", *(["_hashlib"] if own_hashes else [])):
             yield
     finally:
+        gc.freeze()
         gc.enable()

@@ -11,7 +11,6 @@ import contextlib
 import json
 import os
 import time
-from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
@@ -20,12 +19,13 @@ from libo2cb.daemon import pidfile
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, Log
 from libo2cb.status.schema import utc_text
+from protocol.frozen import frozen
 
 _MOST_BYTES: Final = 16 << 10
 _MODE: Final = 0o644
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class End:
     """How a run ended.
 

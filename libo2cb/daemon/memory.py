@@ -20,6 +20,7 @@ import asyncio
 import ctypes
 import gc
 import sys
+from collections import deque
 from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Final, TypeVar
@@ -49,8 +50,7 @@ def tune() -> None:
         mallopt = ctypes.CDLL(None).mallopt
         for option, value in ((_M_ARENA_MAX, 1), (_M_MMAP_THRESHOLD, KEPT), (_M_TRIM_THRESHOLD, KEPT)):
             mallopt(option, value)
-    for number in range(HOLES):
-        sys.intern(f"hole {number}")
+    deque(map(sys.intern, map(hex, range(HOLES))), maxlen=0)  # each is dropped at once
 
 
 async def level(work: Coroutine[Any, Any, R]) -> R:

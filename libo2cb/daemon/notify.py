@@ -56,6 +56,7 @@ class ServiceManager:
 
     def __init__(self, make: Callable[[], str]) -> None:
         self._make = make
+        self._managed = bool(_manager())
         self._said = ""
         self._ready = False
         self._owes_ready = False
@@ -77,7 +78,7 @@ class ServiceManager:
         Only the first line is made at once. B dies: to make A's status takes as long as A's part of the recovery, and
         would come before it.
         """
-        if self._timer is None and _manager():
+        if self._timer is None and self._managed:
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(self._pace if self._tried else 0, self._tell)
 

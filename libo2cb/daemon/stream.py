@@ -13,12 +13,12 @@ import asyncio
 import errno
 import socket
 from collections import deque
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Protocol
 
 from libo2cb.kernel.locks import Descriptor, receive, send_with_descriptor
 from protocol.framing import RECORD, Decoder
+from protocol.frozen import frozen
 
 _CHUNK: Final = 64 * RECORD  # bytes a system call
 _CHUNKS: Final = 32  # system calls a wake-up
@@ -52,7 +52,7 @@ class Violation(StrEnum):
     UNTRUSTED_SERVER = "untrusted_server"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Limits:
     """How much one stream may take.
 

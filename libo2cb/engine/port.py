@@ -14,6 +14,7 @@ from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
 from libo2cb.engine.votes import ONE_EACH, Votes
+from protocol.frozen import frozen
 from protocol.identity import Ring
 
 
@@ -36,7 +37,7 @@ class ConfiguredNode:
     do: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EngineUp:
     """The engine answers. Sent first, and again after each loss.
 
@@ -61,7 +62,7 @@ class EngineUp:
     renumbered: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EngineDown:
     """The engine went away; the adapter tries again by itself. Nothing else comes before the next EngineUp.
 
@@ -71,7 +72,7 @@ class EngineDown:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Configured:
     """The configuration was read anew: all configured nodes, by number, and the rest as in EngineUp."""
 
@@ -82,7 +83,7 @@ class Configured:
     renumbered: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Members:
     """The membership of the engine, with its quorum.
 
@@ -104,7 +105,7 @@ class Members:
     left: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ShutdownAsked:
     """The engine asks whether this node may shut down. Silence is a veto after five seconds.
 
@@ -184,7 +185,7 @@ class ChannelMember:
     pid: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ChannelMembers:
     """The channel's membership changed.
 
@@ -199,7 +200,7 @@ class ChannelMembers:
     left: tuple[tuple[ChannelMember, Reason], ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ChannelRing:
     """The ring under the channel, and its nodes.
 
@@ -211,7 +212,7 @@ class ChannelRing:
     nodes: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Delivered:
     """A message in the channel's one order. The sender gets its own as well."""
 
@@ -219,7 +220,7 @@ class Delivered:
     payload: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ChannelDown:
     """The channel is lost with the engine; the adapter joins again by itself. Said again as EngineDown is."""
 

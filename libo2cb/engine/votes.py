@@ -1,11 +1,12 @@
 """How an engine counts votes, as far as what an operator is told of a loss depends on it. Pure."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
+from protocol.frozen import frozen
 
-@dataclass(frozen=True, slots=True)
+
+@frozen
 class Votes:
     """Votes and quorum of a cluster. The default is the engine's: one vote a node, and more than half of all.
 

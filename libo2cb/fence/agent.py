@@ -10,7 +10,7 @@ import re
 import shlex
 import shutil
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, quote_plus
@@ -20,6 +20,7 @@ from libo2cb.config_fencing import FenceDevice, option_name
 from libo2cb.fence.running import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.secret_file import DeviceTrouble, read_secrets
 from libo2cb.wording import one_line
+from protocol.frozen import frozen
 
 OUTPUT_BYTES: Final = 256 * 1024
 _OFF: Final = 2
@@ -27,7 +28,7 @@ _STAMP: Final = re.compile(r"^(?:[\d-]+ [\d:,]+ )?(?:ERROR|WARNING|INFO):(?:root
 _PLUGS: Final = ("plug", "port")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Metadata:
     """What an agent says of itself. The defaults are for a script that says nothing.
 

@@ -11,8 +11,9 @@ import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
 from typing import Final
+
+from protocol.frozen import frozen
 
 KEPT_BYTES: Final = 4096
 """Of the output, its end."""
@@ -26,7 +27,7 @@ DEATH_SECONDS: Final = 5.0
 _EXEC: Final = ("/bin/sh", "-c", 'exec "$@"', "sh")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FenceResult:
     """What came of a fence command.
 

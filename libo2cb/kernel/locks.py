@@ -21,12 +21,12 @@ import fcntl
 import os
 import socket
 import warnings
-from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
+from protocol.frozen import frozen
 
 RECORD: Final = 256
 """Bytes of a record on the ordering socket."""
@@ -191,7 +191,7 @@ def receive(sock: socket.socket, bufsize: int) -> tuple[bytes, list[Descriptor],
     return data, [Descriptor(fd, "received descriptor") for fd in fds], flags
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Received:
     """A record of the ordering socket.
 

@@ -8,13 +8,13 @@ import errno as errnos
 import os
 import stat
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
 from libo2cb.errors import ConfigurationError
 from libo2cb.kernel.verbose import Scope, verbosef
 from libo2cb.wording import shown
+from protocol.frozen import frozen
 
 
 class DeviceKind(Enum):
@@ -24,7 +24,7 @@ class DeviceKind(Enum):
     FILE = "file"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class DeviceId:
     """Identity of a device, whatever path led to it.
 
@@ -90,7 +90,7 @@ def device_of(status: os.stat_result) -> DeviceId | None:
     return None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Mount:
     """One mount of a volume. One volume may be mounted at several places.
 

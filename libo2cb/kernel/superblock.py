@@ -19,11 +19,11 @@ import os
 import shlex
 import stat
 import struct
-from dataclasses import dataclass
 
 from libo2cb.errors import ConfigurationError
 from libo2cb.kernel.verbose import Scope, verbosef
 from libo2cb.wording import shown
+from protocol.frozen import frozen
 
 BLOCK_SIZES = (512, 1024, 2048, 4096)
 SUPERBLOCK_BLOCK = 2
@@ -53,7 +53,7 @@ _SUPER = struct.Struct(
 )  # from 0xc0 on: revision .. incompat, ro_compat, root, system, bits, bits, slots
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Superblock:
     """What a volume says of itself. Nothing in it is to be trusted as a name of a file or node.
 

@@ -2,7 +2,6 @@
 
 import errno
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from ipaddress import IPv4Address
 from typing import Protocol, TypeVar
@@ -10,6 +9,7 @@ from typing import Protocol, TypeVar
 from libo2cb.errors import KernelRefusal, Kind
 from libo2cb.kernel.port import StandingNode
 from libo2cb.kernel.verbose import Scope, verbosef
+from protocol.frozen import frozen
 
 R = TypeVar("R")
 
@@ -22,7 +22,7 @@ class What(Enum):
     LINK = "link"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Listed:
     """A name in a directory of the tree, and what it stands for."""
 

@@ -19,11 +19,11 @@ import sys
 import time
 import tomllib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from libo2cb.kernel.processes import Process
+from protocol.frozen import frozen
 
 SUN_PATH: Final = 108
 PATIENCE: Final = 10.0
@@ -35,7 +35,7 @@ class SandboxError(Exception):
     """Something in a sandbox cannot be done. Its text says what, why, and what to do."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NodeHome:
     """The home of one node.
 
@@ -108,7 +108,7 @@ class NodeHome:
             d.mkdir(parents=True, exist_ok=True)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Sandbox:
     """The directory of a sandbox.
 
@@ -170,7 +170,7 @@ class Sandbox:
             )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NodeSettings:
     """What `up` writes into each node's configuration.
 

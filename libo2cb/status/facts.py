@@ -3,14 +3,15 @@
 Pure: how it is found out, common.py knows; what is the matter, verdict.py says; how it looks, screens.py.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
 from libo2cb.status.setup import PLAIN, Setup
+from protocol.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Silent:
     """A daemon that gave no report.
 
@@ -25,7 +26,7 @@ class Silent:
     do: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelNode:
     """A node directory, as far as it can be read without the daemons."""
 
@@ -36,7 +37,7 @@ class KernelNode:
     local: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KernelView:
     """What the kernel tree and the mount table say by themselves.
 
@@ -55,7 +56,7 @@ class KernelView:
     trouble: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Facts:
     """All that the tool found out.
 

@@ -1,7 +1,8 @@
 """One thing that is the matter, and how bad it is."""
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from protocol.frozen import frozen
 
 
 class Verdict(StrEnum):
@@ -26,7 +27,7 @@ EXITS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Finding:
     """One thing that is the matter.
 

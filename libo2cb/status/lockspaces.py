@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
+
+from protocol.frozen import frozen
 
 _LOCK: Final = re.compile(rb"[0-9a-f]+ -?\d+ [0-9a-f]+ \d+ \d+ [0-9a-f]+ (?P<flags>[0-9a-f]+) (?P<status>[123]) ")
 """A line of LOCKSPACE_locks in debugfs. Status 1 waits, 2 is granted, 3 waits for another mode."""
@@ -11,7 +12,7 @@ _MASTER_COPY: Final = 0x10000
 """The flag of another node's lock, of a resource that this node masters."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LockCount:
     """This node's DLM locks in one lockspace.
 
@@ -26,7 +27,7 @@ class LockCount:
     whole: bool = True
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LockspaceUse:
     """What this node's kernel says of a lockspace.
 

@@ -1,9 +1,9 @@
 """The part of a report that names the running daemon, the same for both."""
 
-from dataclasses import dataclass
 from typing import TypedDict
 
 from libo2cb.status.schema import utc_text
+from protocol.frozen import frozen
 
 
 class Named(TypedDict):
@@ -18,7 +18,7 @@ class Named(TypedDict):
     made: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Process:
     """A running daemon.
 

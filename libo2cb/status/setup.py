@@ -1,11 +1,11 @@
 """What a node runs with, and what is typed there: each line that an operator is told to type, for its setup. Pure."""
 
 import shlex
-from dataclasses import dataclass
 from errno import EACCES, EPERM, EROFS
 from typing import Final
 
 from libo2cb.wording import shortage, switch_off
+from protocol.frozen import frozen
 
 _FORBIDDEN: Final = frozenset({EACCES, EPERM, EROFS})
 
@@ -14,7 +14,7 @@ START_ENGINE: Final = "start the cluster engine on this node, or mend what the r
 """Said where the engine is not known."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Setup:
     """What a node runs with, as far as what is typed there depends on it.
 

@@ -11,7 +11,6 @@ import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
 
 from libo2cb.config import Config
 from libo2cb.errors import KernelRefusal, NotThere
@@ -21,9 +20,10 @@ from libo2cb.status.facts import Facts, Silent
 from libo2cb.status.human import counted
 from libo2cb.status.schema import O2cbReport
 from libo2cb.tools import common
+from protocol.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FailedMount:
     """A mount(2) that has failed.
 

@@ -1,8 +1,9 @@
 """What `-o` says, split into what mount(2) takes as flags, as data, and what is for other programs only."""
 
 import re
-from dataclasses import dataclass
 from typing import Final
+
+from protocol.frozen import frozen
 
 MS_RDONLY: Final = 1
 MS_REMOUNT: Final = 32
@@ -52,7 +53,7 @@ _OF_OCFS2: Final = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MountOptions:
     """The meaning of `-o`.
 

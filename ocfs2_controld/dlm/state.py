@@ -1,12 +1,12 @@
 """What the mind keeps with the driver dlm alone."""
 
-from dataclasses import dataclass
 from typing import Final
 
+from protocol.frozen import frozen
 from protocol.identity import Life
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Space:
     """What has happened to a lockspace since its last START.
 
@@ -22,7 +22,7 @@ class Space:
 NEW: Final = Space()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WaitingJoin:
     """The join for which the kernel waits, and when it is refused. A kernel has one at a time."""
 
@@ -30,7 +30,7 @@ class WaitingJoin:
     deadline: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RefusedJoin:
     """A join that was refused. Its program has got the errno alone, so status tells the rest.
 
@@ -49,7 +49,7 @@ class RefusedJoin:
     at: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Mounter:
     """A MOUNT that waits for admission: the volume's cluster and label, and when it is given up."""
 

@@ -1,15 +1,16 @@
 """One request to refresh, on the node that asks: whose answer it needs, and what comes of the answers. Pure."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from errno import EAGAIN, EHOSTDOWN, EIO, ETIMEDOUT
 
 from libo2cb.engine.port import ChannelMember
 from ocfs2_controld.state import State
+from protocol.frozen import frozen
 from protocol.grow import SECONDS, Refresh
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RefreshRound:
     """The daemons that were asked, and those of them that have not answered."""
 
@@ -17,7 +18,7 @@ class RefreshRound:
     owing: frozenset[ChannelMember]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RefreshEnd:
     """The STATUS for ocfs2_grow: 0 and the nodes that have answered, or an errno and the reason."""
 

@@ -5,17 +5,18 @@ only member, and they destroy it. Nothing in the kernel or on the disk prevents 
 dlm_controld's own group, where corosync decides who came first, and it joins no lockspace unless all members are ours.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TypeAlias
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
 from ocfs2_controld.state import State
 from protocol.dlm_controld import OURS, running_version
+from protocol.frozen import frozen
 
 NOT_LOOKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rivals:
     """What is known of dlm_controld's group.
 
@@ -38,14 +39,14 @@ class Rivals:
     changing: frozenset[int] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TurnAway:
     """Say the handshake that ends the starting dlm_controld of this node."""
 
     node: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EvictRival:
     """Have the engine evict this node."""
 

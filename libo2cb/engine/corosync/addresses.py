@@ -13,17 +13,18 @@ A loopback address is passed over, unless all nodes are on one machine:
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, TypeAlias
+
+from protocol.frozen import frozen
 
 Names: TypeAlias = Mapping[str, str | Sequence[str]]
 """IPv4 addresses of host names: one of each, or several."""
 _HOSTS: Final = "/etc/hosts"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Entry:
     """A node of the nodelist.
 
@@ -45,7 +46,7 @@ class Entry:
         return next((a for a in self.addresses if is_host_name(a)), "")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Whereabouts:
     """Where a node stands.
 
@@ -60,7 +61,7 @@ class Whereabouts:
     do: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Known:
     """The IPv4 addresses that a node may have: those in the nodelist, and those that were asked for."""
 

@@ -8,7 +8,6 @@ What a node is called says names.py, and at which address it stands addresses.py
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from libo2cb.engine.corosync import votes
@@ -17,6 +16,7 @@ from libo2cb.engine.corosync.names import call
 from libo2cb.engine.corosync.said import Value
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import ONE_EACH, Votes
+from protocol.frozen import frozen
 
 PREFIXES: Final = ("nodelist.", "totem.cluster_name", votes.PREFIX, "runtime.votequorum.two_node")
 """What is read of cmap."""
@@ -28,7 +28,7 @@ TWO: Final = 2
 _KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|name|ring(\d+)_addr)")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Configuration:
     """What cmap says of the cluster.
 

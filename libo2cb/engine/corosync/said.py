@@ -1,9 +1,9 @@
 """What corosync says, as plain values: one class for each callback of its libraries."""
 
-from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from libo2cb.engine.port import ChannelMember
+from protocol.frozen import frozen
 from protocol.identity import Ring
 
 SHUTDOWN_REQUEST: Final = 0
@@ -12,7 +12,7 @@ Value: TypeAlias = int | float | str | bytes
 """A value of cmap: text is UTF-8 with surrogateescape."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Message:
     """A message of the group."""
 
@@ -20,7 +20,7 @@ class Message:
     payload: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Confchg:
     """The group's membership changed: all members, and (member, reason) of who left and who joined."""
 
@@ -29,7 +29,7 @@ class Confchg:
     joined: tuple[tuple[ChannelMember, int], ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TotemConfchg:
     """The ring under the group changed."""
 
@@ -37,7 +37,7 @@ class TotemConfchg:
     nodes: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NodeList:
     """quorum's first callback: the members of a ring, and who is new and gone since the ring before."""
 
@@ -47,7 +47,7 @@ class NodeList:
     left: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Quorate:
     """quorum's second callback: whether a ring has quorum."""
 
@@ -55,14 +55,14 @@ class Quorate:
     quorate: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeyChanged:
     """A tracked key of cmap was added, changed or deleted."""
 
     key: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Shutdown:
     """corosync asks whether it may shut down; with other flags than SHUTDOWN_REQUEST it only says so."""
 

@@ -1,10 +1,10 @@
 """The values of the engine's model: what an engine is, and what waits for whom."""
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
 
 from libo2cb.engine.port import ChannelEvent, ChannelMember, ConfiguredNode, MembershipEvent
+from protocol.frozen import frozen
 from protocol.identity import Ring
 
 Event = MembershipEvent | ChannelEvent
@@ -46,7 +46,7 @@ class Key(NamedTuple):
     stream: Stream
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Question:
     """A shutdown question.
 
@@ -68,7 +68,7 @@ class Question:
         return ShutdownVerdict.OPEN if self.silent else ShutdownVerdict.ALLOWED
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Engine:
     """The engine of one node.
 
@@ -105,7 +105,7 @@ class Engine:
         return Engine(side=self.side, sequence=self.sequence, asked=self.asked)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Underway:
     """An event on its way. For a message: the ring it was sent in, and its place in that ring's order, from 1."""
 
@@ -114,7 +114,7 @@ class Underway:
     place: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Port:
     """One stream of one listener.
 

@@ -15,7 +15,6 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 from libo2cb.errors import ConfigurationError, KernelRefusal, ServiceUnavailable
@@ -25,6 +24,7 @@ from libo2cb.kernel.processes import Process
 from libo2cb.kernel.verbose import Scope, verbosef
 from libo2cb.sandbox.kernel.home import SandboxHome
 from libo2cb.sandbox.kernel.mount_journal import CLEAR, MOUNT, UMOUNT, MountJournal
+from protocol.frozen import frozen
 
 TABLE = "mounts"
 LOCK = "mounts.lock"
@@ -32,7 +32,7 @@ ASIDE = "mounts.new"
 FSTYPE = "ocfs2"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SandboxMount:
     """A line of the table.
 
@@ -51,7 +51,7 @@ class SandboxMount:
     identity: DeviceId
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Hold:
     """A device that stays in use although the table may not show it.
 
@@ -71,7 +71,7 @@ class Hold:
         return self.holder is None or self.holder.alive()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Table:
     mounts: tuple[SandboxMount, ...] = ()
     held: tuple[Hold, ...] = ()

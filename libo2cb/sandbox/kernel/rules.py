@@ -11,8 +11,9 @@ Paths are tuples of names below the cluster root:
 import errno
 import os
 import re
-from dataclasses import dataclass
 from enum import Enum
+
+from protocol.frozen import frozen
 
 NODE_NAME_BYTES = 64
 REGION_NAME_BYTES = 32
@@ -94,7 +95,7 @@ def may_mkdir(path: tuple[str, ...], clusters: int) -> None:
             raise refuse(errno.EPERM)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NodeState:
     """The attributes of a node; None is one that was never written, which reads as 0."""
 
@@ -104,7 +105,7 @@ class NodeState:
     local: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Host:
     """What a node's attributes are checked against.
 

@@ -1,12 +1,12 @@
 """The rule of fs/dlm that no single node can see: all members stop a lockspace before one starts it."""
 
 from collections.abc import Container
-from dataclasses import dataclass
 
 from libo2cb.sandbox.kernel.dlm.model import Broken
+from protocol.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Barrier:
     """Who runs one lockspace, and whose STOP each of the others has to wait for.
 

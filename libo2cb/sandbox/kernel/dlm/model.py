@@ -11,13 +11,12 @@ Recovery takes no time here, and never fails.
 """
 
 import errno
-from dataclasses import dataclass
 from typing import Final
 
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.sandbox.kernel.dlm.parts import LEAST, MOST, SETTINGS, Comm, Fate, Link, Monitor, Space, same_address
 from libo2cb.sandbox.kernel.rules import refuse
-from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 
 MOST_ADDRESSES: Final = 3
 NAME_BYTES: Final = 64
@@ -35,7 +34,7 @@ class Broken(Exception):
         self.after = after
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class DlmKernel:
     """What stands.
 

@@ -1,12 +1,11 @@
 """What a fs/dlm of one node is made of. model.py has the whole, and its rules."""
 
 import struct
-from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
 from libo2cb.kernel.dlm.port import Waits
-from protocol.frozen import FrozenMap
+from protocol.frozen import FrozenMap, frozen
 
 SETTINGS: Final[FrozenMap[str, int]] = FrozenMap(
     {
@@ -63,7 +62,7 @@ class Monitor(Enum):
     CLOSED = "closed"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Comm:
     """An entry in comms/.
 
@@ -80,7 +79,7 @@ class Comm:
     mark: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Link:
     """An entry in spaces/LOCKSPACE/nodes/, and what a START makes of it: a member.
 
@@ -100,7 +99,7 @@ class Link:
     fate: Fate = Fate.WELL
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Space:
     """A lockspace, in /sys/kernel/dlm/.
 
