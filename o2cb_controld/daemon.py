@@ -20,8 +20,7 @@ overtakes nothing, and n3, which died, goes one errand of a thread sooner.
 """
 
 import asyncio
-import errno
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Iterable
 from functools import partial
 from typing import Final
 
@@ -32,10 +31,8 @@ from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.program import troubles
 from libo2cb.daemon.shell import Shell
 from libo2cb.daemon.threads import Worker
-from libo2cb.engine.advice import about_cut
 from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, MembershipEvent, MembershipPort
-from libo2cb.events import Event, Log, log
-from libo2cb.kernel.locks import Descriptor
+from libo2cb.events import Log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
 from o2cb_controld import actions as do
@@ -137,15 +134,8 @@ class Daemon(Shell[told.MindEvent, do.Action]):
         self.tell(event)
 
     def _of_cuts(self, cuts: frozenset[Cut]) -> None:
-        """For status and log. The mind decides nothing by them."""
-        known = self._documents.cuts
-        if cuts == known.keys():
-            return
-        for cut in sorted(cuts - known.keys()):
-            what, why, remedy = about_cut(self._state.name_of(cut.node), cut.link, cut.address)
-            self.logger.write(log(Event.NOTE, "error", cause=f"{what}: {why}; do: {remedy}"))
-        self._documents.cuts = {cut: known.get(cut, self.now()) for cut in cuts}
-        self._manager.stir()
+        if self._documents.note_cuts(cuts):
+            self._manager.stir()
 
     async def take(self) -> list[told.MindEvent]:
         """One at a time."""
@@ -169,10 +159,10 @@ class Daemon(Shell[told.MindEvent, do.Action]):
             case do.Grant(number=number):
                 shared = partial(self._ports.hands.locks.shared, number)
                 if self._worker.idle:
-                    self._grant(action, shared)
+                    self._peers.grant(action, shared)
                 else:
                     taken = self._worker.do(shared, f"lock of number {number}")
-                    taken.add_done_callback(lambda answer: self._grant(action, answer.result))
+                    taken.add_done_callback(lambda answer: self._peers.grant(action, answer.result))
             case do.Say(connection, message):
                 self._peers.say(connection, ordering.encode(message))
             case do.Drop(connection, why):
@@ -197,15 +187,3 @@ class Daemon(Shell[told.MindEvent, do.Action]):
     def _answered(self, event: told.MindEvent | None) -> None:
         if event is not None:
             self.tell(event)
-
-    def _grant(self, grant: do.Grant, take: Callable[[], Descriptor | None]) -> None:
-        """Take the shared lock, and send it."""
-        try:
-            lock = take()
-        except OSError as error:
-            self.tell(told.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
-            return
-        if lock is None:
-            self.tell(told.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
-        elif self._peers.say(grant.connection, ordering.encode(ordering.Locked(grant.request)), lock):
-            self.tell(told.GrantSent(grant.connection, grant.request))

@@ -19,9 +19,11 @@ from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.threads import Worker
+from libo2cb.engine.advice import about_cut
 from libo2cb.engine.port import Cut
+from libo2cb.events import Event, log
 from libo2cb.status import schema
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from o2cb_controld.hands import Hands
 from o2cb_controld.report import Facts, build
 from o2cb_controld.state import State
@@ -82,7 +84,7 @@ class Documents:
         self._state = state
         self._now = now
         origin = logger.origin
-        self._process = Process(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
+        self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
         self._asked: dict[Connection, deque[Asked]] = {}
         self._turns: asyncio.Queue[Connection] = asyncio.Queue()
         self._looker = Worker("look")
@@ -98,6 +100,15 @@ class Documents:
         if len(line) == 1:
             self._turns.put_nowait(connection)
         return True
+
+    def note_cuts(self, cuts: frozenset[Cut]) -> bool:
+        """Take in the cuts, for status and log; whether they are others. The mind decides nothing by them."""
+        known = self.cuts
+        for cut in sorted(cuts - known.keys()):
+            what, why, remedy = about_cut(self._state().name_of(cut.node), cut.link, cut.address)
+            self._logger.write(log(Event.NOTE, "error", cause=f"{what}: {why}; do: {remedy}"))
+        self.cuts = {cut: known.get(cut, self._now()) for cut in cuts}
+        return cuts != known.keys()
 
     def report(self) -> schema.O2cbReport:
         """The answer to REPORT, as a model."""

@@ -1,7 +1,7 @@
 """The ordering socket: records of connections as events, and the mind's answers as records."""
 
 import errno
-from collections.abc import Sized
+from collections.abc import Callable, Sized
 from typing import Final, Protocol
 
 from libo2cb.config import Sockets
@@ -11,6 +11,7 @@ from libo2cb.daemon.stream import Violation
 from libo2cb.events import Event, log
 from libo2cb.kernel.locks import Descriptor
 from o2cb_controld import events as told
+from o2cb_controld.actions import Grant
 from o2cb_controld.documents import MOST_WAITING, Documents
 from protocol import client, ordering
 from protocol.framing import BadMessage
@@ -58,6 +59,18 @@ class Peers:
         if lock is not None:
             lock.close()  # Closed is on its way, or was told
         return False
+
+    def grant(self, grant: Grant, take: Callable[[], Descriptor | None]) -> None:
+        """Take the shared lock, and send it."""
+        try:
+            lock = take()
+        except OSError as error:
+            self._mind.tell(told.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
+            return
+        if lock is None:
+            self._mind.tell(told.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
+        elif self.say(grant.connection, ordering.encode(ordering.Locked(grant.request)), lock):
+            self._mind.tell(told.GrantSent(grant.connection, grant.request))
 
     def drop(self, connection: int, why: str) -> None:
         """Say why, and close."""

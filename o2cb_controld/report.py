@@ -7,7 +7,7 @@ from typing import Literal
 from libo2cb.engine.advice import for_quorum
 from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import StandingNode
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import CutLink, EngineState, Identity, LockRequest, O2cbReport, TreeNode, Wait
 from libo2cb.wording import shown
 from o2cb_controld.reasons import lock_of, what, why
@@ -34,7 +34,7 @@ class Facts:
         cuts: those of the DLM's link, each with when it was first seen, on the mind's clock.
     """
 
-    process: Process
+    process: DaemonRun
     made: float
     links: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     uses: tuple[str, ...] = ()

@@ -364,7 +364,7 @@ def _settled(state: State, member: ViewMember) -> bool:
     return (present is not None and present.member == member) or (said is not None and said.table is not None)
 
 
-def settle_outs(s: Step) -> None:
+def settle_evictions(s: Step) -> None:
     """Have the engine evict who should have gone by itself. One node asks, with quorum; it counts as no fence.
 
     A's daemon hangs. It was expelled, and B and C go on; but each new member of the channel would have to wait for A's

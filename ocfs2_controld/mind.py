@@ -337,7 +337,7 @@ def _settle(s: Step, events: Sequence[Event]) -> None:
             forgetting.look(s)
         _settle_groups(s)
         fencing.settle(s)
-        channel.settle_outs(s)
+        channel.settle_evictions(s)
         if s.state.settings.dlm:
             admission.settle(s)
         else:

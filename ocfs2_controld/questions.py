@@ -15,7 +15,7 @@ from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.stream import Violation
 from libo2cb.events import Event, Log
 from libo2cb.status import schema
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from ocfs2_controld.report import Facts, build
 from ocfs2_controld.state import Present, State
 from ocfs2_controld.table import needs_fence
@@ -154,7 +154,7 @@ class Questions:
         self._signals: Counter[str] = Counter()
         self._sightings = Sightings()
         origin = logger.origin
-        self._process = Process(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
+        self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
 
     def look(self, now: float) -> None:
         """The mind has made a step."""

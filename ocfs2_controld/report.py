@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import (
     Admission,
     Change,
@@ -79,7 +79,7 @@ class Facts:
         barred: since when joins are barred, on the mind's clock; None while they are not.
     """
 
-    process: Process
+    process: DaemonRun
     driver: str
     made: float
     signals: Mapping[str, int] = field(default_factory=dict)

@@ -13,7 +13,7 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import ONE_EACH, Votes
 from libo2cb.status.setup import PLAIN, Setup
 from ocfs2_controld.actions import Action
-from ocfs2_controld.dlm.state import NEW, Mounter, RefusedJoin, Space, WaitingJoin
+from ocfs2_controld.dlm.state import NEW, Mounter, RefusedJoin, SinceStart, WaitingJoin
 from ocfs2_controld.events import Barred, Peer
 from ocfs2_controld.table import bound
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
@@ -297,7 +297,7 @@ class Local:
     owed: tuple[object, ...] | None = None
     owed_since: float | None = None
     needs: frozenset[NodeIdentity] = frozenset()
-    space: Space = NEW
+    space: SinceStart = NEW
 
     @property
     def used(self) -> bool:

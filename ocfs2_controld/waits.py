@@ -75,7 +75,7 @@ def waits(state: State, now: float) -> tuple[Wait, ...]:
     return (
         *_of_the_engine(state, now),
         *_fences(state, now),
-        *_outs(state, now),
+        *_evictions(state, now),
         *_away(state, now),
         *(wait for fs, local in sorted(state.locals.items()) for wait in _of_a_filesystem(state, fs, local, now)),
         *_mounters(state, now),
@@ -100,7 +100,7 @@ def _fences(state: State, now: float) -> Iterator[Wait]:
         yield Wait(f"fencing of {named(state, life)}", since, why, do, "", life.node)
 
 
-def _outs(state: State, now: float) -> Iterator[Wait]:
+def _evictions(state: State, now: float) -> Iterator[Wait]:
     for node in evictions.due(state, now)[1] if state.evictions and state.acts else ():
         name, out = state.engine.name(node), state.evictions[node]
         without = "might" if state.engine.votes.device else "would"

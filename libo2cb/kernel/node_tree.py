@@ -14,7 +14,7 @@ from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 
 
-class Tree(NamedTuple):
+class StandingTree(NamedTuple):
     """What stands.
 
     Attributes:
@@ -41,7 +41,7 @@ class Pins(NamedTuple):
 class NodeTree(Protocol):
     """What o2cb_controld may ask. Each refusal is a KernelRefusal."""
 
-    def read(self, cluster: str) -> Tree:
+    def read(self, cluster: str) -> StandingTree:
         """What stands."""
 
     def create_cluster(self, cluster: str) -> None:
@@ -84,10 +84,10 @@ class O2cbTree:
         self._kernel = kernel
         self._heartbeat = heartbeat
 
-    def read(self, cluster: str) -> Tree:
+    def read(self, cluster: str) -> StandingTree:
         """What stands."""
         clusters = tuple(self._kernel.clusters())
-        return Tree(clusters, tuple(self._kernel.nodes(cluster)) if cluster in clusters else ())
+        return StandingTree(clusters, tuple(self._kernel.nodes(cluster)) if cluster in clusters else ())
 
     def create_cluster(self, cluster: str) -> None:
         """Make the cluster."""

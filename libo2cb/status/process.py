@@ -19,7 +19,7 @@ class Named(TypedDict):
 
 
 @frozen
-class Process:
+class DaemonRun:
     """A running daemon.
 
     Attributes:

@@ -17,7 +17,7 @@ from libo2cb.client.report import server_uids
 from libo2cb.config import Config
 from libo2cb.errors import O2cbError
 from libo2cb.tools import common, helper
-from libo2cb.tools.waiting import Waiting
+from libo2cb.tools.waiting import WaitDisplay
 
 COMMAND: Final = "ocfs2-cluster"
 USAGE: Final = f"usage: python -m libo2cb.tools.admitted [--config FILE]\n{helper.VERBOSE}"
@@ -56,7 +56,7 @@ def _refusal(config: Config) -> str:
     cluster = common.cluster_here(config)
     if not cluster:
         return "the kernel has no cluster yet; see why: ocfs2_hb_ctl -I"
-    waiting = Waiting(COMMAND, f"cluster {cluster}", NO_VOLUME, partial(common.group_facts, config))
+    waiting = WaitDisplay(COMMAND, f"cluster {cluster}", NO_VOLUME, partial(common.group_facts, config))
     device = config.sockets.run / COMMAND  # a MOUNT has to name one that exists
     try:
         device.touch()

@@ -43,7 +43,7 @@ from libo2cb.tools import common, fenced, helper, info, watch
 from libo2cb.tools.common import O2CB, OCFS2, Failure, UsageError
 from libo2cb.tools.info import document
 from libo2cb.tools.silence import explain
-from libo2cb.tools.waiting import Waiting
+from libo2cb.tools.waiting import WaitDisplay
 from protocol import client
 
 __all__ = ["document", "main"]
@@ -211,7 +211,7 @@ def _start(config: Config, options: argparse.Namespace) -> int:
     clients, uids = config.sockets.clients, server_uids(config)
     # No deadline here: the daemon has one, and a Ctrl-C closes the connection, which withdraws the join.
     title = f"{volume.label or volume.uuid[:8]} in cluster {volume.cluster}"
-    waiting = Waiting(COMMAND, title, volume.uuid, partial(common.group_facts, config))
+    waiting = WaitDisplay(COMMAND, title, volume.uuid, partial(common.group_facts, config))
     try:
         join = begin_group_join(
             volume.uuid,

@@ -46,7 +46,7 @@ from libo2cb.tools.common import Failure
 from libo2cb.tools.helper import Interrupted
 from libo2cb.tools.mount_options import MountOptions
 from libo2cb.tools.silence import unserved
-from libo2cb.tools.waiting import Waiting
+from libo2cb.tools.waiting import WaitDisplay
 from libo2cb.wording import errno_words
 from protocol.client import MOUNT_SERVICE
 
@@ -199,7 +199,9 @@ def _mount(
     """Join, attach, tell the daemon. See the module's text for what a signal does where."""
     device, directory = places
     name = volume.label or volume.uuid[:8]
-    waiting = Waiting(COMMAND, f"{name} in cluster {volume.cluster}", volume.uuid, partial(common.group_facts, config))
+    waiting = WaitDisplay(
+        COMMAND, f"{name} in cluster {volume.cluster}", volume.uuid, partial(common.group_facts, config)
+    )
     try:
         with signals.interruptible():
             join = begin_group_join(
@@ -248,7 +250,7 @@ def _tell(join: GroupJoin, code: int) -> str:
     return ""
 
 
-def _refusal(name: str, directory: str, refusal: DaemonRefused, waiting: Waiting, fs: str) -> str:
+def _refusal(name: str, directory: str, refusal: DaemonRefused, waiting: WaitDisplay, fs: str) -> str:
     """What happened, in the daemon's words, and what to do, where status knew it."""
     sentence = f"{name} was not mounted on {directory}: {refusal.said} ({errno_words(refusal.status)})"
     report = waiting.last.ocfs2 if waiting.last else None

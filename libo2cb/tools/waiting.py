@@ -16,7 +16,7 @@ INTERVAL: Final = 10.0
 """Seconds between two lines without a terminal."""
 
 
-class Waiting:
+class WaitDisplay:
     """The display of one wait.
 
     Args:
@@ -83,3 +83,7 @@ class Waiting:
         with suppress(OSError, ValueError):
             self._stream.write(text)
             self._stream.flush()
+
+
+# Names of older releases, for programs that import them.
+Waiting = WaitDisplay

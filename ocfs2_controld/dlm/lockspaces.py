@@ -20,7 +20,7 @@ from ocfs2_controld import calls, remedies
 from ocfs2_controld.actions import CallKernel
 from ocfs2_controld.channel import halt
 from ocfs2_controld.dlm import forgetting
-from ocfs2_controld.dlm.state import NEW, RefusedJoin, Space, WaitingJoin
+from ocfs2_controld.dlm.state import NEW, RefusedJoin, SinceStart, WaitingJoin
 from ocfs2_controld.events import Call, KernelDone
 from ocfs2_controld.explain import fence_wait, unfenced, why_mount_waits
 from ocfs2_controld.room import no_room
@@ -180,7 +180,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     local = become(s, fs, Usage.USED)
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
     local.found = space.running in (Running.STARTING, Running.RUNNING)
-    local.space, local.stopped_at = Space(inherited=frozenset(space.links)), s.now
+    local.space, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
     local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source
     s.do(log(Event.ADOPTED, fs=fs, links=list(space.links)))
     if space.running is Running.STOPPED:

@@ -7,7 +7,7 @@ from protocol.identity import Life
 
 
 @frozen
-class Space:
+class SinceStart:
     """What has happened to a lockspace since its last START.
 
     Attributes:
@@ -19,7 +19,7 @@ class Space:
     forgotten: frozenset[Life] = frozenset()
 
 
-NEW: Final = Space()
+NEW: Final = SinceStart()
 
 
 @frozen

@@ -8,7 +8,7 @@ from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Members
 from libo2cb.events import Event, Log
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.facts import Facts
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from libo2cb.status.setup import Setup
 from libo2cb.status.verdict import Finding, findings
 from o2cb_controld import actions as do
@@ -125,7 +125,9 @@ class Node:
         return findings(self.facts())
 
     def facts(self) -> Facts:
-        return Facts(o2cb=build(self.state, self.now, Seen(Process("0.1.0", 1, "i", "b", 0.0), 10.0, links=self.links)))
+        return Facts(
+            o2cb=build(self.state, self.now, Seen(DaemonRun("0.1.0", 1, "i", "b", 0.0), 10.0, links=self.links))
+        )
 
 
 LINKS = Setup("links", "corosync")

@@ -11,7 +11,7 @@ from libo2cb.errors import Kind
 from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.dlm.port import DlmNode
-from libo2cb.kernel.node_tree import Pins, Tree
+from libo2cb.kernel.node_tree import Pins, StandingTree
 from libo2cb.kernel.port import StandingNode
 from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
@@ -35,10 +35,10 @@ class DlmTree:
         self._nodes = DlmNodes(fs)
         self._port = port
 
-    def read(self, cluster: str) -> Tree:
+    def read(self, cluster: str) -> StandingTree:
         """What stands, once the kernel is set up for this cluster."""
         self.create_cluster(cluster)
-        return Tree((cluster,), tuple(sorted(map(self._standing, self._nodes.nodes()))))
+        return StandingTree((cluster,), tuple(sorted(map(self._standing, self._nodes.nodes()))))
 
     def create_cluster(self, cluster: str) -> None:
         """Make the cluster, or adopt it, and let volumes be mounted that are labelled for it."""

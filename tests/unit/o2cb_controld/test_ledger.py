@@ -10,7 +10,7 @@ from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp
 from libo2cb.events import Event, Log
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status import facts as status
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from libo2cb.status.verdict import Verdict, findings
 from o2cb_controld import actions as do
 from o2cb_controld import changes, ending, ledger, lives
@@ -26,7 +26,7 @@ from protocol.ordering import Refused as LockRefused
 N1 = NodeIdentity(1, "10.0.0.1", 7777, "n1")
 N2 = NodeIdentity(2, "10.0.0.2", 7777, "n2")
 CONFIGURED = tuple(ConfiguredNode(i.number, i.name, i.address) for i in (N1, N2))
-FACTS = Facts(Process("0.1.0", 1, "i", "b", 0.0), 1.0)
+FACTS = Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 1.0)
 
 
 def standing(i: NodeIdentity, *, local: bool = False) -> StandingNode:

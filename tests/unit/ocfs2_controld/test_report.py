@@ -7,7 +7,7 @@ import pytest
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.events import Event, Log
 from libo2cb.status.facts import Facts as Both
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import Group, Ocfs2Report, dump, parse
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import Verdict, findings
@@ -35,7 +35,7 @@ def report(world: World, number: int, **more: object) -> Ocfs2Report:
         **more,
     }
     facts = Facts(
-        process=Process("0.1.0", node.ocfs2_pid, node.ocfs2.settings.incarnation, node.boot, STARTED),
+        process=DaemonRun("0.1.0", node.ocfs2_pid, node.ocfs2.settings.incarnation, node.boot, STARTED),
         made=STARTED + world.now,
         **values,  # type: ignore[arg-type]  # fields of Facts
     )

@@ -8,7 +8,7 @@ from libo2cb.engine.advice import NOT_ALONE, UNSAFE, advice
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, MembershipEvent
 from libo2cb.events import Event, Log
 from libo2cb.status import screens
-from libo2cb.status.process import Process
+from libo2cb.status.process import DaemonRun
 from o2cb_controld.mind import step
 from o2cb_controld.report import Facts, build
 from o2cb_controld.state import State
@@ -56,10 +56,10 @@ def test_notes_are_logged_at_start_and_when_they_change_and_stand_in_the_report(
     assert said == []
     state, said = notes(state, Configured(TWO, two_node=True, notes=("another",)))
     assert said == ["another"]
-    assert build(state, 0.0, Facts(Process("0.1.0", 1, "i", "b", 0.0), 0.0)).notes == ("another", *both)
+    assert build(state, 0.0, Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 0.0)).notes == ("another", *both)
     state, said = notes(state, Configured(THREE))
     assert said == []
-    assert build(state, 0.0, Facts(Process("0.1.0", 1, "i", "b", 0.0), 0.0)).notes == advice(
+    assert build(state, 0.0, Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 0.0)).notes == advice(
         3, "manual", two_node=False
     )
 

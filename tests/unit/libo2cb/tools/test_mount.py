@@ -27,7 +27,7 @@ from libo2cb.tools import mount_options, umount
 from libo2cb.tools.common import Failure, check_stack
 from libo2cb.tools.mount import kernel_mount, with_stack
 from libo2cb.tools.mount_options import MountOptions
-from libo2cb.tools.waiting import Waiting
+from libo2cb.tools.waiting import WaitDisplay
 from protocol import client
 from tests.unit import samples
 from tests.unit.tool_daemons import IMAGE, UUID, Node, ended, image, node
@@ -414,8 +414,8 @@ def test_r_and_w_win_over_options() -> None:
 # the display of a wait
 
 
-def waiting(stream: io.StringIO, *, redraw: bool) -> Waiting:
-    return Waiting(
+def waiting(stream: io.StringIO, *, redraw: bool) -> WaitDisplay:
+    return WaitDisplay(
         "mount.ocfs2",
         "demo in cluster demo",
         samples.VM,
@@ -456,7 +456,7 @@ def test_with_v_nothing_is_erased_on_a_terminal(monkeypatch: pytest.MonkeyPatch,
     terminal = io.StringIO()
     monkeypatch.setattr(terminal, "isatty", lambda: True)
     with everything_told(terminal if verbose else None):
-        display = Waiting("mount.ocfs2", "demo", samples.VM, samples.joining, stream=terminal)
+        display = WaitDisplay("mount.ocfs2", "demo", samples.VM, samples.joining, stream=terminal)
         display.tick(1.0)
         display.done()
     assert ("\x1b" in terminal.getvalue()) is not verbose

@@ -70,3 +70,14 @@ def test_another_lock_manager_bars_joins_until_it_is_gone():
     world.ocfs2(1, Barred(""))
     assert refused(world, 1) == []
     assert world.nodes[1].mounts["F"]
+
+
+def test_a_node_that_runs_dlm_controld_is_not_fenced_for_being_unseen():
+    world = cluster(1, 2)
+    world.ocfs2(1, Barred("it runs on n3", sure=True))
+    client(world, 2)  # which has not seen that yet
+    world.wait(100)
+    assert world.nodes[1].ocfs2.table.unseen
+    world.ocfs2(1, Barred(""))
+    world.wait(100)
+    assert not world.nodes[1].ocfs2.table.unseen
