@@ -161,7 +161,7 @@ class Engine:
         configured: its configuration.
         members: the members; None from EngineUp until the first membership.
         quorate: shown in status, decides nothing here.
-        ring: likewise, but for a LOCKIN.
+        ring: of the members. A LOCKIN waits for one as new as its own.
         reason: why it is not up.
         notes: what an operator should know of its configuration.
         renumbered: this node's number in the configuration, where the running engine has another one; else 0.
@@ -175,7 +175,7 @@ class Engine:
     configured: tuple[ConfiguredNode, ...] = ()
     members: tuple[int, ...] | None = None
     quorate: bool = False
-    ring: Ring | None = field(default=None, compare=False)
+    ring: Ring | None = None
     reason: str = field(default="it has not answered since this daemon started", compare=False)
     notes: tuple[str, ...] = field(default=(), compare=False)
     renumbered: int = 0

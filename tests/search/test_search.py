@@ -6,11 +6,14 @@ from typing import Any
 import pytest
 
 from o2cb_controld import changes
+from o2cb_controld.state import Engine
 from ocfs2_controld import groupwork
 from ocfs2_controld.state import State
 from protocol.group import Group, Phase
+from protocol.identity import Ring
 from tests.search.__main__ import main
 from tests.search.broken import break_minds
+from tests.search.canon import Canon
 from tests.search.explore import Finding, search, story
 from tests.search.scene import Scene
 from tests.search.scenes import LONGER, SCENES, SHORT
@@ -46,6 +49,11 @@ def test_the_reduction_loses_no_state_of_rest(name: str) -> None:
     assert whole.closed
     assert reduced.endings == whole.endings
     assert reduced.states < whole.states
+
+
+def test_states_that_answer_a_lockin_differently_are_not_merged() -> None:
+    canon = Canon(places=False)
+    assert canon.part(Engine(ring=Ring(8, 1))) is not canon.part(Engine(ring=Ring(16, 1)))
 
 
 def test_two_searches_find_the_same_states() -> None:
