@@ -153,6 +153,12 @@ def _show(name: str, suite: str) -> Package | None:
 
 
 @functools.cache
+def lacking(*names: str) -> list[str]:
+    """These packages and all that they depend on, as far as this machine does not have them."""
+    plan = _apt("apt-get", *APT, "--simulate", "--no-install-recommends", "install", *names)
+    return [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
+
+
 def unpacked(*names: str) -> Path:
     """The files of these packages in one tree. What they depend on has to be named, unless this machine has it."""
     packages = [candidate(name) for name in names]

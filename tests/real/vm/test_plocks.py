@@ -5,7 +5,7 @@ import pytest
 from tests.real.vm import plock_scenes as scenes
 from tests.real.vm.stock import Rig, stock
 
-pytestmark = [pytest.mark.slow, pytest.mark.apart, pytest.mark.usefixtures("vms")]
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("vms")]
 
 
 def test_locks_hold_across_nodes_restarts_and_a_death():
