@@ -11,6 +11,7 @@ cluster that is updated node by node has the new rules from the change on in whi
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
+from libo2cb.engine.votes import ONE_EACH, Votes
 from ocfs2_controld.table import advance, settled
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
@@ -57,15 +58,20 @@ def name_of(statements: Iterable[Statement]) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def in_doubt(here: Iterable[int], configured: Iterable[int], *, two_node: bool = False) -> bool:
+def in_doubt(
+    here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = ONE_EACH
+) -> bool:
     """Whether the configured nodes that are not here could have a quorum among themselves.
 
     With two_node either of two has one alone. A and B have nothing mounted and are cut apart: both would mount F as its
-    first, and neither would know of the other.
+    first, and neither would know of the other. A quorum device is no help: it may vote for B, which mounts F, and later
+    for A.
     """
     every = set(configured)
-    absent = len(every - set(here))
-    return absent > 0 if two_node else 2 * absent > len(every)
+    absent = every - set(here)
+    if two_node:
+        return bool(absent)
+    return 2 * len(absent) > len(every) or votes.suffice(absent, every, with_device=True)
 
 
 def _newest(s: Statement) -> StartName:

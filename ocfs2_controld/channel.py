@@ -132,7 +132,7 @@ def ring_changed(s: Step, event: ChannelRing) -> None:
     # Who has said goodbye is in no group, and cannot come to one without being seen here again.
     engine, channel = s.state.engine, s.state.channel
     configured = [n.number for n in engine.nodes if n.number not in s.state.clean]
-    doubt = channel.doubt or in_doubt(event.nodes, configured, two_node=engine.two_node)
+    doubt = channel.doubt or in_doubt(event.nodes, configured, two_node=engine.two_node, votes=engine.votes)
     early = channel.early if channel.ring is None else EMPTY
     s.state.channel = replace(channel, ring=event.ring, expelled=frozenset(), ignoring=frozenset(), doubt=doubt)
     _collect(s)

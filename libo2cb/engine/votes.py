@@ -1,4 +1,4 @@
-"""How an engine counts votes, as far as what an operator is told of a loss depends on it. Pure."""
+"""How an engine counts votes. Pure."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -32,13 +32,13 @@ class Votes:
         uneven = dict(self.uneven)
         return sum(uneven.get(number, 1) for number in nodes)
 
-    def suffice(self, here: Iterable[int], configured: Iterable[int]) -> bool:
-        """Whether these of the configured nodes have quorum by themselves, without the device's votes."""
+    def suffice(self, here: Iterable[int], configured: Iterable[int], *, with_device: bool = False) -> bool:
+        """Whether these of the configured nodes have quorum: by themselves, or if the device votes for them."""
         side = set(here)
         total = self.of(configured) + self.device
         if not self.shrinking:
             total = max(total, self.expected)
-        votes = self.of(side)
+        votes = self.of(side) + (self.device if with_device and side else 0)
         return 2 * votes > total or (2 * votes == total and self.breaker in side)
 
 

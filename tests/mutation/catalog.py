@@ -340,8 +340,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "no-doubt-of-two-nodes",
         "rule doubt",
         CHANGE,
-        "    return absent > 0 if two_node else 2 * absent > len(every)\n",
-        "    return 2 * absent > len(every)\n",
+        "    if two_node:\n",
+        "    if False:\n",
     ),
     _m(
         "a-joiner-is-reset",

@@ -14,11 +14,13 @@ from libo2cb.engine.port import (
     Members,
     Reason,
 )
+from libo2cb.engine.votes import Votes
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log
 from ocfs2_controld import actions as do
 from ocfs2_controld import groupwork, mind
 from ocfs2_controld.events import Call, Event, Garbled, Heard, KernelFound, MountsRead, OrderingUp
+from ocfs2_controld.mind import begin, step
 from ocfs2_controld.state import Local, Present, Settings, State, Step, Usage
 from ocfs2_controld.table import apply
 from protocol.frozen import EMPTY, FrozenMap
@@ -232,3 +234,24 @@ def test_a_number_that_ocfs2_cannot_have_is_not_stated_as_a_node_that_may_write(
     (word,) = spoken(done)
     assert isinstance(word, Statement)
     assert word.configured == (1, 2, 3)
+
+
+@pytest.mark.parametrize(
+    ("votes", "nodes", "here", "doubts"),
+    [
+        (Votes(), 2, (1,), False),
+        (Votes(), 3, (1,), True),
+        (Votes(device=1), 2, (1,), True),
+        (Votes(device=1), 4, (1, 2), True),
+        (Votes(device=1), 4, (1, 2, 3), False),
+        (Votes(device=3), 2, (1, 2), False),
+        (Votes(breaker=4), 4, (1, 2), True),
+        (Votes(breaker=1), 4, (1, 2), False),
+        (Votes(uneven=((3, 3),)), 3, (1, 2), True),
+    ],
+)
+def test_who_is_absent_is_doubted_if_it_could_have_a_quorum_by_the_engines_count(votes, nodes, here, doubts):
+    configured = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in range(1, nodes + 1))
+    events = (EngineUp("demo", 1, configured, votes=votes), ChannelRing(Ring(8, 1), here))
+    state, _ = step(begin(Settings("boot", "run", 1)), 0.0, events)
+    assert state.channel.doubt == doubts
