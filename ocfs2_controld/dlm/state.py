@@ -3,6 +3,7 @@
 from typing import Final
 
 from protocol.frozen import frozen
+from protocol.group import NO_START, StartName
 from protocol.identity import Life
 
 
@@ -13,10 +14,12 @@ class SinceStart:
     Attributes:
         inherited: the nodes that it linked when this daemon found it, while nobody can say whom it has lost.
         forgotten: lives whose entry o2cb_controld has removed for it.
+        echoed: the START of this node's join for which it has asked for an echo.
     """
 
     inherited: frozenset[int] = frozenset()
     forgotten: frozenset[Life] = frozenset()
+    echoed: StartName = NO_START
 
 
 NEW: Final = SinceStart()

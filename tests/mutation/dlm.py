@@ -333,6 +333,13 @@ OF_DLM = (
         "elif False:",
     ),
     Mutation(
+        "a-joiner-believes-its-last-word",
+        "law 11, rule echo",
+        LOCKSPACES,
+        "    return word in state.said\n",
+        "    return False\n",
+    ),
+    Mutation(
         "the-unseen-are-reset",
         "law 5, rule unseen",
         CHANGE,

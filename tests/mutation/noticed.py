@@ -148,5 +148,6 @@ NOTICED: dict[str, str] = {
     "only-a-table-knows-of-a-loss": "transcript dlm/rule_inherited",
     "a-fellow-is-to-be-forgotten": "transcript dlm/rule_settled",
     "who-is-fenced-and-back-has-left": "transcript dlm/rule_replay",
+    "a-joiner-believes-its-last-word": "transcript dlm/rule_echo",
     "the-unseen-are-reset": "transcript dlm/rule_unseen",
 }
