@@ -10,7 +10,7 @@ from typing import Final
 PACE: Final = 1.0
 """Seconds between two status lines: a busy daemon has better things to do, and nobody reads faster."""
 LONGEST_PACE: Final = 5.0
-"""Seconds between two attempts, at most, where the manager takes nothing."""
+"""Seconds between two attempts, at most, where the manager takes nothing or the daemon stays busy."""
 
 
 def notify(*assignments: str, wait: bool = False, descriptors: Sequence[int] = ()) -> bool:
@@ -61,6 +61,7 @@ class ServiceManager:
         self._ready = False
         self._owes_ready = False
         self._tried = False
+        self._busy = False
         self._pace = PACE
         self._timer: asyncio.TimerHandle | None = None
 
@@ -76,18 +77,23 @@ class ServiceManager:
         """Something has happened that the line may tell.
 
         Only the first line is made at once. B dies: to make A's status takes as long as A's part of the recovery, and
-        would come before it.
+        would come before it. For the same reason a line waits while more happens.
         """
+        self._busy = self._timer is not None
         if self._timer is None and self._managed:
-            loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(self._pace if self._tried else 0, self._tell)
+            pause = self._pace if self._tried else 0
+            self._timer = asyncio.get_running_loop().call_later(pause, self._tell, pause)
 
     def close(self) -> None:
         """Say nothing more."""
         if self._timer is not None:
             self._timer.cancel()
 
-    def _tell(self) -> None:
+    def _tell(self, waited: float) -> None:
+        if self._busy and 0 < waited < LONGEST_PACE and not self._owes_ready:
+            self._busy = False
+            self._timer = asyncio.get_running_loop().call_later(PACE, self._tell, waited + PACE)
+            return
         self._timer = None
         line = self._make()
         if line == self._said and not self._owes_ready:

@@ -21,6 +21,7 @@ _RCVBUFFORCE: Final = 33
 _BUFFER: Final = 4 << 20
 _MESSAGE: Final = 8192
 _PREFIX: Final = "/kernel/dlm/"
+_ESCAPED: Final = re.compile(rb"\\x([0-9a-f]{2})")
 
 
 class RealDlm(RealFs):
@@ -134,4 +135,4 @@ def _text(record: bytes) -> str | None:
     if int(head.split(b",", 1)[0]) >> 3:  # the facility, which is 0 for the kernel alone
         return None
     line = rest.partition(b"\n")[0]
-    return os.fsdecode(re.sub(rb"\\x([0-9a-f]{2})", lambda found: bytes([int(found[1], 16)]), line))
+    return os.fsdecode(_ESCAPED.sub(lambda found: bytes([int(found[1], 16)]), line))

@@ -70,6 +70,23 @@ def test_ready_and_the_line_arrive_once_however_busy_the_manager_was(manager: so
     asyncio.run(run())
 
 
+def test_a_line_waits_while_more_happens_and_not_for_ever(manager: socket.socket, monkeypatch) -> None:
+    async def run() -> None:
+        ours, loop = ServiceManager(iter(("OK", "CHANGING")).__next__), asyncio.get_running_loop()
+        ours.stir()
+        await until(manager, "STATUS=OK")
+        began = loop.time()
+        async with asyncio.timeout(PATIENCE):
+            while not heard(manager):
+                ours.stir()
+                await asyncio.sleep(0)
+        assert loop.time() - began > 10 * notify.PACE
+        ours.close()
+
+    monkeypatch.setattr(notify, "LONGEST_PACE", 20 * notify.PACE)
+    asyncio.run(run())
+
+
 def test_without_a_descriptor_nothing_fails_and_it_is_said_later(
     manager: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
