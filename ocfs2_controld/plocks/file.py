@@ -16,11 +16,13 @@ from ocfs2_controld.plocks.records import GET, FcntlRequest
 from ocfs2_controld.plocks.spans import Spans
 from protocol.plocks import LAST_BYTE, LockWord, Verb
 
-TURN: Final = 0.01
+TURN: Final = 0.05
 """Seconds for which a node that locks a file again and again may go on, while F_SETLKW waits on another node.
 
 Each change of hands costs messages, and the filesystem's own lock follows it through the disk.
 """
+GAP: Final = 0.01
+"""Seconds from an unlock to the next lock, at most, for it to count as again and again."""
 MOST_RIGHTS: Final = 20_000
 """Separate ranges that are kept of one node and file. A right can be forgotten at any time."""
 _PLACE: Final = attrgetter("place")
@@ -65,7 +67,7 @@ class LockedFile:
         rights: by node, where it lets us lock for reading, and where for writing.
         last: the range that was last asked for here.
         released: when something was last unlocked here.
-        eager: the last request followed an unlock within a turn.
+        eager: the last request followed an unlock within GAP.
         until: when our turn ends; 0 while none has begun.
     """
 
@@ -88,7 +90,7 @@ class LockedFile:
 
     def wanted(self, start: int, end: int, now: float) -> None:
         """A process of this node asks for a range."""
-        self.last, self.eager = (start, end), now - self.released < TURN
+        self.last, self.eager = (start, end), now - self.released < GAP
 
     def lacking(self, start: int, end: int, exclusive: bool) -> list[int] | None:
         """The nodes that have yet to allow this lock; None while it is not known which there are."""
@@ -199,7 +201,7 @@ class LockedFile:
         return True
 
     def _our_turn(self, now: float) -> bool:
-        if not self.eager or now - self.released >= TURN or any(request.asked for request in self.requests):
+        if not self.eager or now - self.released >= GAP or any(request.asked for request in self.requests):
             return False
         self.until = self.until or now + TURN
         return now < self.until

@@ -57,7 +57,7 @@ class LockMind:
 
     Attributes:
         volumes: by fsid.
-        turns: files for which `tick` is due, at their `until`.
+        turns: files in a turn. While there are any, `tick` is due after each GAP.
         outdated: the book has changed in a way that only a summary tells: nothing may be read before one is made.
     """
 

@@ -17,6 +17,7 @@ from libo2cb.status.schema import Ocfs2Report, Wait
 from ocfs2_controld.explain import title
 from ocfs2_controld.plocks import listing
 from ocfs2_controld.plocks.device import LockDevice, open_device
+from ocfs2_controld.plocks.file import GAP
 from ocfs2_controld.plocks.journal import LockJournal
 from ocfs2_controld.plocks.listing import ListedLock
 from ocfs2_controld.plocks.mind import LockMind
@@ -283,7 +284,7 @@ class PlockSide:
         if (mind.outdated or not self._reading) and not device.trouble:
             self._read(more=device.may_read(mind))
         if mind.turns and self._turn is None:
-            self._turn = self._loop.call_at(min(file.until for file in mind.turns), self._step, self._turn_over)
+            self._turn = self._loop.call_later(GAP, self._step, self._turn_over)
         if self._watch is None and (mind.book.undecided or mind.out.due or device.trouble):
             self._watch = self._loop.call_later(WATCH_SECONDS, self._look_at_waits)
 

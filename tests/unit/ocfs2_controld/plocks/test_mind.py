@@ -8,6 +8,7 @@ import pytest
 
 from ocfs2_controld.plocks import mind as minds
 from ocfs2_controld.plocks.book import LockBook
+from ocfs2_controld.plocks.file import GAP, TURN
 from ocfs2_controld.plocks.mind import LockMind
 from ocfs2_controld.plocks.records import RESULT
 from tests.plocks.kernel import FSID, record
@@ -73,6 +74,22 @@ def test_a_busy_node_keeps_a_file_for_one_turn_and_no_longer():
     world.do(("tick", 1))
     run(world, 1, "u0 W0", but=("tick",))
     assert holders(world) == [2]
+
+
+@pytest.mark.parametrize(("again", "longest"), [("u0 W0", TURN), ("u0", GAP)])
+def test_a_turn_ends_at_its_limit_or_when_the_node_stops_locking(again, longest):
+    world = LockWorld([], [])
+    run(world, 1, "W0 u0 W0")
+    run(world, 2, "W0")
+    run(world, 1, again, but=("tick",))
+    node = world.nodes[1]
+    began = node.now
+    while holders(world) != [2] and node.now < began + 1:
+        node.now += GAP / 4
+        node.mind.tick(node.now)
+        world._act(1, node)
+        run(world, 1, again if holders(world) == [1] else "", but=("tick",))
+    assert node.now - began == pytest.approx(longest, abs=GAP / 2)
 
 
 def test_a_daemon_that_is_away_holds_up_only_the_files_of_its_node():
