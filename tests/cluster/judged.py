@@ -3,6 +3,7 @@
 Besides, a run may be recorded for the judges of tests/laws, which read kernel calls, engine and logs.
 """
 
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -52,6 +53,7 @@ class Judged(Lawful):
         self.starts: set[tuple[Life, str, str]] = set()
         self.link_of: dict[tuple[Life, str, int], str] = {}
         self.acting: dict[Life, set[tuple[int, int]]] = {}
+        self.announced_twice: set[Life] = set()
         self.given_up: set[str] = set()
         self.fallen: dict[Life, tuple[float, object]] = {}
         self.quorate: dict[int, bool] = {}
@@ -157,8 +159,16 @@ class Judged(Lawful):
                 self._judge_link(node, str(fields["fs"]), int(str(fields["number"])), str(fields.get("life")))
             case Event.LIFE_LOST:
                 self._judge_loss(node, str(dict(entry.fields)["life"]))
+            case Event.CHANGE_COMPLETE:
+                self._merged(node)
             case _:
                 pass
+
+    def _merged(self, node: SimNode) -> None:
+        """Two sides of a cut may each announce a fence of one life. The table keeps one, and both devices may act."""
+        tables = [x.table for x in node.ocfs2.channel.statements.values() if x.table is not None]
+        announced = Counter(life for life, _ in {pair for t in tables for pair in t.begun.items() if pair[1].node})
+        self.announced_twice |= {life for life, count in announced.items() if count > 1}
 
     # the laws
 
@@ -310,10 +320,10 @@ class Judged(Lawful):
         super()._judge_fence(node, life)
         assert node.ocfs2 is not None
         change = node.ocfs2.channel.change
-        for number, pid in self.acting.get(life, ()):
+        for number, pid in self.acting.get(life, ()) if life not in self.announced_twice else ():
             other = self.nodes[number]
             same = other.ocfs2 is not None and other.ocfs2_pid == pid and other.ocfs2.channel.change == change
-            if same and number != node.number and other.ocfs2 is not None and other.ocfs2.out is None:
+            if same and number != node.number and other.ocfs2 is not None and other.ocfs2.reset is None:
                 raise Broken(f"law 11: n{node.number} begins a fence of {life}, and n{number} is at it already")
         self.acting.setdefault(life, set()).add((node.number, node.ocfs2_pid))
 
