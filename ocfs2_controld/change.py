@@ -33,6 +33,8 @@ from protocol.identity import UNKNOWN_BOOT, Life
 
 RUNS_ON = 1
 """The minor version from which on a daemon that is away does not stop its groups."""
+UNSEEN_MEMBERS = 2
+"""The minor version from which on the rules `doomed` and `unseen` hold, with every driver."""
 
 
 @frozen
@@ -237,6 +239,17 @@ def _void(
     return tuple(out), unseen
 
 
+def _still_writing(g: Group, void: Sequence[Life], known: _Known) -> set[Life]:
+    """Those with a void claim for whom the group has waited as unseen: now it waits for the life that they state.
+
+    Rule `doomed`: F runs on A and B. A is cut off, and B's daemon is restarted: it begins to fence A as a node that was
+    never seen. A is back, and has to reset. Until it has, it writes, and B must not start without it.
+    """
+    if known.minor < UNSEEN_MEMBERS:
+        return set()
+    return {x for x in void if Life(x.node, UNKNOWN_BOOT) in g.lost}
+
+
 def _first_rules(table: GroupTable) -> GroupTable:
     """The table as a daemon of version 1.0 reads it, where one is here: all must make the same of it."""
     newer = {
@@ -278,6 +291,7 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
     members, lost, away = _sort_lives(g, fs, known)
     out, unseen = _void(g, claims, members, known)
     members += unseen
+    lost |= _still_writing(g, out, known)
     if g.members or g.lost or g.queue or members:
         lost |= {x for x in known.doubted if x.node not in known.at}
     after = replace(
@@ -332,10 +346,11 @@ def _unheard_of(table: GroupTable, fs: str, known: _Known) -> Group:
     """What a table says of a group that it does not have.
 
     Rule `unseen`: A alone has F. Both daemons are updated at once, and B's is back first: its table has no F, and A as
-    unseen. Nobody has recovered A, which goes on. Other drivers reset it, since their older releases do.
+    unseen. Nobody has recovered A, which goes on. Older releases reset it, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
-    return Group(lost=table.unseen, phase=Phase.RECOVER) if known.dlm and unseen else Group()
+    holds = known.dlm or known.minor >= UNSEEN_MEMBERS
+    return Group(lost=table.unseen, phase=Phase.RECOVER) if holds and unseen else Group()
 
 
 def _spoken(statements: Iterable[Statement]) -> int:

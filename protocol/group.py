@@ -16,6 +16,9 @@ Version 1.1 has the words of 1.0, and one more rule: a daemon that is away does 
 changes all of whose members speak 1.1. What it needs stands in two fields of a group, `absent` and `unstopped`, which
 are left out when empty, and which 1.0 does not read. The other fields are always such that 1.0 makes of them the table
 that is right by its own rules.
+
+Version 1.2 has the same words and fields. It differs in what a change makes of a node that was taken for unseen, and
+turns out to be a member (ocfs2_controld/change.py).
 """
 
 import json
@@ -29,7 +32,7 @@ from typing import Any, TypeAlias
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.identity import Life, NodeIdentity, Ring, life
 
-MAJOR, MINOR = 1, 1
+MAJOR, MINOR = 1, 2
 PIECE = 64 * 1024
 """Size of an envelope in bytes, at most."""
 MOST = 64 * 1024 * 1024

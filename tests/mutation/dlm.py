@@ -340,10 +340,17 @@ OF_DLM = (
         "    return False\n",
     ),
     Mutation(
+        "who-has-to-reset-is-off",
+        "law 11, rule doomed",
+        CHANGE,
+        "    lost |= _still_writing(g, out, known)\n",
+        "",
+    ),
+    Mutation(
         "the-unseen-are-reset",
         "law 5, rule unseen",
         CHANGE,
-        "if known.dlm and unseen else",
+        "if holds and unseen else",
         "if False else",
     ),
 )

@@ -149,5 +149,6 @@ NOTICED: dict[str, str] = {
     "a-fellow-is-to-be-forgotten": "transcript dlm/rule_settled",
     "who-is-fenced-and-back-has-left": "transcript dlm/rule_replay",
     "a-joiner-believes-its-last-word": "transcript dlm/rule_echo",
+    "who-has-to-reset-is-off": "transcript dlm/rule_doomed",
     "the-unseen-are-reset": "transcript dlm/rule_unseen",
 }

@@ -1,14 +1,12 @@
-"""The replicated table as the first version of the group protocol makes it, out of the repository's own history.
+"""The replicated table as older versions of the group protocol make it, out of the repository's own history.
 
 Old and new daemons replicate one table, so both must make the same of the same words. The old functions are those of
 the commit that users run, loaded beside today's; what both exchange goes through the bytes of the channel.
 """
 
 import importlib
-import io
 import subprocess
 import sys
-import tarfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +18,8 @@ from protocol import group
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
 """The commit. It speaks version 1.0."""
+RELEASES: Final = (USED, "0b6eca3")
+"""A commit for each older minor version."""
 _PACKAGES: Final = ("libo2cb", "protocol", "ocfs2_controld")
 
 
@@ -27,19 +27,19 @@ class NoHistory(Exception):
     """This is no clone of the repository, or only its last commits."""
 
 
-def unpack(into: Path) -> None:
+def unpack(into: Path, commit: str = USED) -> None:
     """Put the old daemons' source into a directory.
 
     Raises:
         NoHistory: it is not to be had.
     """
     packed = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", USED, *_PACKAGES, "o2cb_controld"], capture_output=True, check=False
+        ["git", "-C", str(ROOT), "archive", commit, *_PACKAGES, "o2cb_controld"], capture_output=True, check=False
     )
     if packed.returncode:
         raise NoHistory(packed.stderr.decode(errors="replace").strip())
-    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
-        archive.extractall(into, filter="data")
+    into.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", str(into)], input=packed.stdout, check=True)
 
 
 def load(tree: Path) -> Mapping[str, ModuleType]:
@@ -48,7 +48,7 @@ def load(tree: Path) -> Mapping[str, ModuleType]:
     def ours() -> dict[str, ModuleType]:
         return {name: m for name, m in sys.modules.items() if name.partition(".")[0] in _PACKAGES}
 
-    today = ours()
+    today, finders = ours(), list(sys.meta_path)
     for name in today:
         del sys.modules[name]
     sys.path.insert(0, str(tree))
@@ -61,6 +61,7 @@ def load(tree: Path) -> Mapping[str, ModuleType]:
         for name in ours():
             del sys.modules[name]
         sys.modules.update(today)
+        sys.meta_path[:] = finders
 
 
 @dataclass(slots=True)
@@ -95,12 +96,12 @@ class Compared:
     def reconcile(self, view: group.View, statements: Any, *, dlm: bool) -> Any:
         """A change, by both."""
         outcome = self.new[0](view, statements, dlm=dlm)
-        if outcome.minor == 0:
+        if outcome.minor == self.old["protocol.group"].MINOR:
             said = [self._read(s) for s in statements]
-            old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said)
+            old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said, **({"dlm": dlm} if dlm else {}))
             self.changes += 1
             assert outcome.change == old.change
-            assert [str(x) for x in outcome.void] == [str(x) for x in old.put_out]
+            assert [str(x) for x in outcome.void] == [str(x) for x in (old.void if outcome.minor else old.put_out)]
             self._same(outcome.table, old.table)
         return outcome
 

@@ -5,20 +5,48 @@ from pathlib import Path
 import pytest
 
 from ocfs2_controld import channel
+from protocol.handshake import Version
+from tests.simulation.dlm import DlmRun
 from tests.simulation.nemesis import Run
-from tests.simulation.older import Compared, NoHistory, load, unpack
+from tests.simulation.older import RELEASES, Compared, NoHistory, load, unpack
+from tests.transcripts.cluster_story import Story
 
 
-def test_old_and_new_daemons_make_the_same_table(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compared:
     try:
-        unpack(tmp_path)
+        unpack(tmp_path, RELEASES[minor])
     except NoHistory as why:
         pytest.skip(f"the old version is in the repository's history, which is not here: {why}")
     both = Compared(load(tmp_path), (channel.reconcile, channel.apply), {})
     monkeypatch.setattr(channel, "reconcile", both.reconcile)
     monkeypatch.setattr(channel, "apply", both.apply)
+    return both
+
+
+def test_old_and_new_daemons_make_the_same_table(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    both = beside(0, tmp_path, monkeypatch)
     runs = [run for run in map(Run, range(120)) if run.world.versions]
     for run in runs:
         run.go()
     assert both.changes > 100
     assert both.words > 1000
+
+
+def test_beside_a_daemon_of_1_1_its_rules_hold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    both = beside(1, tmp_path, monkeypatch)
+    for run in (*map(Run, range(5)), *map(DlmRun, range(5))):
+        run.world.versions = {1: Version(1, 1)}
+        run.go()
+    assert both.changes > 20
+    # Where the two differ: the rules `unseen` and `doomed`.
+    for lines in (
+        "running 2 F n1; kill n1 ocfs2; kill n2 ocfs2; start n2 ocfs2; start n1 ocfs2",
+        (
+            "running 3 F n1 n2; kill n2 ocfs2; kill n3 ocfs2; cut n1 | n2 n3; kill n1 ocfs2; start n2 ocfs2;"
+            "start n3 ocfs2; heal; start n1 ocfs2"
+        ),
+    ):
+        story = Story()
+        for line in f"set version n2 1.1; {lines}".split(";"):
+            story.command(line)
+        assert not story.world.nodes[1].power

@@ -184,7 +184,7 @@ def raw(body: bytes) -> bytes:
         ({"words": []}, "'change' is missing"),
         ({"change": 7, "words": []}, "a text was expected, not 7"),
         ({"change": None, "words": {}}, "a list was expected"),
-        ({"change": None, "words": [{"word": "sing"}]}, "the word 'sing' is not of protocol 1.1"),
+        ({"change": None, "words": [{"word": "sing"}]}, "the word 'sing' is not of protocol 1.2"),
         ({"change": "c", "words": [{"word": "join"}]}, "'fs' is missing"),
         ({"change": "c", "words": [{"word": "join", "fs": 1}]}, "a text was expected"),
         ({"change": "c", "words": [{"word": "fenced", "life": [True, "b"], "how": ""}]}, "a number was expected"),
