@@ -12,7 +12,7 @@ Three things make that of a Python daemon grow although nothing leaks (measured 
 
 So the collector looks at young objects often, which work brings about and no clock, and a full collection follows, at
 most one a second. It is short, about a millisecond, since what was there at the start is left out of it. The table is
-made anew a few times at the start, and glibc keeps the room that two of it need: three megabytes, from then on. And all
+made anew once at the start, and has a mapping of its own, so that each old one goes back to the kernel. And all
 threads share one arena; here they wait far more than they allocate.
 """
 
@@ -20,7 +20,6 @@ import asyncio
 import ctypes
 import gc
 import sys
-from collections import deque
 from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Final, TypeVar
@@ -30,10 +29,12 @@ YOUNG: Final = 200
 SECONDS: Final = 1.0
 """From the first look at young objects to the full collection, and so from one to the next at least."""
 _FULL: Final = 2
-HOLES: Final = 150_000
+HOLES: Final = 50_000
 """Names that come and go at the start: the table of a program of this size is made anew after 44000 at the latest."""
 KEPT: Final = 4 << 20
-"""Bytes up to which a block is taken from the heap, and up to which the heap keeps what is free at its end."""
+"""Bytes up to which the heap keeps what is free at its end."""
+_MAPPED: Final = 320 << 10
+"""Bytes from which on a block has a mapping of its own: more than asyncio's buffer, less than that table."""
 _M_ARENA_MAX: Final = -8
 _M_MMAP_THRESHOLD: Final = -3
 _M_TRIM_THRESHOLD: Final = -1
@@ -42,15 +43,16 @@ R = TypeVar("R")
 
 
 def tune() -> None:
-    """Have all threads share one heap that keeps its size, and the table of interned strings its room in it.
+    """Have all threads share one heap that keeps its size, and the table of interned strings reach its own.
 
     To be called once, before the first thread. The heap is tuned only where libc is glibc.
     """
     with suppress(OSError, AttributeError):
         mallopt = ctypes.CDLL(None).mallopt
-        for option, value in ((_M_ARENA_MAX, 1), (_M_MMAP_THRESHOLD, KEPT), (_M_TRIM_THRESHOLD, KEPT)):
+        for option, value in ((_M_ARENA_MAX, 1), (_M_MMAP_THRESHOLD, _MAPPED), (_M_TRIM_THRESHOLD, KEPT)):
             mallopt(option, value)
-    deque(map(sys.intern, map(hex, range(HOLES))), maxlen=0)  # each is dropped at once
+    for number in range(HOLES):
+        sys.intern(f"hole {number}")
 
 
 async def level(work: Coroutine[Any, Any, R]) -> R:

@@ -27,6 +27,8 @@ _WORK = """
 import asyncio, gc
 from libo2cb.daemon import memory
 import ocfs2_controld.__main__
+gc.unfreeze()
+gc.collect()
 
 def full():
     return gc.get_stats()[2]["collections"]
