@@ -491,6 +491,8 @@ class State:
         if self.standing is None or self.standing == configured:
             return configured
         pinned = any(local.region for local in self.locals.values())
+        # With fs/dlm its own entry never changes: a join that has got the lock of it goes on at that address.
+        pinned |= self.settings.dlm and self.standing.key in self.locks.held
         if not pinned and not (self.table is not None and bound(self.table, self.me)):
             return configured
         return self.standing if self.standing.name else replace(self.standing, name=node.name)  # fs/dlm keeps no name

@@ -30,6 +30,11 @@ def test_no_seed_breaks_a_law() -> None:
     assert coverage.mounts > 30
 
 
+def test_a_joiner_whose_address_is_changed_is_not_linked_at_the_new_one() -> None:
+    world = after("hold n2 ocfs2.channel", "join n3 F", "readdress n3 10.0.0.33", "release n2 ocfs2.channel")
+    assert world.nodes[1].ocfs2.present[3].identity.address == "10.0.0.13"
+
+
 @pytest.mark.long
 def test_no_seed_of_a_hundred_breaks_a_law() -> None:
     assert list(everywhere(10_000, 10_100, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
