@@ -143,6 +143,7 @@ class ClientNode(Node):
         assert isinstance(self.lab, ClientLab)
         command = [program, *map(str, arguments)]
         environ = {"LD_PRELOAD": str(self.lab.shim), "OCFS2_LAB_KERNEL": str(self.shim.path), "LC_ALL": "C.UTF-8"}
+        environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin"  # an active .venv has programs of the same names
         variables = [f"{name}={value}" for name, value in environ.items()]
         tool = self.lab.run(self, self.spaces.command("env", *variables, *command), {"LC_ALL": "C.UTF-8"})
         return Client(self, tool, command)

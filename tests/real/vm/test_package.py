@@ -156,7 +156,7 @@ def test_daemons_are_killed_restarted_and_updated_under_writers(pair: Pair) -> N
             types(n2, "install", "next")
     for node, other in (pair, pair[::-1]):
         written = run(node, "systemctl is-active -q writer; systemctl stop writer; wc -l </run/writes")
-        assert run(other, f"grep -c {node.name} {POINT}/shared") == written
+        assert run(other, f"grep -ac {node.name} {POINT}/shared") == written
         run(node, "systemctl start writer")
 
 

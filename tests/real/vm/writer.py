@@ -1,6 +1,7 @@
-"""A service for a guest: `writer.py FILE` appends to a file that other nodes append to, so each write needs the DLM.
+"""A service for a guest: `writer.py FILE` writes lines to a file that another node writes to, so each write needs the DLM.
 
-/run/writes gets a line for each write, with the seconds that it took.
+/run/writes gets a line for each write, with the seconds that it took. n1 has the odd lines of the file, and n2 the
+even ones: with O_APPEND, OCFS2 lets them overwrite each other.
 """
 
 import os
@@ -9,10 +10,12 @@ import sys
 import time
 
 if __name__ == "__main__":
-    flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
-    shared, record = os.open(sys.argv[1], flags), os.open("/run/writes", flags)
+    flags = os.O_WRONLY | os.O_CREAT
+    shared, record = os.open(sys.argv[1], flags), os.open("/run/writes", flags | os.O_APPEND)
+    line = f"{os.uname().nodename}\n".encode()
+    at = (int(line[1:]) - 1) * len(line)
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     while signal.sigtimedwait({signal.SIGTERM}, float(os.environ.get("PAUSE", "1"))) is None:
         begin = time.monotonic()
-        os.write(shared, f"{os.uname().nodename}\n".encode())
+        at += 2 * os.pwrite(shared, line, at)
         os.write(record, b"%.3f\n" % (time.monotonic() - begin))
