@@ -227,3 +227,11 @@ def death(c: StockCluster) -> None:
     assert (heir.answer(), holder("u 1 1"), behind.answer()) == ("ok", "ok", "ok")
     c.replayed(2)
     _end(holder, heir, behind)
+
+
+def appends(c: StockCluster) -> None:
+    """Tells whether this kernel's OCFS2 lets two nodes with O_APPEND overwrite each other."""
+    file = new_file()
+    c.run(1, f": >{file}").worked()
+    c.each(lambda node: c.run(node, f"for it in $(seq 20); do echo n{node}; sleep 0.2; done >>{file}").worked(), c.on)
+    print(f"O_APPEND with {c.rig.control}: {c.run(1, f'wc -l <{file}').worked().strip()} of 40 lines", flush=True)

@@ -75,6 +75,7 @@ STEPS = {"ours": partial(_hand_over, "ours"), "theirs": partial(_hand_over, "dlm
         scenes.kills,
         scenes.sqlite,
         scenes.sqlite_alone,
+        scenes.appends,
         scenes.death,
     )
 }
