@@ -1,4 +1,4 @@
-"""A service for a guest: `writer.py FILE` writes lines to a file that another node writes to, so each write needs the DLM.
+"""A service for a guest: `writer.py FILE` shares a file with another node, so each write needs the DLM.
 
 /run/writes gets a line for each write, with the seconds that it took. n1 has the odd lines of the file, and n2 the
 even ones: with O_APPEND, OCFS2 lets them overwrite each other.

@@ -313,7 +313,7 @@ def test_equal_futures_are_equal_states() -> None:
     """Moments, counters and what was said do not tell states apart; an exhaustive search depends on it."""
     gone = Members(Ring(8, 1), True, (1,), (), (2,))
     back = Members(Ring(12, 1), True, (1, 2), (2,), ())
-    first, _ = run(settled(), told.Asked(7, 1, N2), told.GrantSent(7, 1), now=math.inf)
+    first, _ = run(settled(), back, told.Asked(7, 1, N2), told.GrantSent(7, 1), now=math.inf)
     state = first
     for _ in range(3):
         state, _ = run(state, gone, told.LockBusy(2), told.Tick(), told.LockBusy(2), back, now=math.inf)

@@ -203,7 +203,7 @@ def test_any_body_is_a_document_or_an_error(body: bytes) -> None:
 
 
 def test_another_protocol_is_refused_by_name() -> None:
-    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is not ours, 1\.1"):
+    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is not ours, 1\.2"):
         Assembler().feed(struct.pack("<4sBBHHI", b"o2gm", 9, 0, 0, 1, 1) + b"{}")
     with pytest.raises(BadEnvelope, match="magic"):
         Assembler().feed(struct.pack("<4sBBHHI", b"http", 1, 0, 0, 1, 1) + b"{}")
