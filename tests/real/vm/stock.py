@@ -266,6 +266,8 @@ class StockCluster(Cluster):
             script = """
                 chmod +x /run/fence; mkdir -p /etc/dlm /run/dlm_controld; ln -sfn /out/log /var/log/dlm_controld
                 printf 'enable_startup_fencing=0\\nfence_all /run/fence\\n' >/etc/dlm/dlm.conf
+                # The kernel keeps our port, and dlm_controld sets none.
+                cd /sys/kernel/config/dlm; mkdir -p cluster; echo 21064 >cluster/tcp_port
             """
             self.run(number, script).worked()
             self.begin(number, "dlm_controld --foreground", "dlm_controld")
