@@ -265,7 +265,7 @@ class StockCluster(Cluster):
             self._put(number, "/run/fence", _THEIR_FENCE)
             script = """
                 chmod +x /run/fence; mkdir -p /etc/dlm /run/dlm_controld; ln -sfn /out/log /var/log/dlm_controld
-                printf 'enable_startup_fencing=0\\nfence_all /run/fence\\n' >/etc/dlm/dlm.conf
+                printf 'enable_startup_fencing=0\\npost_join_delay=0\\nfence_all /run/fence\\n' >/etc/dlm/dlm.conf
                 # The kernel keeps our port, and dlm_controld sets none.
                 cd /sys/kernel/config/dlm; mkdir -p cluster; echo 21064 >cluster/tcp_port
             """
