@@ -225,6 +225,7 @@ def test_lvm_comes_and_goes_in_order_and_lvmlockd_adopts_its_locks(pair: Pair) -
             run(node, f"kill -9 {first}")
             ready(node, first, unit="lvmlockd")
             node.until(f"vgchange --addtag {node.name} vg", 120)
+            assert "LK LV sh" in run(node, "lvmlockctl --info")
     with unharmed(n1):
         in_order(n2.shut_down(how="reboot"), "writer", MOUNT, "ocfs2-lvm", "lvmlocks", "lvmlockd", OCFS2, "corosync")
         n2.boot()
