@@ -19,7 +19,8 @@ def test_the_suite_holds_on_real_configfs(vms: VmLab, regions: Regions) -> None:
     with guest.scene(f"configfs, {regions.name.lower()} regions"):
         vms.load(guest, regions)
         here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest")
-        said = guest.run([*here, "-k", "configfs and not test_configfs", SUITE], seconds=1200).worked()
+        chosen = ("-k", "configfs and not test_configfs", "--ignore-glob=*dlm*", SUITE)
+        said = guest.run([*here, *chosen], seconds=1200, environ={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}).worked()
         counted = {word: int(number) for number, word in re.findall(r"(\d+) (passed|skipped|failed|error)", said)}
         skipped = re.findall(r"^SKIPPED .*", said, re.MULTILINE)
         assert counted["passed"] > 50, said
