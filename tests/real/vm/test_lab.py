@@ -79,6 +79,11 @@ def test_a_killed_lab_leaves_no_guest_and_no_file(vms: VmLab, tmp_path: Path) ->
     until("its files are gone", lambda: not any(tmp_path.iterdir()), PATIENCE)
 
 
+def test_whoever_gets_a_used_guest_finds_its_network_whole(vms):
+    vms.guest().run("modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").worked()
+    assert "netem" not in vms.guest().run("tc qdisc show dev eth0").worked()
+
+
 def test_commands_come_back_with_code_and_output_and_end_in_time(vms: VmLab) -> None:
     guest = vms.guest()
     with guest.scene("commands"):
