@@ -13,6 +13,7 @@ from libo2cb.kernel.limits import LAST_NODE
 from ocfs2_controld import evictions, locks
 from ocfs2_controld.actions import CallKernel, Evict, Exit, LeaveChannel, Reset
 from ocfs2_controld.change import RUNS_ON, in_doubt, reconcile
+from ocfs2_controld.dlm import echo
 from ocfs2_controld.events import Call, Garbled, Heard
 from ocfs2_controld.explain import named
 from ocfs2_controld.state import Eviction, Present, State, Step, Usage
@@ -29,7 +30,9 @@ from protocol.group import (
     Inside,
     Phase,
     Refuse,
+    Started,
     Statement,
+    Stopped,
     View,
     ViewMember,
     Withdraw,
@@ -433,6 +436,8 @@ def _tagged(s: Step, sender: ViewMember, change: str | None, word: TaggedWord) -
         return
     after = apply(table, channel.ring, present.life, word)
     if after is table:
+        if s.state.settings.dlm and isinstance(word, Stopped | Started):
+            echo.heard(s, present.life, word)
         fs = getattr(word, "fs", None)
         s.dirty.update(() if fs is None else (fs,))
         return

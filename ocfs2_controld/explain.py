@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from libo2cb.wording import shown
-from ocfs2_controld.dlm import forgetting
+from ocfs2_controld.dlm import echo, forgetting
 from ocfs2_controld.state import FencePhase, FencingKind, State, Usage
 from protocol.frozen import frozen
 from protocol.group import NOBODY, Group, Phase
@@ -244,6 +244,8 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
         ask = "; the status there says what they wait for" if state.settings.dlm else ""
         return f"the nodes' locks on {names(state, holders)}{ask}"
+    if silent := echo.owing(state, fs):
+        return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
     return f"START of {title(state, fs)} on {names(state, owing)}" if owing else ""
 
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from libo2cb.engine.advice import for_quorum
+from ocfs2_controld.dlm import echo
 from ocfs2_controld.dlm.forgetting import unforgotten
 from ocfs2_controld.explain import named, unfenced, unheard
 from ocfs2_controld.state import FencePhase, FencingKind, State
@@ -64,6 +65,8 @@ def for_group(state: State, fs: str, now: float) -> str:
         return AS_SAID
     if do := next(filter(None, (_elsewhere(state, x) for x in sorted(local.needs))), ""):
         return do
+    if echo.owing(state, fs):
+        return "look at the status there, and restart an ocfs2_controld that hangs"
     return for_refusal(state, fs)
 
 

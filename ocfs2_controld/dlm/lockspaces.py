@@ -19,7 +19,7 @@ from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld import calls, remedies
 from ocfs2_controld.actions import CallKernel
 from ocfs2_controld.channel import halt
-from ocfs2_controld.dlm import forgetting
+from ocfs2_controld.dlm import echo, forgetting
 from ocfs2_controld.dlm.state import NEW, RefusedJoin, SinceStart, WaitingJoin
 from ocfs2_controld.events import Call, KernelDone
 from ocfs2_controld.explain import fence_wait, unfenced, why_mount_waits
@@ -27,8 +27,8 @@ from ocfs2_controld.room import no_room
 from ocfs2_controld.state import FencingKind, State, Step, Usage
 from ocfs2_controld.usage import become
 from protocol.framing import BadMessage
-from protocol.frozen import FrozenMap, replace
-from protocol.group import Leave, Stopped, Withdraw
+from protocol.frozen import FrozenMap
+from protocol.group import Leave, Withdraw
 from protocol.ordering import check_lockspace
 
 MOST_REFUSED: Final = 16
@@ -86,7 +86,8 @@ def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | 
     if owed and state.settings.fencing is FencingKind.MANUAL:
         return EAGAIN, fence_wait(state, owed[0], now)
     if join.deadline <= now:
-        return ETIMEDOUT, f"gave up after {state.settings.join_seconds:.0f} s: {why_mount_waits(state, join.fs, now)}"
+        after = "" if echo.owing(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
+        return ETIMEDOUT, f"gave up{after}: {why_mount_waits(state, join.fs, now)}"
     return None
 
 
@@ -115,27 +116,10 @@ def takes_part(state: State, fs: str) -> bool:
 
 def start(s: Step, fs: str) -> None:
     """START, with all members linked and stopped."""
-    if _awaits_echo(s, fs):
+    if echo.awaited(s, fs):
         return
     if not forgetting.unforgotten(s.state, fs):
         calls.ask_kernel(s, fs, Call.START)
-
-
-def _awaits_echo(s: Step, fs: str) -> bool:
-    """Rule `echo`: before its first START a joiner says one more word, which changes nothing, and waits to hear it.
-
-    C is the first to mount F, and reads its own word that makes it a member. It is cut off, and A and B never get that
-    word: they would mount F without a fence while C writes. A later word comes back to C only after the engine's token
-    has been with them. Where all nodes are members, the kernel itself waits for each.
-    """
-    state, local, g = s.state, s.state.local(fs), s.state.group(fs)
-    if local.usage is not Usage.JOINING or state.engine.members <= {x.node for x in g.members}:
-        return False
-    word = Stopped(fs, g.start)
-    if local.space.echoed != g.start:
-        s.quietly(fs).space = replace(local.space, echoed=g.start)
-        s.say(word)
-    return word in state.said
 
 
 def kernel_done(s: Step, event: KernelDone) -> None:

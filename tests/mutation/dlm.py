@@ -3,6 +3,7 @@
 from tests.mutation.edit import Mutation
 
 ADMISSION = "ocfs2_controld/dlm/admission.py"
+ECHO = "ocfs2_controld/dlm/echo.py"
 FORGETTING = "ocfs2_controld/dlm/forgetting.py"
 LOCKSPACES = "ocfs2_controld/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/dlm/presence.py"
@@ -335,9 +336,30 @@ OF_DLM = (
     Mutation(
         "a-joiner-believes-its-last-word",
         "law 11, rule echo",
-        LOCKSPACES,
-        "    return word in state.said\n",
-        "    return False\n",
+        ECHO,
+        "    return question in state.said or ",
+        "    return ",
+    ),
+    Mutation(
+        "a-joiner-believes-its-own-words",
+        "law 11, rule echo",
+        ECHO,
+        "    return question in state.said or bool(owing(state, fs))",
+        "    return question in state.said",
+    ),
+    Mutation(
+        "a-joiner-asks-once",
+        "law 11, rule echo",
+        ECHO,
+        "if local.space.echo is None or replace(local.space.echo, by=frozenset()) != echo:",
+        "if local.space.echo is None:",
+    ),
+    Mutation(
+        "a-joiner-is-expelled-for-a-missing-echo",
+        "law 11, rule echo",
+        ECHO,
+        "min(state.join.deadline, s.now + state.settings.grace_seconds / 2)",
+        "state.join.deadline",
     ),
     Mutation(
         "who-has-to-reset-is-off",

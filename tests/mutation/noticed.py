@@ -148,7 +148,10 @@ NOTICED: dict[str, str] = {
     "only-a-table-knows-of-a-loss": "transcript dlm/rule_inherited",
     "a-fellow-is-to-be-forgotten": "transcript dlm/rule_settled",
     "who-is-fenced-and-back-has-left": "transcript dlm/rule_replay",
-    "a-joiner-believes-its-last-word": "transcript dlm/rule_echo",
+    "a-joiner-believes-its-last-word": "transcript dlm/rule_echo_own",
+    "a-joiner-believes-its-own-words": "transcript dlm/rule_echo",
+    "a-joiner-asks-once": "transcript dlm/rule_echo_again",
+    "a-joiner-is-expelled-for-a-missing-echo": "transcript dlm/rule_echo_late",
     "who-has-to-reset-is-off": "transcript dlm/rule_doomed",
     "the-unseen-are-reset": "transcript dlm/rule_unseen",
 }
