@@ -86,7 +86,9 @@ class Judged(Lawful):
         super().start_ocfs2(number)
 
     def kill_ocfs2(self, number: int) -> None:
-        if str(self.life(number)) not in self.given_up:
+        state = self.nodes[number].ocfs2
+        expelled = state is not None and "expelled" in (state.reset or "")  # it has had its grace time
+        if str(self.life(number)) not in self.given_up and not expelled:
             self.fallen[self.life(number)] = (self.now, self.engine.engines[number].ring)
         self._untaken.pop(number, None)
         super().kill_ocfs2(number)
