@@ -53,7 +53,7 @@ def settle(s: Step, fs: str) -> None:
 def _settle_alone(s: Step, fs: str) -> None:
     """Between changes nothing is said; what concerns this node alone goes on."""
     local = s.state.local(fs)
-    if local.usage is Usage.IDLE and not local.region and not local.calls and fs in s.state.locals:
+    if local.usage is Usage.IDLE and not (local.region or local.links or local.calls) and fs in s.state.locals:
         _forget(s, fs)
 
 

@@ -35,6 +35,11 @@ def test_a_joiner_whose_address_is_changed_is_not_linked_at_the_new_one() -> Non
     assert world.nodes[1].ocfs2.present[3].identity.address == "10.0.0.13"
 
 
+def test_a_link_of_a_refused_join_is_not_forgotten_between_two_changes():
+    """The kernel refuses the lockspace's id and makes the link; the daemon hears of both together with a new view."""
+    assert failure_of(DlmRun(4506)) is None
+
+
 @pytest.mark.long
 def test_no_seed_of_a_hundred_breaks_a_law() -> None:
     assert list(everywhere(10_000, 10_100, DlmRun)) == [], "python -m tests.simulation --driver dlm --seed N"
