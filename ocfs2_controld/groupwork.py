@@ -44,23 +44,19 @@ def settle(s: Step, fs: str) -> None:
     if state.reset is not None or state.ending is not None or not state.found:
         return
     if not state.complete:
-        _settle_alone(s, fs)
+        _forget_idle(s, fs)  # between changes nothing is said; this concerns this node alone
         return
     for rule in (_run_on, _finish, _drop, _wish, _answer, _watch, _need):
         rule(s, fs, state.local(fs), state.group(fs))
 
 
-def _settle_alone(s: Step, fs: str) -> None:
-    """Between changes nothing is said; what concerns this node alone goes on."""
+def _forget_idle(s: Step, fs: str) -> None:
+    """Forget a filesystem that nobody here wants, once the kernel has nothing of it."""
     local = s.state.local(fs)
     if local.usage is Usage.IDLE and not (local.region or local.links or local.calls) and fs in s.state.locals:
-        _forget(s, fs)
-
-
-def _forget(s: Step, fs: str) -> None:
-    s.state.locals = s.state.locals.without(fs)
-    s.dirty.discard(fs)
-    s.needs_changed = True
+        s.state.locals = s.state.locals.without(fs)
+        s.dirty.discard(fs)
+        s.needs_changed = True
 
 
 def _run_on(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -114,8 +110,7 @@ def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
     if local.usage is Usage.LEAVING and not local.calls:
         s.do(log(Event.LEFT, fs=fs, life=str(me)))
         happen(s, Happening.LEFT, fs)
-    if s.state.local(fs).usage is Usage.IDLE and not local.calls and fs in s.state.locals:
-        _forget(s, fs)
+    _forget_idle(s, fs)
 
 
 def _wish(s: Step, fs: str, local: Local, g: Group) -> None:
