@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NoReturn
 
-from libo2cb.config_problems import ConfigError, Problem
-from libo2cb.config_text import decode, plain
+from libo2cb.config.problems import ConfigError, Problem
+from libo2cb.config.text import decode, plain
 from libo2cb.engine.corosync.addresses import is_ipv4
 from libo2cb.kernel.limits import LAST_PORT, bad_cluster_name
 from libo2cb.wording import shown

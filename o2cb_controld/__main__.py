@@ -20,8 +20,8 @@ with lean():
     from libo2cb.errors import O2cbError
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.processes import set_program_name
-    from o2cb_controld.daemon import Daemon, Ports
-    from o2cb_controld.hands import Hands
+    from o2cb_controld.runtime.daemon import Daemon, Ports
+    from o2cb_controld.runtime.kernel import Hands
 
 NAME: Final = "o2cb_controld"
 

@@ -44,11 +44,11 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel.port import StandingNode
 from libo2cb.wording import errno_words
-from o2cb_controld import lives
 from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, Say, TryLock, Unlock
+from o2cb_controld.drivers import dlm
 from o2cb_controld.events import Answer, CallFailed, LinksListed, LockBusy, LockTaken, Made, Removed
-from o2cb_controld.reasons import of_cause, what, why
 from o2cb_controld.state import AT_REST, IN_FLIGHT, KEPT_BACK, Cause, Node, Pin, State, Step
+from o2cb_controld.status.reasons import of_cause, what, why
 from o2cb_controld.topology import ORPHANS, Held, Make, Need, Nothing, Remove
 from protocol.ordering import Waiting
 
@@ -95,7 +95,7 @@ def bar(s: Step, number: int, *_: object) -> None:
 
 def lock(s: Step, number: int, *_: object) -> None:
     """Try for the exclusive lock."""
-    lives.looking(s, number)
+    dlm.looking(s, number)
     s.slot(number).phase = Node.LOCKING
     s.do(TryLock(number))
 
@@ -151,7 +151,7 @@ def change(s: Step, number: int, *_: object) -> None:
         slot.phase = Node.REMOVING
         s.do(RemoveNode(number, need.name))
     elif isinstance(need, Make):
-        lives.making(s, number)
+        dlm.making(s, number)
         slot.phase = Node.MAKING
         s.do(MakeNode(need.identity, local=number == s.state.engine.local))
 
@@ -159,7 +159,7 @@ def change(s: Step, number: int, *_: object) -> None:
 def refused(s: Step, number: int, _: Cue, cause: Cause) -> None:
     """The kernel said no. That is an answer: look again later, with growing pauses."""
     slot = s.slot(number)
-    lives.refused(s, number)
+    dlm.refused(s, number)
     _unlock(s, number)
     if cause != slot.cause:
         name, words = _name(s.state, number), errno_words(cause.errno)
@@ -300,7 +300,7 @@ def answered(s: Step, answer: Answer) -> None:
             unknown = StandingNode(name, number, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
             gone = next((x for x in s.state.standing if x.name == name), unknown)
             s.state.standing = tuple(x for x in s.state.standing if x.name != name)
-            lives.removed(s, number)
+            dlm.removed(s, number)
             called = s.state.called(name)
             s.do(log(Event.NODE_REMOVED, number=gone.number, name=called, address=gone.address, port=gone.port))
             tell(s, number, Cue.REMOVED)
@@ -314,7 +314,7 @@ def answered(s: Step, answer: Answer) -> None:
 
 def _listed(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> None:
     """The regions in which a node is linked, or beats."""
-    if not regions and lives.keeps_local(s.state, number):
+    if not regions and dlm.keeps_local(s.state, number):
         tell(s, number, Cue.LINKED, Cause(Pin.MONITOR))
         return
     classic = s.state.driver == "classic"

@@ -19,7 +19,7 @@ from libo2cb.kernel.limits import ANYWHERE, REMEDIES, Remedies
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld.actions import Action
-from o2cb_controld.lives import Lives
+from o2cb_controld.drivers.dlm import Lives
 from o2cb_controld.topology import Difference, Need, difference
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import NodeIdentity, Ring

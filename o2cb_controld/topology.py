@@ -11,7 +11,7 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import ANYWHERE, Remedies, check_identity
 from libo2cb.kernel.port import StandingNode
-from o2cb_controld.lives import Lives
+from o2cb_controld.drivers.dlm import Lives
 from protocol.frozen import frozen, replace
 from protocol.identity import NodeIdentity
 

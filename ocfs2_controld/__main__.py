@@ -25,14 +25,14 @@ with lean():
     from libo2cb.kernel.links import LinksProbe
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.processes import set_program_name
-    from ocfs2_controld.daemon import Daemon
-    from ocfs2_controld.devices import volumes_of
-    from ocfs2_controld.dlm.hands import DlmHands
-    from ocfs2_controld.dlm.presence import Presence
-    from ocfs2_controld.events import Event
-    from ocfs2_controld.hands import Hands
-    from ocfs2_controld.ports import Ports
-    from ocfs2_controld.sides import Side
+    from ocfs2_controld.core.events import Event
+    from ocfs2_controld.core.plugin import Side
+    from ocfs2_controld.drivers.dlm.kernel import DlmHands
+    from ocfs2_controld.drivers.dlm.monitor import Presence
+    from ocfs2_controld.drivers.links.kernel import Hands
+    from ocfs2_controld.runtime.daemon import Daemon
+    from ocfs2_controld.runtime.mount_table import volumes_of
+    from ocfs2_controld.runtime.ports import Ports
 
 NAME: Final = "ocfs2_controld"
 NOT_NEEDED: Final = 3
@@ -110,8 +110,8 @@ def _with_dlm(config: Config, ports: Ports, logger: Logger, claim: int) -> Ports
 def _sides(config: Config, ports: Ports, logger: Logger, tell: Callable[[Event], None]) -> Iterator[Side]:
     """Each is imported only where the configuration has a use for it."""
     if config.kernel.driver == "dlm":
-        from ocfs2_controld.dlm_tool.sides import for_dlm_users  # noqa: PLC0415
-        from ocfs2_controld.plocks.side import CHANNEL, PlockSide  # noqa: PLC0415
+        from ocfs2_controld.plugins.plocks.plugin import CHANNEL, PlockSide  # noqa: PLC0415
+        from ocfs2_controld.plugins.registry import for_dlm_users  # noqa: PLC0415
 
         plocks = None
         if not choose.in_sandbox(config):  # which has no files to lock
@@ -119,11 +119,11 @@ def _sides(config: Config, ports: Ports, logger: Logger, tell: Callable[[Event],
             yield plocks
         yield from for_dlm_users(config, logger, tell=tell, evict=ports.membership.evict, plocks=plocks)
     if config.fencing.kind == "agents":
-        from ocfs2_controld.fence_watch import FenceWatch  # noqa: PLC0415
+        from ocfs2_controld.fence.monitor import FenceWatch  # noqa: PLC0415
 
         yield FenceWatch(config, logger.write)
     if has_witness(config):
-        from ocfs2_controld.witness import Witness  # noqa: PLC0415
+        from ocfs2_controld.plugins.peer_check import Witness  # noqa: PLC0415
 
         yield Witness(config)
 

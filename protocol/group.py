@@ -18,7 +18,7 @@ are left out when empty, and which 1.0 does not read. The other fields are alway
 that is right by its own rules.
 
 Version 1.2 has the same words and fields. It differs in what a change makes of a node that was taken for unseen, and
-turns out to be a member (ocfs2_controld/change.py).
+turns out to be a member (ocfs2_controld/group/reconcile.py).
 """
 
 import json

@@ -8,13 +8,13 @@ from typing import Any
 
 from libo2cb.daemon.machine import Table
 from o2cb_controld.changes import NODE
-from o2cb_controld.ending import ENDING
-from o2cb_controld.ledger import REQUEST
-from ocfs2_controld.fencing import FENCING
-from ocfs2_controld.sessions import SESSIONS
-from ocfs2_controld.state import FencePhase, Role, Usage
-from ocfs2_controld.table import PHASES
-from ocfs2_controld.usage import USAGE
+from o2cb_controld.lock_requests import REQUEST
+from o2cb_controld.shutdown import ENDING
+from ocfs2_controld.core.state import FencePhase, Role, Usage
+from ocfs2_controld.core.table import PHASES
+from ocfs2_controld.fence.coordinator import FENCING
+from ocfs2_controld.mount.clients import SESSIONS
+from ocfs2_controld.mount.requests import USAGE
 from protocol.group import Phase
 
 PREFACE = """\
@@ -92,7 +92,7 @@ RECONCILE = (
 CHAPTERS = (
     Chapter(
         "ocfs2_controld",
-        "ocfs2_controld/table.py",
+        "ocfs2_controld/core/table.py",
         PHASES,
         Phase.RECOVER,
         (*ADVANCE, *RECONCILE),
@@ -100,10 +100,10 @@ CHAPTERS = (
         " does to a group. After each word, and after each change of the membership, the group goes on by itself"
         " (`advance`) for as long as nobody owes an answer; a change of the membership (`reconcile`) comes before all.",
     ),
-    Chapter("ocfs2_controld", "ocfs2_controld/usage.py", USAGE, Usage.IDLE),
+    Chapter("ocfs2_controld", "ocfs2_controld/mount/requests.py", USAGE, Usage.IDLE),
     Chapter(
         "ocfs2_controld",
-        "ocfs2_controld/sessions.py",
+        "ocfs2_controld/mount/clients.py",
         SESSIONS,
         Role.FREE,
         (
@@ -115,7 +115,7 @@ CHAPTERS = (
     ),
     Chapter(
         "ocfs2_controld",
-        "ocfs2_controld/fencing.py",
+        "ocfs2_controld/fence/coordinator.py",
         FENCING,
         FencePhase.WAITING,
         tuple(Arrow(p, None, "NEEDLESS") for p in FencePhase if p is not FencePhase.RUNNING),
@@ -127,8 +127,8 @@ CHAPTERS = (
         next(iter(NODE.states)),
         note="ABSENT and RIGHT are both rest: which of the two it is, is what stands in the tree.",
     ),
-    Chapter("o2cb_controld", "o2cb_controld/ledger.py", REQUEST, next(iter(REQUEST.states))),
-    Chapter("o2cb_controld", "o2cb_controld/ending.py", ENDING, next(iter(ENDING.states))),
+    Chapter("o2cb_controld", "o2cb_controld/lock_requests.py", REQUEST, next(iter(REQUEST.states))),
+    Chapter("o2cb_controld", "o2cb_controld/shutdown.py", ENDING, next(iter(ENDING.states))),
 )
 
 

@@ -16,7 +16,7 @@ from typing import Final
 from urllib.parse import quote, quote_plus
 from xml.etree import ElementTree as ET
 
-from libo2cb.config_fencing import FenceDevice, option_name
+from libo2cb.config.fencing import FenceDevice, option_name
 from libo2cb.fence.running import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.secret_file import DeviceTrouble, read_secrets
 from libo2cb.wording import one_line

@@ -7,8 +7,8 @@ import stat
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.config_fencing import option_name
-from libo2cb.config_text import decode
+from libo2cb.config.fencing import option_name
+from libo2cb.config.text import decode
 
 MOST_BYTES: Final = 16 * 1024
 

@@ -6,7 +6,7 @@ from collections.abc import Hashable
 from typing import Final
 
 from libo2cb.config import Fencing
-from libo2cb.config_fencing import FenceDevice
+from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.secret_file import DeviceTrouble
 from libo2cb.status.schema import FenceTest, utc_text

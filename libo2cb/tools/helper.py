@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from libo2cb.client.report import Unanswered
-from libo2cb.config_problems import ConfigError
+from libo2cb.config.problems import ConfigError
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.verbose import everything_told
 from libo2cb.tools import common

@@ -9,7 +9,7 @@ import tomllib
 from pydantic import ValidationError
 
 from libo2cb.config import Config, ConfigError
-from libo2cb.config_text import decode, plain
+from libo2cb.config.text import decode, plain
 
 
 def without_mistakes(error: ConfigError) -> Config | None:

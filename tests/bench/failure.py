@@ -4,7 +4,7 @@ import statistics
 import time
 from typing import Any
 
-from ocfs2_controld.change import reconcile
+from ocfs2_controld.group.reconcile import reconcile
 from protocol.frozen import FrozenMap
 from protocol.group import (
     NO_START,

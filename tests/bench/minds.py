@@ -19,8 +19,8 @@ from typing import Any
 
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.sandbox import power
-from o2cb_controld import daemon as o2cb
-from ocfs2_controld import daemon as ocfs2
+from o2cb_controld.runtime import daemon as o2cb
+from ocfs2_controld.runtime import daemon as ocfs2
 from tests.bench import rounds, serving
 
 CYCLES = 10

@@ -16,12 +16,12 @@ from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.node_tree import O2cbTree
 from libo2cb.sandbox.engine.model import Cluster
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
-from o2cb_controld import daemon as o2cb
-from o2cb_controld.hands import Hands as O2cbHands
-from ocfs2_controld import daemon as ocfs2
-from ocfs2_controld.devices import SandboxVolumes
-from ocfs2_controld.hands import Hands
-from ocfs2_controld.ports import Ports
+from o2cb_controld.runtime import daemon as o2cb
+from o2cb_controld.runtime.kernel import Hands as O2cbHands
+from ocfs2_controld.drivers.links.kernel import Hands
+from ocfs2_controld.runtime import daemon as ocfs2
+from ocfs2_controld.runtime.mount_table import SandboxVolumes
+from ocfs2_controld.runtime.ports import Ports
 from tests.bench.inside import CLUSTER, Channel, Engine, Kernel, Membership
 
 O2CB, OCFS2 = "o2cb_controld", "ocfs2_controld"

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, field
 
-from ocfs2_controld import actions as do
-from ocfs2_controld import events as told
-from ocfs2_controld.questions import NoList, listing
-from ocfs2_controld.state import FencingKind, Local, State, Usage
+from ocfs2_controld.core import actions as do
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core.state import FencingKind, Local, State, Usage
+from ocfs2_controld.runtime.queries import NoList, listing
 from protocol.client import ClientMessage, ListClusters, ListFs, ListMounts, Mount, MountResult, Unmount
 from tests.cluster.world import CLUSTER, SimNode, World, uuid
 

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from libo2cb.engine.port import ChannelMembers, EngineDown, Members, Reason
 from libo2cb.events import Event, Log
-from o2cb_controld.mind import SETTLED
+from o2cb_controld.controller import SETTLED
 from o2cb_controld.state import Ending
-from ocfs2_controld import events as told
-from ocfs2_controld.change import RUNS_ON
-from ocfs2_controld.waits import waits
+from ocfs2_controld.core import events as told
+from ocfs2_controld.group.reconcile import RUNS_ON
+from ocfs2_controld.status.waits import waits
 from protocol.group import StartName
 from protocol.identity import Life
 from tests.cluster.lawful import Broken, Lawful

@@ -11,8 +11,8 @@ from typing import Any
 
 from libo2cb.events import Event, Log
 from o2cb_controld import actions as o2do
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld.events import Call
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.events import Call
 from protocol.group import NO_START, StartName
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 from tests.cluster.world import SimNode, World, uuid

@@ -6,8 +6,8 @@ from errno import errorcode as errno_names
 from libo2cb.events import Log
 from o2cb_controld import actions as o2do
 from o2cb_controld import events as o2ev
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld import events as ocev
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core import events as ocev
 from protocol import ordering
 from protocol.group import encode
 from protocol.identity import NodeIdentity

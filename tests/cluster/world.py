@@ -7,8 +7,8 @@ seeded scheduler and a search can all drive the same world.
 from libo2cb.engine.port import ChannelDown, ChannelMembers, ChannelRing, Delivered, Members
 from libo2cb.sandbox.engine.model import Key, State, Stream
 from o2cb_controld import events as o2ev
-from ocfs2_controld import events as ocev
-from ocfs2_controld import mind as ocmind
+from ocfs2_controld import controller as ocmind
+from ocfs2_controld.core import events as ocev
 from protocol import ordering
 from protocol.group import Assembler, BadEnvelope, Envelope, ViewMember
 from tests.cluster.machines import CLUSTER, KEPT, O2CB, OCFS2, PORT, Choice, Client, SimNode, uuid

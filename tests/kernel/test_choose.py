@@ -12,7 +12,7 @@ from libo2cb.kernel import configfs
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import boot
-from ocfs2_controld.devices import KernelVolumes, SandboxVolumes, volumes_of
+from ocfs2_controld.runtime.mount_table import KernelVolumes, SandboxVolumes, volumes_of
 
 ENGINES = {
     "corosync": '[engine]\nkind = "corosync"\n',

@@ -16,7 +16,7 @@ from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
-from o2cb_controld.hands import Hands
+from o2cb_controld.runtime.kernel import Hands
 from protocol.identity import NodeIdentity
 
 F, G = "F" * 32, "A" * 32

@@ -10,7 +10,7 @@ from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.links import PROBE, WHY_NOT, LinksProbe, takes_links
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_fault, set_fault
-from ocfs2_controld.hands import Hands
+from ocfs2_controld.drivers.links.kernel import Hands
 from protocol.frozen import FrozenMap
 from tests.kernel.conftest import CLUSTER, Lab
 

@@ -3,23 +3,23 @@
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 
-GROUPWORK = "ocfs2_controld/groupwork.py"
-CHANNEL = "ocfs2_controld/channel.py"
+GROUPWORK = "ocfs2_controld/group/phases.py"
+CHANNEL = "ocfs2_controld/group/channel.py"
 HANDSHAKE = "protocol/handshake.py"
-CHANGE = "ocfs2_controld/change.py"
-TABLE = "ocfs2_controld/table.py"
-MIND = "ocfs2_controld/mind.py"
-LOCKS = "ocfs2_controld/locks.py"
-USAGE = "ocfs2_controld/usage.py"
-SESSIONS = "ocfs2_controld/sessions.py"
-FENCING = "ocfs2_controld/fencing.py"
-EXPLAIN = "ocfs2_controld/explain.py"
-EVICTIONS = "ocfs2_controld/evictions.py"
+CHANGE = "ocfs2_controld/group/reconcile.py"
+TABLE = "ocfs2_controld/core/table.py"
+MIND = "ocfs2_controld/controller.py"
+LOCKS = "ocfs2_controld/group/node_locks.py"
+USAGE = "ocfs2_controld/mount/requests.py"
+SESSIONS = "ocfs2_controld/mount/clients.py"
+FENCING = "ocfs2_controld/fence/coordinator.py"
+EXPLAIN = "ocfs2_controld/status/reasons.py"
+EVICTIONS = "ocfs2_controld/core/votes.py"
 NODES = "o2cb_controld/changes.py"
-LEDGER = "o2cb_controld/ledger.py"
-ENDING = "o2cb_controld/ending.py"
-REASONS = "o2cb_controld/reasons.py"
-O2MIND = "o2cb_controld/mind.py"
+LEDGER = "o2cb_controld/lock_requests.py"
+ENDING = "o2cb_controld/shutdown.py"
+REASONS = "o2cb_controld/status/reasons.py"
+O2MIND = "o2cb_controld/controller.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
 
@@ -190,8 +190,8 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "no-hint",
         "law 3",
-        "ocfs2_controld/calls.py",
-        "            locks.hint(s, number)\n            s.needs_changed = True",
+        "ocfs2_controld/group/kernel_calls.py",
+        "            node_locks.hint(s, number)\n            s.needs_changed = True",
         "            s.needs_changed = True",
     ),
     _m(
@@ -239,7 +239,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "quorum-of-another-ring",
         "rule ring",
-        "ocfs2_controld/state.py",
+        "ocfs2_controld/core/state.py",
         "return self.engine.up and self.engine.quorate and self.engine.ring == self.channel.ring is not None",
         "return self.engine.up and self.engine.quorate",
     ),
@@ -563,7 +563,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "everybody-fences",
         "law 11",
-        "ocfs2_controld/state.py",
+        "ocfs2_controld/core/state.py",
         "return self.complete and self.good and self.actor == self.engine.local",
         "return self.complete",
     ),

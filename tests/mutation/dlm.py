@@ -2,16 +2,16 @@
 
 from tests.mutation.edit import Mutation
 
-ADMISSION = "ocfs2_controld/dlm/admission.py"
-ECHO = "ocfs2_controld/dlm/echo.py"
-FORGETTING = "ocfs2_controld/dlm/forgetting.py"
-LOCKSPACES = "ocfs2_controld/dlm/lockspaces.py"
-PRESENCE = "ocfs2_controld/dlm/presence.py"
-CHANGE = "ocfs2_controld/change.py"
-CHANNEL = "ocfs2_controld/channel.py"
-GROUPWORK = "ocfs2_controld/groupwork.py"
-LOCKS = "ocfs2_controld/locks.py"
-LIVES = "o2cb_controld/lives.py"
+ADMISSION = "ocfs2_controld/drivers/dlm/admission.py"
+ECHO = "ocfs2_controld/drivers/dlm/echo.py"
+FORGETTING = "ocfs2_controld/drivers/dlm/recovery.py"
+LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
+PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
+CHANGE = "ocfs2_controld/group/reconcile.py"
+CHANNEL = "ocfs2_controld/group/channel.py"
+GROUPWORK = "ocfs2_controld/group/phases.py"
+LOCKS = "ocfs2_controld/group/node_locks.py"
+LIVES = "o2cb_controld/drivers/dlm.py"
 NODES = "o2cb_controld/changes.py"
 TOPOLOGY = "o2cb_controld/topology.py"
 
@@ -118,7 +118,7 @@ OF_DLM = (
         "start-on-the-old-entry",
         "law 19, rule forget",
         LOCKSPACES,
-        "if not forgetting.unforgotten(s.state, fs):",
+        "if not recovery.unforgotten(s.state, fs):",
         "if True:",
     ),
     Mutation(
@@ -154,7 +154,7 @@ OF_DLM = (
         "the-next-life-joins-at-once",
         "law 4, rule barrier",
         GROUPWORK,
-        "if not (state.settings.dlm and forgetting.bars(state, p.life))",
+        "if not (state.settings.dlm and recovery.bars(state, p.life))",
         "if True",
     ),
     Mutation(

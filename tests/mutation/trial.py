@@ -22,12 +22,12 @@ from tests.transcripts import cluster_world, ordering_world
 FINE = "nothing"
 HERE = Path(__file__).parents[2]
 UNITS = (
-    "o2cb_controld/test_ledger",
+    "o2cb_controld/test_lock_requests",
     "o2cb_controld/test_topology",
-    "ocfs2_controld/test_clients",
-    "ocfs2_controld/test_usage",
-    "ocfs2_controld/test_mind",
-    "ocfs2_controld/test_channel",
+    "ocfs2_controld/runtime/test_client_server",
+    "ocfs2_controld/mount/test_requests",
+    "ocfs2_controld/test_controller",
+    "ocfs2_controld/group/test_channel",
     "test_ancestor_bugs",
 )
 """Unit tests of the minds that take a second or two each."""

@@ -3,7 +3,7 @@
 import errno
 from dataclasses import dataclass, field
 
-from ocfs2_controld.plocks.records import ASKED, CANCEL, CLOSE, GET, LOCK, RECORD, UNLOCK, VERSION
+from ocfs2_controld.plugins.plocks.records import ASKED, CANCEL, CLOSE, GET, LOCK, RECORD, UNLOCK, VERSION
 from protocol.plocks import LAST_BYTE
 
 FSID = 7

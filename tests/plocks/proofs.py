@@ -9,7 +9,7 @@ from functools import partial
 from graphlib import TopologicalSorter
 from unittest.mock import patch
 
-from ocfs2_controld.plocks import held, mind
+from ocfs2_controld.plugins.plocks import held, manager
 from tests.plocks.world import TROUBLE, LockWorld
 
 _SERIAL = re.compile(rb"\x8a\x07.{5}NS", re.DOTALL)
@@ -52,7 +52,10 @@ def simulate(seed):
     trouble = {name: chance.choice((0, 0, 1, 4)) for name in TROUBLE}
     world = LockWorld(*programs, outside=chance.choice(((), (), (1,))), **trouble)
     paces, story = {}, []
-    with patch.object(mind, "IDLE_FILES", chance.choice((0, 9))), patch.object(held, "FEW", chance.choice((0, 1, 9))):
+    with (
+        patch.object(manager, "IDLE_FILES", chance.choice((0, 9))),
+        patch.object(held, "FEW", chance.choice((0, 1, 9))),
+    ):
         while moves := world.moves():
             for move in moves:
                 if move[:2] not in paces:

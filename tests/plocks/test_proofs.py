@@ -6,10 +6,10 @@ import textwrap
 
 import pytest
 
-from ocfs2_controld.plocks.book import LockBook
-from ocfs2_controld.plocks.file import LockedFile
-from ocfs2_controld.plocks.mind import LockMind
-from ocfs2_controld.plocks.peers import LockPeers
+from ocfs2_controld.plugins.plocks.file import LockedFile
+from ocfs2_controld.plugins.plocks.manager import LockMind
+from ocfs2_controld.plugins.plocks.peers import LockPeers
+from ocfs2_controld.plugins.plocks.table import LockBook
 from tests.plocks.proofs import SHORT, search, simulate
 
 BREAKS = {

@@ -9,10 +9,10 @@ from collections import Counter
 from itertools import permutations
 
 from libo2cb.engine.port import ChannelMember, ChannelMembers, Reason
-from ocfs2_controld.plocks.book import LockBook, Noted
-from ocfs2_controld.plocks.file import TURN
-from ocfs2_controld.plocks.mind import LockMind
-from ocfs2_controld.plocks.records import CLOSE
+from ocfs2_controld.plugins.plocks.file import TURN
+from ocfs2_controld.plugins.plocks.manager import LockMind
+from ocfs2_controld.plugins.plocks.records import CLOSE
+from ocfs2_controld.plugins.plocks.table import LockBook, Noted
 from protocol.plocks import LockWord, Verb, decode, encode
 from tests.plocks.kernel import FSID, PlockKernel
 

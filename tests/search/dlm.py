@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld.events import Call, Tick
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.events import Call, Tick
 from protocol import ordering
 from protocol.identity import NodeIdentity
 from tests.cluster.dlm.lawful import DlmLawful

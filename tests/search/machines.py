@@ -19,13 +19,13 @@ from libo2cb.engine.port import ChannelMembers, ChannelRing, Delivered
 from libo2cb.events import Log
 from libo2cb.sandbox.engine.model import Key, ModelError, Stream
 from o2cb_controld import actions as o2do
+from o2cb_controld import controller as o2mind
 from o2cb_controld import events as o2ev
-from o2cb_controld import mind as o2mind
 from o2cb_controld.state import State as O2State
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld import events as ocev
-from ocfs2_controld import mind as ocmind
-from ocfs2_controld.state import State as OcState
+from ocfs2_controld import controller as ocmind
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core import events as ocev
+from ocfs2_controld.core.state import State as OcState
 from protocol import ordering
 from protocol.group import Envelope, Expel, Statement, View, ViewMember
 from protocol.identity import NodeIdentity

@@ -12,7 +12,7 @@ from typing import Any
 
 from libo2cb.engine.port import Delivered
 from libo2cb.sandbox.engine.model import Port
-from ocfs2_controld.state import State as OcState
+from ocfs2_controld.core.state import State as OcState
 from tests.cluster.world import Client, SimNode
 from tests.search.canon import IGNORED, Canon, Part, Piece
 from tests.search.words import living

@@ -7,8 +7,8 @@ import pytest
 
 from o2cb_controld import changes
 from o2cb_controld.state import Engine
-from ocfs2_controld import groupwork
-from ocfs2_controld.state import State
+from ocfs2_controld.core.state import State
+from ocfs2_controld.group import phases
 from protocol.group import Group, Phase
 from protocol.identity import Ring
 from tests.search.__main__ import main
@@ -78,20 +78,20 @@ def test_a_start_that_does_not_wait_for_fencing_is_found(monkeypatch: pytest.Mon
     def may_start(state: State, g: Group) -> bool:
         return state.good and (g.phase is Phase.START or not g.away)
 
-    monkeypatch.setattr(groupwork, "_may_start", may_start)
+    monkeypatch.setattr(phases, "_may_start", may_start)
     assert "law 11" in _first("group3-cut")
 
 
 @pytest.mark.slow
 def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    real = groupwork._may_start
+    real = phases._may_start
 
     def may_start(state: State, g: Group) -> bool:
         ring = state.channel.ring
         blind = replace(state, engine=replace(state.engine, up=True, quorate=True, ring=ring))
         return ring is not None and real(blind, g)
 
-    monkeypatch.setattr(groupwork, "_may_start", may_start)
+    monkeypatch.setattr(phases, "_may_start", may_start)
     assert "law 6" in _first("group3-cut-one-side")
 
 

@@ -8,12 +8,12 @@ from typing import Any
 
 from libo2cb.daemon.machine import Move, Table
 from o2cb_controld.changes import NODE
-from o2cb_controld.ending import ENDING
-from o2cb_controld.ledger import REQUEST
-from ocfs2_controld.fencing import FENCING
-from ocfs2_controld.sessions import SESSIONS
-from ocfs2_controld.table import PHASES
-from ocfs2_controld.usage import USAGE
+from o2cb_controld.lock_requests import REQUEST
+from o2cb_controld.shutdown import ENDING
+from ocfs2_controld.core.table import PHASES
+from ocfs2_controld.fence.coordinator import FENCING
+from ocfs2_controld.mount.clients import SESSIONS
+from ocfs2_controld.mount.requests import USAGE
 from protocol.group import Phase
 from tests.cluster.judged import Tally
 

@@ -2,8 +2,8 @@
 
 from errno import ENOMEM
 
-from ocfs2_controld.actions import CallKernel
-from ocfs2_controld.events import Call
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import Call
 from tests.cluster.dlm.judged import DlmJudged
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.judged import O2CB, OCFS2

@@ -9,7 +9,7 @@ from errno import EINVAL
 
 from libo2cb.sandbox.engine.model import State, Verdict
 from o2cb_controld import events as o2ev
-from ocfs2_controld import events as told
+from ocfs2_controld.core import events as told
 from protocol.client import ClientMessage, Fenced, Mount, Unmount
 from tests.cluster.judged import O2CB, OCFS2, Broken, Judged
 from tests.cluster.world import CLUSTER, Client, SimNode, uuid

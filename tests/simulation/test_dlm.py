@@ -3,8 +3,8 @@
 import pytest
 
 from o2cb_controld.actions import RemoveNode
-from ocfs2_controld.actions import CallKernel
-from ocfs2_controld.events import Call
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import Call
 from tests.cluster.judged import Broken
 from tests.cluster.world import uuid
 from tests.search.broken import break_minds

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from ocfs2_controld import channel
+from ocfs2_controld.group import channel
 from protocol.handshake import Version
 from tests.simulation.dlm import DlmRun
 from tests.simulation.nemesis import Run

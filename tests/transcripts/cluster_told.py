@@ -4,7 +4,7 @@ from collections import Counter
 from typing import Any, Final
 
 from libo2cb.events import Event, Log
-from ocfs2_controld.events import Event as MindEvent
+from ocfs2_controld.core.events import Event as MindEvent
 from protocol.group import GroupTable, Phase
 from tests.cluster.dlm.judged import DlmJudged
 from tests.cluster.judged import Broken, Judged

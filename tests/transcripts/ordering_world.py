@@ -43,7 +43,7 @@ from libo2cb.engine.port import (
 from libo2cb.events import Event, Log
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
-from o2cb_controld.mind import step
+from o2cb_controld.controller import step
 from o2cb_controld.state import State
 from protocol.identity import NodeIdentity, Ring
 from protocol.ordering import Locked, OrderingMessage

@@ -7,8 +7,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from o2cb_controld import actions as do
+from o2cb_controld import controller
 from o2cb_controld import events as told
-from o2cb_controld import mind
 from o2cb_controld.state import State
 from protocol.ordering import Queued
 from tests.cluster.kernel import Refusal
@@ -116,7 +116,7 @@ def test_no_walk_breaks_a_law_and_every_walk_comes_to_rest(lines: list[str]) -> 
 
 def test_a_mind_that_speaks_to_a_connection_it_knows_to_be_gone_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def talkative(state: State, now: float, event: told.MindEvent) -> tuple[State, Sequence[do.Action]]:
-        after, actions = mind.step(state, now, event)
+        after, actions = controller.step(state, now, event)
         return after, [*actions, do.Say(event.connection, Queued(1, ""))] if isinstance(event, told.Closed) else actions
 
     monkeypatch.setattr(ordering_world, "step", talkative)

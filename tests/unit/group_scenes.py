@@ -3,11 +3,11 @@
 from libo2cb.engine.port import ChannelDown
 from libo2cb.events import Log
 from libo2cb.status.setup import PLAIN, Setup
-from ocfs2_controld.state import FencingKind
+from ocfs2_controld.core.state import FencingKind
 from tests.cluster.dlm.world import DlmWorld
 from tests.cluster.machines import SimNode
 from tests.cluster.world import World
-from tests.unit.ocfs2_controld.test_report import cluster
+from tests.unit.ocfs2_controld.status.test_report import cluster
 
 
 class Heard(World):

@@ -13,11 +13,11 @@ from libo2cb.status.setup import Setup
 from libo2cb.status.verdict import Finding, findings
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
-from o2cb_controld import lives
-from o2cb_controld.mind import step
-from o2cb_controld.report import Facts as Seen
-from o2cb_controld.report import build
+from o2cb_controld.controller import step
+from o2cb_controld.drivers import dlm
 from o2cb_controld.state import State
+from o2cb_controld.status.report import Facts as Seen
+from o2cb_controld.status.report import build
 from protocol.identity import Ring
 
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
@@ -56,9 +56,7 @@ class Node:
 
     def __post_init__(self) -> None:
         fencing = "" if self.setup.driver == "classic" else "manual"
-        self.state = State(
-            self.setup.driver, 7777, fencing=fencing, setup=self.setup, lives=lives.of(self.setup.driver)
-        )
+        self.state = State(self.setup.driver, 7777, fencing=fencing, setup=self.setup, lives=dlm.of(self.setup.driver))
         self.now = 0.0
         self.logged: list[str] = []
         self.causes: list[str] = []  # of each line of the log

@@ -24,14 +24,14 @@ from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Members
 from libo2cb.errors import ServiceUnavailable
 from libo2cb.events import Event, Log
 from o2cb_controld import actions as o2do
+from o2cb_controld import controller as o2cb
 from o2cb_controld import events as o2told
-from o2cb_controld import mind as o2cb
 from o2cb_controld.state import State as O2State
-from ocfs2_controld import actions as do
-from ocfs2_controld import events as told
-from ocfs2_controld.clients import ClientEvent, Clients
-from ocfs2_controld.questions import Questions
-from ocfs2_controld.state import Usage
+from ocfs2_controld.core import actions as do
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core.state import Usage
+from ocfs2_controld.runtime.client_server import ClientEvent, Clients
+from ocfs2_controld.runtime.queries import Questions
 from protocol.client import ListClusters, Mount, Status, encode, parse, status
 from protocol.framing import RECORD, BadMessage
 from protocol.identity import NodeIdentity, Ring

@@ -27,14 +27,14 @@ from libo2cb.sandbox.engine.wire import MAX_LINE, MAX_PAYLOAD
 from libo2cb.sandbox.engine.wire import encode as line
 from libo2cb.sandbox.plan import Plan
 from o2cb_controld import events as o2told
-from o2cb_controld.mind import step as o2step
+from o2cb_controld.controller import step as o2step
 from o2cb_controld.state import Ending
-from ocfs2_controld import events as told
-from ocfs2_controld.holders import ProcessWatch
-from ocfs2_controld.neighbour import Neighbour
-from ocfs2_controld.questions import Sightings
-from ocfs2_controld.table import MOST_GROUPS
-from ocfs2_controld.voice import ChannelSaid, Voice
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core.table import MOST_GROUPS
+from ocfs2_controld.drivers.links.process_watch import ProcessWatch
+from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.queries import Sightings
+from ocfs2_controld.runtime.transport import ChannelSaid, Voice
 from protocol import client, ordering
 from protocol import group as words
 from protocol.frozen import FrozenMap
@@ -44,9 +44,9 @@ from tests.cluster.desk import Desk, F
 from tests.cluster.world import uuid
 from tests.engine.ears import PATIENCE, Ear
 from tests.engine.hubs import running_hub
-from tests.unit.o2cb_controld.test_daemon import Lab, Peer, play
-from tests.unit.o2cb_controld.test_ledger import settled
-from tests.unit.ocfs2_controld.test_daemon import DEADLINE, US, Granter
+from tests.unit.o2cb_controld.runtime.test_daemon import Lab, Peer, play
+from tests.unit.o2cb_controld.test_lock_requests import settled
+from tests.unit.ocfs2_controld.runtime.test_daemon import DEADLINE, US, Granter
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs" / "design.md"
@@ -66,10 +66,10 @@ def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
 @pytest.mark.parametrize(
     ("page", "words", "constant"),
     [
-        ("README.md", "A node can use {} filesystems", "ocfs2_controld.usage.MOST_FILESYSTEMS"),
-        ("README.md", "a cluster {},", "ocfs2_controld.table.MOST_GROUPS"),
-        ("README.md", "have {} holders", "ocfs2_controld.usage.MOST_SERVICES"),
-        ("docs/configuration.md", "last {} bytes of output", "ocfs2_controld.fence_command.KEPT_BYTES"),
+        ("README.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MOST_FILESYSTEMS"),
+        ("README.md", "a cluster {},", "ocfs2_controld.core.table.MOST_GROUPS"),
+        ("README.md", "have {} holders", "ocfs2_controld.mount.requests.MOST_SERVICES"),
+        ("docs/configuration.md", "last {} bytes of output", "ocfs2_controld.fence.methods.command.KEPT_BYTES"),
         ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MOST_NODES"),
         ("docs/dlm-users.md", "does not answer in {} s", "protocol.grow.SECONDS"),
     ],
@@ -84,7 +84,7 @@ def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, 
 
 
 def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.room.MOST_FILESYSTEMS", 2)
+    monkeypatch.setattr("ocfs2_controld.mount.limits.MOST_FILESYSTEMS", 2)
     desk = Desk()
     desk.used("ocfs2")
     assert desk.call().mount(fs="G") == []
@@ -97,7 +97,7 @@ def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.
 
 
 def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.room.MOST_GROUPS", 2)
+    monkeypatch.setattr("ocfs2_controld.mount.limits.MOST_GROUPS", 2)
     desk = Desk(2)
     for fs in "FG":
         desk.client(2, fs)
@@ -111,7 +111,7 @@ def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.Mon
 
 
 def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.room.MOST_SERVICES", 2)
+    monkeypatch.setattr("ocfs2_controld.mount.limits.MOST_SERVICES", 2)
     desk = Desk()
     desk.used("ocfs2", "by hand")
     (code, text) = desk.call().mount("by another hand")[0]
@@ -123,7 +123,7 @@ def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.Mon
 def test_counts_have_fixed_names() -> None:
     """A counter whose name came from outside would grow with what strangers send."""
     names: set[str] = set()
-    for path in (ROOT / "ocfs2_controld").glob("*.py"):
+    for path in (ROOT / "ocfs2_controld").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "s.count":
                 (argument,) = node.args
@@ -193,7 +193,7 @@ def test_a_hint_about_a_number_that_no_node_has_is_counted_and_not_kept(number: 
 
 
 def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.neighbour.MOST_CAME", 2)
+    monkeypatch.setattr("ocfs2_controld.runtime.ordering_client.MOST_CAME", 2)
 
     async def scene() -> None:
         heard: asyncio.Queue[told.Event] = asyncio.Queue()
@@ -218,8 +218,8 @@ def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: py
 
 
 def test_more_processes_than_descriptors_are_watched_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.holders.MOST_DESCRIPTORS", 1)
-    monkeypatch.setattr("ocfs2_controld.holders.POLL_SECONDS", 0.01)
+    monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.MOST_DESCRIPTORS", 1)
+    monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.POLL_SECONDS", 0.01)
 
     async def scene() -> None:
         ended: asyncio.Queue[told.ProcessEnded] = asyncio.Queue()
@@ -333,7 +333,7 @@ def test_half_an_envelope_goes_with_its_sender() -> None:
 
 
 def test_a_daemon_that_cannot_follow_leaves_the_channel(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.voice.MOST_EVENTS", 3)
+    monkeypatch.setattr("ocfs2_controld.runtime.transport.MOST_EVENTS", 3)
 
     async def scene() -> None:
         port, inbox = Fed(), list[ChannelSaid]()
@@ -392,7 +392,7 @@ def test_who_says_more_than_the_mind_can_take_is_told_and_closed(
     async def scene(lab: Lab, peer: Peer) -> None:
         other = Peer(lab.path)
         with monkeypatch.context() as patch:
-            patch.setattr("o2cb_controld.peers.MOST_EVENTS", 0)
+            patch.setattr("o2cb_controld.runtime.ordering_server.MOST_EVENTS", 0)
             await other.say(ordering.Unlocked(2))
             message, _ = await other.hear()
             assert message == client.Status(errno.EBUSY, "0 events wait here already; ask again later")

@@ -162,8 +162,9 @@ def test_the_fields_of_an_event_are_those_that_the_code_logs():
 
 def test_every_status_code_of_the_code_is_documented() -> None:
     used: set[str] = set()
-    answering = [path for path in (ROOT / "ocfs2_controld").glob("*.py") if path.name != "hands.py"]
-    for path in (*answering, ROOT / "o2cb_controld" / "ledger.py"):
+    daemon = (ROOT / "ocfs2_controld").rglob("*.py")
+    answering = [path for path in daemon if path.name != "kernel.py" and "plugins" not in path.parts]
+    for path in (*answering, ROOT / "o2cb_controld" / "lock_requests.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             match node:
                 case ast.ImportFrom("errno", names):

@@ -7,8 +7,8 @@ import pytest
 
 from libo2cb.events import Event, log
 from o2cb_controld import actions as o2do
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld.events import Call
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.events import Call
 from protocol.frozen import FrozenMap
 from protocol.identity import Life
 from tests.cluster.judged import Judged

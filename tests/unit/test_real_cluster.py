@@ -18,9 +18,9 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.schema import TreeNode
 from libo2cb.status.verdict import findings
 from o2cb_controld import events as told
-from o2cb_controld.mind import step
-from o2cb_controld.reasons import of_cause
+from o2cb_controld.controller import step
 from o2cb_controld.state import Cause, Pin, State
+from o2cb_controld.status.reasons import of_cause
 from o2cb_controld.topology import unfit
 from tests.unit import samples
 from tests.unit.test_docs import DOCS, ROOT, blocks, rows, section

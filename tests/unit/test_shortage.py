@@ -19,9 +19,9 @@ from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.sandbox.ask import HubAway, ask
 from libo2cb.sandbox.engine.ports import SandboxMembership
 from libo2cb.status.schema import O2cbReport
-from ocfs2_controld import neighbour as neighbour_module
-from ocfs2_controld.events import OrderingDown, OrderingSaid, OrderingUp
-from ocfs2_controld.neighbour import Neighbour
+from ocfs2_controld.core.events import OrderingDown, OrderingSaid, OrderingUp
+from ocfs2_controld.runtime import ordering_client as neighbour_module
+from ocfs2_controld.runtime.ordering_client import Neighbour
 from protocol import ordering
 from protocol.identity import NodeIdentity
 from tests.engine.ears import Ear

@@ -18,15 +18,12 @@ from libo2cb.daemon import making_way
 from libo2cb.daemon.machine import Move, Table
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.kernel.port import StandingNode
-from o2cb_controld import changes, ending, ledger
+from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import state as o2
 from o2cb_controld.topology import Nothing
-from ocfs2_controld import change, fencing, sessions, usage
-from ocfs2_controld import events as told
-from ocfs2_controld import table as phases
-from ocfs2_controld.services import kind_of
-from ocfs2_controld.sessions import SESSIONS
-from ocfs2_controld.state import (
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core import table as phases
+from ocfs2_controld.core.state import (
     Channel,
     Engine,
     Fence,
@@ -41,6 +38,11 @@ from ocfs2_controld.state import (
     Step,
     Usage,
 )
+from ocfs2_controld.drivers.links.holders import kind_of
+from ocfs2_controld.fence import coordinator
+from ocfs2_controld.group import reconcile as change
+from ocfs2_controld.mount import clients, requests
+from ocfs2_controld.mount.clients import SESSIONS
 from protocol.client import (
     ClientMessage,
     Fenced,
@@ -110,12 +112,12 @@ def fence_after(arguments, _):
 
 WHERE: dict[str, tuple[object, Table[Any, Any, Any], After]] = {
     "PHASES": (phases, phases.PHASES, lambda _, group: group.phase),
-    "USAGE": (usage, usage.USAGE, lambda of, _: of[0].state.local(of[1]).usage),
-    "SESSIONS": (sessions, sessions.SESSIONS, session_after),
-    "FENCING": (fencing, fencing.FENCING, fence_after),
+    "USAGE": (requests, requests.USAGE, lambda of, _: of[0].state.local(of[1]).usage),
+    "SESSIONS": (clients, clients.SESSIONS, session_after),
+    "FENCING": (coordinator, coordinator.FENCING, fence_after),
     "NODE": (changes, changes.NODE, lambda of, _: of[0].state.phase(of[1])),
-    "REQUEST": (ledger, ledger.REQUEST, request_after),
-    "ENDING": (ending, ending.ENDING, lambda of, _: of[0].state.ending),
+    "REQUEST": (lock_requests, lock_requests.REQUEST, request_after),
+    "ENDING": (shutdown, shutdown.ENDING, lambda of, _: of[0].state.ending),
 }
 """Each table by the name of its global."""
 ENDS = {("SESSIONS", "CLOSED"), ("FENCING", "NEEDLESS"), ("FENCING", "TAKEN")}
@@ -180,7 +182,7 @@ FURTHER = {
 def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
     """Transitions of these three kinds that are seen while the test runs."""
     found: dict[str, set[tuple[Enum, Enum]]] = {name: set() for name in FURTHER}
-    step, reconcile, answer = phases._step, change._reconcile_group, usage.answer_mount
+    step, reconcile, answer = phases._step, change._reconcile_group, requests.answer_mount
 
     def note(name: str, before: Enum, after: Enum) -> None:
         if before is not after:
@@ -205,7 +207,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
 
     monkeypatch.setattr(phases, "_step", spied_step)
     monkeypatch.setattr(change, "_reconcile_group", spied_reconcile)
-    monkeypatch.setattr(usage, "answer_mount", spied_answer)
+    monkeypatch.setattr(requests, "answer_mount", spied_answer)
     return found
 
 
@@ -215,7 +217,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
 def test_every_table_of_both_daemons_is_drawn() -> None:
     found: dict[int, str] = {}
     for package in (ocfs2_controld, o2cb_controld):
-        for info in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
+        for info in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             if not info.name.endswith("__main__"):
                 values = vars(importlib.import_module(info.name)).items()
                 found |= {id(value): f"{info.name}.{name}" for name, value in values if isinstance(value, Table)}
@@ -236,10 +238,10 @@ def test_every_pair_is_decided_and_every_arrow_drawn(chapter: tables.Chapter) ->
 
 
 def test_a_missing_pair_is_no_table() -> None:
-    moves = {(s, e): m for s, e, m in usage.USAGE}
-    del moves[Usage.IDLE, usage.Happening.MOUNT]
+    moves = {(s, e): m for s, e, m in requests.USAGE}
+    del moves[Usage.IDLE, requests.Happening.MOUNT]
     with pytest.raises(ValueError, match=r"undecided pairs: \(IDLE, MOUNT\)"):
-        Table("broken", Usage, usage.Happening, moves)
+        Table("broken", Usage, requests.Happening, moves)
 
 
 # truth, in random single situations
@@ -374,14 +376,14 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
 
 def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(2)  # noqa: S311 (a seed is a situation)
-    others = {usage.Happening.MOUNT, usage.Happening.UNMOUNT}
+    others = {requests.Happening.MOUNT, requests.Happening.UNMOUNT}
     for state in Usage:
-        for happening in usage.Happening:
+        for happening in requests.Happening:
             for _ in range(ROUNDS):
                 local = a_local(r, state)
-                if happening is usage.Happening.ADOPTED:
+                if happening is requests.Happening.ADOPTED:
                     local = replace(local, region=True, connection=None, waiting=None, services=FrozenMap())
-                details = usage.Details(
+                details = requests.Details(
                     connection=2 if happening in others else 1,
                     service=r.choice(("ocfs2", "/mnt/a", "fsck.ocfs2", "mine")),
                     code=r.choice((0, 5)),
@@ -389,7 +391,7 @@ def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: 
                     device=r.choice(("", "dev", "other")),
                     path="/dev/y",
                 )
-                usage.happen(Step(a_state(r, local), 10.0), happening, F, details)
+                requests.happen(Step(a_state(r, local), 10.0), happening, F, details)
     assert not spies["USAGE"].unseen
 
 
@@ -412,11 +414,11 @@ def test_every_request_leads_a_connection_where_the_table_says(spies: dict[str, 
         connection = r.choice((1, 2))
         match r.randrange(10):
             case 0:
-                sessions.said(s, told.ClientClosed(connection))
+                clients.said(s, told.ClientClosed(connection))
             case 1:
-                sessions.said(s, told.ClientGarbled(connection, 22, "no word"))
+                clients.said(s, told.ClientGarbled(connection, 22, "no word"))
             case _:
-                sessions.said(s, told.ClientSaid(connection, message, r.choice(("dev", "other"))))
+                clients.said(s, told.ClientSaid(connection, message, r.choice(("dev", "other"))))
     assert not spies["SESSIONS"].unseen
     assert {(s, e) for s, e, _ in spies["SESSIONS"].seen} == {(s, e) for s, e, _ in spies["SESSIONS"].table}
 
@@ -425,7 +427,7 @@ def test_everything_that_moves_a_fencing_leads_where_the_table_says(spies: dict[
     r = random.Random(4)  # noqa: S311 (a seed is a situation)
     life = Life(2, "b2")
     for phase in FencePhase:
-        for prod in fencing.Prod:
+        for prod in coordinator.Prod:
             for kind in FencingKind:
                 commands = (FencePhase.ANNOUNCED, FencePhase.RUNNING, FencePhase.FAILED)
                 if phase in commands and kind is not FencingKind.COMMAND:
@@ -434,7 +436,7 @@ def test_everything_that_moves_a_fencing_leads_where_the_table_says(spies: dict[
                     a_state(r, Local(), kind),
                     fences=FrozenMap({life: Fence(phase, attempts=int(phase is not FencePhase.WAITING))}),
                 )
-                fencing._prod(Step(state, 10.0), life, prod, "it says so")
+                coordinator._prod(Step(state, 10.0), life, prod, "it says so")
     assert not spies["FENCING"].unseen
 
 
@@ -480,13 +482,13 @@ def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[st
 
 def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, Spy]) -> None:
     for phase in o2.LockState:
-        for cue in ledger.Cue:
+        for cue in lock_requests.Cue:
             for reason in ("", "as before"):
                 s = o2.Step(o2.State("links", 7777), 10.0)
                 request = o2.Request(1, 1, NodeIdentity(2, "10.0.0.2", 7777, "n2"), phase, "as before")
                 if phase is not o2.LockState.GONE:  # a request that is over is in no list
                     s.state.requests = o2.Requests({(1, 1): request})
-                ledger.tell(s, request, cue, reason, 5)
+                lock_requests.tell(s, request, cue, reason, 5)
     assert not spies["REQUEST"].unseen
 
 
@@ -494,12 +496,12 @@ def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: d
     r = random.Random(6)  # noqa: S311 (a seed is a situation)
     wishes = (o2.Wish(signal="SIGTERM"), o2.Wish(signal=making_way.SIGNAL), o2.Wish(question=1))
     for state in o2.Ending:
-        for cue in ending.Cue:
+        for cue in shutdown.Cue:
             for _ in range(20):
                 s = o2.Step(a_tree(r), 10.0)
                 s.state.ending, s.state.wishes = state, some(r, wishes)
                 s.state.tree = r.choice((o2.Tree.STANDS, o2.Tree.UNREAD))
-                ending.tell(s, cue, "a reason")
+                shutdown.tell(s, cue, "a reason")
     assert not spies["ENDING"].unseen
 
 
@@ -541,8 +543,8 @@ def test_whole_lives_of_clusters_follow_the_tables_and_the_further_arrows(
 
 def test_a_cell_that_lies_is_found() -> None:
     spy = Spy("USAGE")
-    pair = Usage.IDLE, usage.Happening.MOUNT
+    pair = Usage.IDLE, requests.Happening.MOUNT
     with pytest.raises(AssertionError, match="IDLE MOUNT leads to TOLD"):
-        spy.judge(pair, usage.USAGE[pair], Usage.TOLD)
+        spy.judge(pair, requests.USAGE[pair], Usage.TOLD)
     with pytest.raises(AssertionError, match="no state after MOUNT"):
-        spy.judge(pair, usage.USAGE[pair], None)
+        spy.judge(pair, requests.USAGE[pair], None)

@@ -4,7 +4,7 @@ from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
 from o2cb_controld.changes import LOOK_AT_LEISURE
-from ocfs2_controld.events import Event
+from ocfs2_controld.core.events import Event
 from tests.cluster.dlm.lawful import DlmLawful
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.judged import OCFS2, Broken, Judged

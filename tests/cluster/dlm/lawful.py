@@ -13,8 +13,8 @@ from libo2cb.sandbox.kernel.dlm import model
 from libo2cb.sandbox.kernel.dlm.barrier import Barrier
 from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from o2cb_controld import actions as o2do
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld.events import Call, KernelDone
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.events import Call, KernelDone
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort

@@ -1,7 +1,8 @@
 """The world with the driver dlm: programs join and leave inside the kernels, and ocfs2_controld answers their events.
 
 Two more things can happen by themselves on a node: ("kernel", N), its first program goes one step on, and
-("uevent", N), its daemon reads of the event that waits. The monitor is held as ocfs2_controld/dlm/presence.py does it.
+("uevent", N), its daemon reads of the event that waits.
+The monitor is held as ocfs2_controld/drivers/dlm/monitor.py does it.
 """
 
 from collections.abc import Iterable
@@ -14,10 +15,10 @@ from libo2cb.daemon.making_way import MADE_WAY
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.sandbox.engine.model import State
-from ocfs2_controld import actions as ocdo
-from ocfs2_controld import events as told
-from ocfs2_controld.dlm.hands import DlmHands
-from ocfs2_controld.events import Call
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core.events import Call
+from ocfs2_controld.drivers.dlm.kernel import DlmHands
 from protocol.client import MountResult
 from tests.cluster.dlm.kernel import Program, StockKernel
 from tests.cluster.dlm.port import ModelPort

@@ -30,9 +30,10 @@ def test_all_that_could_be_imported_still_can():
     assert (done.stdout, done.stderr) == ("", "")
 
 
-@pytest.mark.parametrize(
-    "old", sorted(set(MOVED) - {"libo2cb.service", "libo2cb.service.units", "libo2cb.service.units.__main__"})
-)
+PACKAGES = {old.rpartition(".")[0] for old in MOVED}
+
+
+@pytest.mark.parametrize("old", sorted(set(MOVED) - PACKAGES - {"libo2cb.service.units.__main__"}))
 def test_an_old_name_is_the_new_module_itself(old):
     """A second copy would have classes of its own: an error that one raises is not caught by the other's name."""
     module = importlib.import_module(old)

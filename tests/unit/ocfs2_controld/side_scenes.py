@@ -1,7 +1,7 @@
 """States of the mind, for the sides that read it."""
 
 from libo2cb.engine.port import ChannelMember, ConfiguredNode
-from ocfs2_controld.state import Channel, Engine, Local, Settings, State
+from ocfs2_controld.core.state import Channel, Engine, Local, Settings, State
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable, ViewMember
 from protocol.identity import Life, Ring

@@ -5,9 +5,9 @@ from contextlib import suppress
 import pytest
 
 from libo2cb.daemon.machine import Step
-from o2cb_controld import mind as nodes
-from ocfs2_controld import mind as groups
-from ocfs2_controld.state import Local
+from o2cb_controld import controller as nodes
+from ocfs2_controld import controller as groups
+from ocfs2_controld.core.state import Local
 from protocol.frozen import FrozenMap
 from tests.simulation.nemesis import Broken, Run
 

@@ -9,10 +9,10 @@ from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Membership
 from libo2cb.events import Event, Log
 from libo2cb.status import screens
 from libo2cb.status.process import DaemonRun
-from o2cb_controld.mind import step
-from o2cb_controld.report import Facts, build
+from o2cb_controld.controller import step
 from o2cb_controld.state import State
-from ocfs2_controld.state import FencingKind
+from o2cb_controld.status.report import Facts, build
+from ocfs2_controld.core.state import FencingKind
 from tests.cluster.desk import Desk
 from tests.unit import samples
 

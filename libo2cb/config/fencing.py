@@ -1,0 +1,147 @@
+"""Table [fencing] of the configuration, with its devices."""
+
+import re
+from typing import Annotated, Any, Final, Literal, Self
+
+from pydantic import Field, field_validator, model_validator
+
+from libo2cb.config.values import SECRET, AbsolutePath, Argument, AtKey, ConfigTable, Name, Seconds, Word
+from libo2cb.wording import unseen
+
+AGENTS_DELAY: Final = 20.0
+"""Seconds of fencing.delay with agents, unless given: more than a power switch usually takes."""
+_TALKATIVE: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
+"""With these an agent logs all that it says to its device."""
+
+
+def option_name(typed: str) -> str:
+    """An option's name as agents read it on their input: "--SSL-insecure" is ssl_insecure."""
+    return typed.strip().lstrip("-").lower().replace("-", "_")
+
+
+class FenceDevice(ConfigTable):
+    """A table [[fencing.device]]: one fence agent, set up for one node.
+
+    Attributes:
+        node: the name of the node that it fences.
+        agent: the program: a name such as fence_ipmilan, or an absolute path.
+        options: of the agent.
+        secrets: a file with more options, NAME=VALUE, that only root can read.
+        level: all devices of a level must succeed. The next level is tried when one fails.
+        unfence: `--unfence` switches it on, also where the agent does not ask for that.
+    """
+
+    node: Name
+    agent: Name
+    options: tuple[tuple[str, str], ...] = ()
+    secrets: AbsolutePath | None = None
+    level: Annotated[int, Field(ge=1, le=9)] = 1
+    unfence: bool = False
+
+    @field_validator("agent")
+    @classmethod
+    def _program(cls, agent: str) -> str:
+        if not agent.startswith("/") and not re.fullmatch(r"[\w.+-]+", agent):
+            raise ValueError("is a name such as fence_ipmilan, or an absolute path; its options belong in options")
+        return agent
+
+    @field_validator("options", mode="before")
+    @classmethod
+    def _options(cls, typed: Any) -> tuple[tuple[str, str], ...]:
+        if not isinstance(typed, dict):
+            raise ValueError('is a table: write  options = { ip = "10.0.1.1", username = "admin" }')  # noqa: TRY004 (for pydantic)
+        found: dict[str, str] = {}
+        for key, value in typed.items():
+            name = option_name(key)
+            if not re.fullmatch(r"\w+", name) or name in found:
+                raise AtKey(key, "an option's name has letters, digits and _, and stands once")
+            if name == "action":
+                raise AtKey(key, "is set for each call of the agent: remove it")
+            if SECRET.fullmatch(name):
+                raise AtKey(
+                    key, 'every user can read this file: move it to a file of its own, named by secrets = "FILE"'
+                )
+            if not isinstance(value, str | int | float) or unseen(str(value)):
+                raise AtKey(key, "is a number, true, false, or one line of text without hidden characters")
+            if value is not False:  # agents take a switch for set even when it is 0
+                found[name] = "1" if value is True else str(value).strip()
+        return tuple(found.items())
+
+    @model_validator(mode="after")
+    def _discreet(self) -> Self:
+        if self.secrets and (loud := sorted(_TALKATIVE & dict(self.options).keys())):
+            raise AtKey("options", f"with {loud[0]} the agent may write its secrets to a log: remove it")
+        return self
+
+
+class Fencing(ConfigTable):
+    """Table [fencing].
+
+    Attributes:
+        kind: "manual" (an operator says `ocfs2_hb_ctl --fenced NODE`), "agents", "command", or "none", which loses data
+            as soon as a node that is believed dead still writes. Unless given: manual with corosync, command in the
+            sandbox.
+        command: program and arguments, run without a shell.
+        device: the fence agents of all nodes, in order.
+        timeout: seconds until a call of the command, or of an agent, counts as failed.
+        retry: seconds from a failed try to the next.
+        retry_max: the pause doubles from try to try, up to this many seconds.
+        survivor: which of two nodes survives a cut; that with the lower number unless given.
+        delay: seconds that the other one waits before it fences the survivor.
+        test_every: seconds from one test of the devices to the next.
+    """
+
+    kind: Annotated[Literal["none", "manual", "command", "agents"], Word] = "manual"
+    command: Annotated[tuple[Argument, ...], Field(strict=False)] = ()
+    device: Annotated[tuple[FenceDevice, ...], Field(strict=False)] = ()
+    timeout: Seconds = 60.0
+    retry: Seconds = 5.0
+    retry_max: Seconds = 60.0
+    survivor: Name | None = None
+    delay: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] | None = None
+    test_every: Seconds = 86400.0
+
+    @field_validator("device", mode="before")
+    @classmethod
+    def _tables(cls, typed: Any) -> Any:
+        if not isinstance(typed, list | tuple) or not all(isinstance(each, dict | FenceDevice) for each in typed):
+            raise ValueError("each device is a table with two brackets: write  [[fencing.device]]")
+        return typed
+
+    @model_validator(mode="after")
+    def _fits(self) -> Self:
+        if self.kind != "agents" and self.device:
+            raise AtKey("kind", f'fencing.device would never be used with kind = "{self.kind}"; say kind = "agents"')
+        if self.kind == "agents" and not self.device:
+            raise AtKey("kind", 'with "agents" each node needs a table [[fencing.device]], with node and agent')
+        if self.kind == "command" and not self.command:
+            raise AtKey(
+                "command",
+                'fencing.kind is "command", so fencing.command must name the program that switches a node off, such as '
+                'command = ["/usr/local/sbin/fence", "--off"]',
+            )
+        if self.kind != "command" and self.command:
+            raise AtKey("kind", f'fencing.command would never be run with kind = "{self.kind}"; say kind = "command"')
+        acting = {(d.node.casefold(), d.level) for d in self.device if "fence_heuristics_" not in d.agent}
+        for device in self.device:
+            if (device.node.casefold(), device.level) not in acting:
+                raise AtKey("device", f"{device.agent} switches nothing off: give {device.node} a device at its level")
+        return self
+
+    @property
+    def way(self) -> Literal["none", "manual", "command"]:
+        """The kind as the daemons' minds and status know it: to them agents are a command."""
+        return "command" if self.kind == "agents" else self.kind
+
+    @property
+    def head_start(self) -> float:
+        """The delay that is in force. None by default for a command: it may wait by itself, and for the other node."""
+        if self.way != "command":
+            return 0.0
+        if self.delay is not None:
+            return self.delay
+        return AGENTS_DELAY if self.kind == "agents" or self.survivor else 0.0
+
+    def devices_of(self, node: str) -> list[FenceDevice]:
+        """A node's devices by level, and within a level as the file has them."""
+        return sorted((d for d in self.device if d.node.casefold() == node.casefold()), key=lambda d: d.level)

@@ -1,0 +1,275 @@
+"""The configuration of both daemons and of the tools: one TOML file, checked when it is read.
+
+Nothing is guessed: an unknown key is an error, the engine and the kernel driver are named, and the sandbox is never
+chosen because something else is missing. Each error names file, line and key.
+"""
+
+import os
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, Self
+
+from pydantic import (
+    Field,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
+
+from libo2cb.config.fencing import Fencing
+from libo2cb.config.problems import ConfigError, Problem, problems_of, syntax_problem
+from libo2cb.config.text import decode, plain, stray_byte
+from libo2cb.config.values import (
+    AbsolutePath,
+    AtKey,
+    ClusterName,
+    ConfigTable,
+    Name,
+    Port,
+    Seconds,
+    SocketName,
+    Word,
+    word,
+)
+
+DEFAULT_PATH: Final = Path("/etc/ocfs2/controld.toml")
+ENVIRONMENT: Final = "OCFS2_CONTROLD_CONFIG"
+MAX_FILE_BYTES: Final = 64 * 1024
+
+
+class Cluster(ConfigTable):
+    """Table [cluster].
+
+    Attributes:
+        name: 1 to 16 bytes. When given, an engine that serves another cluster is refused.
+        port: TCP port of the kernels' cluster traffic, one per cluster.
+    """
+
+    name: ClusterName | None = None
+    port: Port = 7777
+
+
+class Engine(ConfigTable):
+    """Table [engine].
+
+    Attributes:
+        kind: which cluster engine tells who is here.
+        hub: the sandbox's hub (its socket). Sandbox only, and needed there.
+        node: name of this node in the sandbox, as the hub knows it. Sandbox only, and needed there.
+    """
+
+    kind: Annotated[Literal["corosync", "sandbox"], Word]
+    hub: SocketName | None = None
+    node: Name | None = None
+
+    @field_validator("hub", "node")
+    @classmethod
+    def _sandbox_only(cls, value: str | None, info: ValidationInfo) -> str | None:
+        if info.data.get("kind") == "corosync" and value is not None:
+            raise ValueError("only the sandbox has this key; corosync says by itself who we are (remove it)")
+        return value
+
+    @model_validator(mode="after")
+    def _complete(self) -> Self:
+        missing = [key for key in ("hub", "node") if getattr(self, key) is None]
+        if self.kind == "sandbox" and missing:
+            needed = " and ".join(f"engine.{key}" for key in missing)
+            raise AtKey(missing[0], f"the sandbox also needs {needed}; `o2cb_sandbox up` writes them")
+        return self
+
+
+class Kernel(ConfigTable):
+    """Table [kernel].
+
+    Attributes:
+        driver: how nodes and groups are told to the kernel: "dlm" (fs/dlm of stock kernels), "links" (user heartbeat),
+            "classic" (disk heartbeat), "sandbox" (links on a directory tree).
+        root: where the tree is: the mount point of configfs, or the sandbox's directory (needed there). With "dlm" it
+            always names a sandbox's directory.
+    """
+
+    driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Word]
+    root: AbsolutePath | None = None
+
+    @model_validator(mode="after")
+    def _complete(self) -> Self:
+        if self.driver == "sandbox" and self.root is None:
+            raise AtKey("root", "the sandbox also needs kernel.root, the directory that stands for the kernel's tree")
+        return self
+
+    @property
+    def tree(self) -> Path:
+        """Where the tree is; on a real kernel /sys/kernel/config unless root says otherwise."""
+        return self.root or Path("/sys/kernel/config")
+
+
+class Sockets(ConfigTable):
+    """Table [sockets]. A leading "@" is an abstract name, anything else a path.
+
+    Attributes:
+        clients: where ocfs2_controld hears mount.ocfs2 and the other tools.
+        ordering: where o2cb_controld hears ocfs2_controld.
+        run: run directory: pid files and node locks. It outlives the daemons.
+        max_per_uid: connections that one uid may hold on one socket; root's are counted apart.
+        dlm_tool: with the driver dlm, whether ocfs2_controld answers `dlm_tool` on dlm_controld's two abstract sockets.
+            Unless given: yes on a real kernel, no in the sandbox, whose nodes share those names.
+    """
+
+    clients: SocketName = "@ocfs2_controld_sock"
+    ordering: SocketName = "@o2cb_controld_sock"
+    run: AbsolutePath = Path("/run/ocfs2")
+    max_per_uid: Annotated[int, Field(ge=1, le=100_000)] = 1000
+    dlm_tool: bool | None = None
+
+    @field_validator("ordering")
+    @classmethod
+    def _distinct(cls, value: str, info: ValidationInfo) -> str:
+        if value == info.data.get("clients"):
+            raise ValueError(f'"{value}" is sockets.clients too: the two sockets need two names')
+        return value
+
+
+class Log(ConfigTable):
+    """Table [log].
+
+    Attributes:
+        format: "human", one readable line an event, or "json".
+        level: the least that is written. The ring behind DUMP keeps everything.
+    """
+
+    format: Annotated[Literal["human", "json"], Word] = "human"
+    level: Annotated[Literal["debug", "info", "warning", "error"], Word] = "info"
+
+
+class Timeouts(ConfigTable):
+    """Table [timeouts], in seconds.
+
+    Attributes:
+        mount: how long a MOUNT may wait before it is refused.
+        grace: how long a daemon may be away before its node is fenced.
+        join_delay: how long a cluster that starts without knowing waits for nodes that it has not seen.
+        join: with the driver dlm, how long a mount may wait inside the kernel, where it holds up all others.
+    """
+
+    mount: Seconds = 300.0
+    grace: Seconds = 30.0
+    join_delay: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
+    join: Seconds = 10.0
+
+
+class Status(ConfigTable):
+    """Table [status].
+
+    Attributes:
+        waiting: seconds after which whatever waits says for what. Never more than 5.
+        ring: bytes of log that are kept for `debugfs.ocfs2 -R "controld dump"`.
+    """
+
+    waiting: Annotated[float, Field(gt=0, le=5, allow_inf_nan=False)] = 5.0
+    ring: Annotated[int, Field(ge=4096, le=2 << 20)] = 1 << 20
+
+
+class Config(ConfigTable):
+    """The whole file. Frozen: a daemon reads it once, at start."""
+
+    engine: Engine
+    kernel: Kernel
+    cluster: Cluster = Cluster()
+    sockets: Sockets = Sockets()
+    fencing: Fencing = Fencing()
+    log: Log = Log()
+    timeouts: Timeouts = Timeouts()
+    status: Status = Status()
+
+    @model_validator(mode="before")
+    @classmethod
+    def _default_fencing(cls, data: Any) -> Any:
+        """In the sandbox fencing is a command unless the file says otherwise."""
+        if not isinstance(data, dict):
+            return data
+        engine, fencing = data.get("engine"), data.get("fencing", {})
+        if isinstance(engine, dict) and word(engine.get("kind")) == "sandbox" and isinstance(fencing, dict):
+            return {**data, "fencing": {"kind": "command", **fencing}}
+        return data
+
+    def with_port(self, port: int | None) -> "Config":
+        """The same configuration with `--port` applied; None changes nothing."""
+        if port is None:
+            return self
+        return self.model_copy(update={"cluster": self.cluster.model_copy(update={"port": port})})
+
+
+def find_config(option: str | os.PathLike[str] | None, environ: Mapping[str, str] = os.environ) -> Path:
+    """The configuration file to read: --config, else $OCFS2_CONTROLD_CONFIG, else /etc/ocfs2/controld.toml.
+
+    Raises:
+        ConfigError: there is no such file; the text names both ways to go on.
+    """
+    if option is not None:
+        path, source = Path(option), "named by --config"
+    elif environ.get(ENVIRONMENT):
+        path, source = Path(environ[ENVIRONMENT]), f"named by ${ENVIRONMENT}"
+    else:
+        path, source = DEFAULT_PATH, "the default; no --config was given"
+    try:
+        path.stat()
+    except (FileNotFoundError, NotADirectoryError) as error:
+        raise _no_file(path, source) from error
+    except OSError as error:
+        raise ConfigError(path, (Problem("", f"cannot be read: {error.strerror} ({source})"),)) from error
+    return path
+
+
+def _no_file(path: Path, source: str) -> ConfigError:
+    return ConfigError(
+        path,
+        (
+            Problem(
+                "",
+                f"there is no such configuration file ({source}). For a real cluster write {DEFAULT_PATH}, or name "
+                "another file with --config FILE. To try it out on this machine alone, without root, say "
+                "`o2cb_sandbox up DIR` and give --config the file in the home of one of its nodes",
+            ),
+        ),
+    )
+
+
+def load(path: Path) -> Config:
+    """Read and check a configuration file.
+
+    Raises:
+        ConfigError: it cannot be read, is no TOML, or says something that it may not.
+    """
+    try:
+        with path.open("rb") as file:
+            raw = file.read(MAX_FILE_BYTES + 1)
+    except OSError as error:
+        raise ConfigError(path, (Problem("", f"cannot be read: {error.strerror}"),)) from error
+    if len(raw) > MAX_FILE_BYTES:
+        raise ConfigError(path, (Problem("", f"is larger than {MAX_FILE_BYTES} bytes: is it the right file?"),))
+    try:
+        text = decode(raw)
+    except UnicodeDecodeError as error:
+        raise ConfigError(path, (Problem("", "is UTF-16, and breaks off: save it anew, as UTF-8"),)) from error
+    return parse(text, path)
+
+
+def parse(text: str, path: Path = DEFAULT_PATH) -> Config:
+    """Check a configuration given as text; path is named in errors.
+
+    Raises:
+        ConfigError: it is no TOML, or says something that it may not.
+    """
+    text = plain(text)
+    if (line := stray_byte(text)) is not None:
+        raise ConfigError(path, (Problem("", "TOML is written in UTF-8, and this is not: save it as UTF-8", line),))
+    try:
+        data = tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        raise ConfigError(path, (syntax_problem(str(error), text),)) from error
+    try:
+        return Config.model_validate(data)
+    except ValidationError as error:
+        raise ConfigError(path, problems_of(text, error, Config)) from error

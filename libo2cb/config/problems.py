@@ -1,0 +1,148 @@
+"""What is wrong with a configuration file: where it stands, and in words for whoever edits the file."""
+
+import difflib
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, get_args
+
+from pydantic import BaseModel, ValidationError
+
+from libo2cb.config.syntax import diagnosis
+from libo2cb.config.text import Key, lines_of
+from libo2cb.config.values import SECRET, AtKey
+from protocol.frozen import frozen
+
+
+@frozen
+class Problem:
+    """One thing that is wrong with a configuration.
+
+    Attributes:
+        key: dotted name of the key, or "" for the file as a whole.
+        text: what is wrong, and what to do.
+        line: line of the file, counted from 1; None when the key is not in it.
+    """
+
+    key: str
+    text: str
+    line: int | None = None
+
+
+class ConfigError(Exception):
+    """A configuration cannot be used. Its text has one line for each problem: file, line, key, what to do."""
+
+    def __init__(self, path: Path, problems: tuple[Problem, ...]) -> None:
+        self.path = path
+        self.problems = problems
+        super().__init__("\n".join(self._sentences()))
+
+    def _sentences(self) -> Iterator[str]:
+        for problem in self.problems:
+            where = str(self.path) if problem.line is None else f"{self.path} line {problem.line}"
+            yield f"{where}: {problem.key}: {problem.text}" if problem.key else f"{where}: {problem.text}"
+
+
+def line_of(text: str, key: Key) -> int | None:
+    """The line, from 1, on which a key's value begins; None when the key is not in the text, or it is no TOML."""
+    return lines_of(text).get(key)
+
+
+def problems_of(text: str, error: ValidationError, root: type[BaseModel]) -> tuple[Problem, ...]:
+    """Everything that the model of the whole file finds wrong with the text."""
+    lines = lines_of(text)
+    details = error.errors(include_url=False)
+    misspelt = {(*d["loc"][:-1], _small(d["loc"][-1])) for d in details if d["type"] == "extra_forbidden"}
+    return tuple(_problem(lines, d, root) for d in details if d["type"] != "missing" or d["loc"] not in misspelt)
+
+
+def _problem(lines: dict[Key, int], detail: Any, root: type[BaseModel]) -> Problem:
+    key: Key = detail["loc"]
+    cause = detail.get("ctx", {}).get("error")
+    if isinstance(cause, AtKey):
+        key = (*key, cause.key)
+    above = [key[:length] for length in range(len(key), 0, -1)]
+    line = next((lines[each] for each in above if each in lines), None)
+    return Problem(".".join(map(str, key)), _masked(_sentence(key, detail, root)), line)
+
+
+def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
+    """What pydantic found, in the words of someone who edits the file."""
+    found = detail["input"]
+    match detail["type"]:
+        case "extra_forbidden":
+            return _unknown(key, root)
+        case "missing":
+            choices = _choices(key, root)
+            what = f"table [{key[0]}]" if len(key) == 1 else "key"
+            return f"this {what} is needed{choices}; nothing is guessed here"
+        case "value_error":
+            return str(detail["ctx"]["error"])
+        case "model_type":
+            return f"is a table: write [{key[0]}]"
+        case "tuple_type" if isinstance(found, str):
+            return f"is a list: write  {key[-1]} = {_list(found)}"
+        case "int_type" | "float_type" if isinstance(found, str):
+            number = re.sub(r"\s*(s|secs?|seconds?)$", "", found.strip())
+            meant = f"write  {key[-1]} = {number}" if re.fullmatch(r"\d+(\.\d+)?", number) else f"not {found!r}"
+            return f"is a number, without quotes and without a unit: {meant}"
+        case "string_type" if isinstance(found, int | float):
+            return f"is a text, in quotes: a valid string, not {found!r}"
+        case _:
+            return f"{detail['msg'][:1].lower()}{detail['msg'][1:]}, not {found!r}"
+
+
+def _list(text: str) -> str:
+    """A command that was typed as one text, as the list of its words."""
+    try:
+        words = shlex.split(text)
+    except ValueError:  # a quote in it is not closed
+        words = text.split()
+    return json.dumps(words, ensure_ascii=False)
+
+
+def _small(key: str | int) -> str:
+    """A key as ours are written: in small letters, its words joined by _."""
+    return str(key).strip().lower().replace("-", "_").replace(" ", "_")
+
+
+def _unknown(key: Key, root: type[BaseModel]) -> str:
+    """A key that nobody knows there: the one that is meant, or the table where it belongs."""
+    small, known = _small(key[-1]), sorted(_known_keys(key, root))
+    if small in known:
+        return f"unknown: write  {f'[{small}]' if len(key) == 1 else small}"
+    near = difflib.get_close_matches(small, known, n=1)
+    meant = f' (did you mean "{near[0]}"?)' if near else ""
+    tables = [table for table in root.model_fields if small in _known_keys((table, small), root)]
+    belongs = f"; it belongs below [{'] or ['.join(tables)}]" if tables and not near else ""
+    return f"unknown key{meant}{belongs}; known here: {', '.join(known)}"
+
+
+def _known_keys(key: tuple[str | int, ...], root: type[BaseModel]) -> set[str]:
+    table = root
+    for name in (part for part in key[:-1] if isinstance(part, str)):
+        kind = table.model_fields[name].annotation
+        table = next(t for t in (*get_args(kind), kind) if isinstance(t, type) and issubclass(t, BaseModel))
+    return set(table.model_fields)
+
+
+def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
+    """The values that a key which is a choice may have, in parentheses."""
+    table = root.model_fields[str(key[0])].annotation
+    if len(key) != 2 or not (isinstance(table, type) and issubclass(table, BaseModel)):  # noqa: PLR2004 (table.key)
+        return ""
+    values = get_args(table.model_fields[str(key[1])].annotation)
+    return f" ({' or '.join(repr(value) for value in values)})"
+
+
+def syntax_problem(message: str, text: str) -> Problem:
+    """What the TOML parser found, by its message, and what to type."""
+    what, line = diagnosis(message, text)
+    return Problem("", f"is no TOML: {_masked(what)}", line)
+
+
+def _masked(sentence: str) -> str:
+    """Without a password that it quotes from the file, and what follows it: errors go to the log."""
+    return re.sub(rf"""(?i)\b((?:{SECRET.pattern})["']?\s*[=:]).*""", r"\1 ...", sentence)

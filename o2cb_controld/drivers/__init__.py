@@ -1,0 +1,1 @@
+"""The kernel interfaces that node entries can be kept in."""

@@ -1,0 +1,280 @@
+"""The lock requests: who asks for which node, and what each is answered.
+
+A lock is granted for exactly one identity of a node: asked, wanted and standing must be one and the same, or A would
+link B's new life to B's old address. What was granted is not kept here as a fact to decide by: the kernel's flock knows
+it, and outlives both daemons.
+"""
+
+from collections.abc import Callable
+from enum import Enum
+from errno import EBUSY, EINVAL, ENOENT, ESHUTDOWN
+from typing import TypeAlias
+
+from libo2cb.daemon.machine import Row, Table, to
+from libo2cb.events import Event, Log, log
+from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
+from libo2cb.wording import errno_words, shown
+from o2cb_controld.actions import Drop, Grant, Say
+from o2cb_controld.drivers import dlm
+from o2cb_controld.events import Asked, Cancelled, ForgetAsked, GrantSent, GrantUndeliverable
+from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
+from o2cb_controld.status.reasons import BEING_CHANGED, standing_back, what, why
+from o2cb_controld.topology import why_unfit
+from protocol.frozen import frozen, replace
+from protocol.identity import NodeIdentity
+from protocol.ordering import Queued
+from protocol.ordering import Refused as LockRefused
+
+MOST_REQUESTS = 4096
+"""Unfinished requests that one connection may have; 254 nodes in a handful of joins are far below."""
+TRY_AGAIN = 1.0
+"""Seconds until a grant that found no descriptor is tried again."""
+
+
+@frozen
+class Now:
+    """The lock may be granted at once."""
+
+
+@frozen
+class Later:
+    """Not yet, and why."""
+
+    reason: str
+
+
+@frozen
+class Never:
+    """It can never be granted, and why."""
+
+    errno: int
+    reason: str
+
+
+Verdict: TypeAlias = Now | Later | Never
+
+
+def verdict(state: State, asked: NodeIdentity) -> Verdict:
+    """What a request for this identity is answered at this moment."""
+    if never := _impossible(state, asked):
+        return never
+    if not state.acting:
+        return Later(standing_back(state))
+    number, difference = asked.number, state.difference()
+    wanted = difference.wanted.get(number)
+    if wanted is None:
+        return Later(f"{asked} is not a member of the cluster engine here, or not yet")
+    slot = state.slots.get(number)
+    if dlm.keeps_local(state, number) and not difference.stands(wanted):
+        return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.begin_anew}")
+    if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
+        # B's address was changed by a reload while B lives and is linked: its kernel still talks from the old one, and
+        # the change must wait until B has left its filesystems here. A further mount would make it wait for ever.
+        return Never(
+            EBUSY,
+            f"the address of {shown(asked.name)} was changed to {wanted.address}:{wanted.port} while it is in a group"
+            " here: unmount its filesystems first, or reset it",
+        )
+    if wanted.key != asked.key:
+        return Later(f"it asks as {asked}, and the cluster engine here says {state.known(wanted)}")
+    if not difference.stands(wanted):
+        need = difference.need(number)
+        return Later(f"{what(state, number, need)} waits: {why(state, number, need)}")
+    if slot is not None and slot.in_flight:
+        return Later(BEING_CHANGED)
+    return Now()
+
+
+def _impossible(state: State, asked: NodeIdentity) -> Never | None:
+    if not FIRST_NODE <= asked.number <= LAST_NODE or why_unfit(asked):
+        return Never(EINVAL, why_unfit(asked, state.remedies) or "")
+    if state.leaving:
+        return Never(ESHUTDOWN, "o2cb_controld is ending: start it again, then mount")
+    if state.driver == "classic":
+        return Never(EINVAL, "kernel.driver is classic here: nodes are linked nowhere, and no lock is granted")
+    if asked.port != state.port:
+        return Never(EINVAL, f"{asked} asks with port {asked.port}, and cluster.port here is {state.port}")
+    if state.engine.up and all(c.number != asked.number for c in state.engine.configured):
+        cluster = shown(state.engine.cluster)
+        return Never(ENOENT, f"cluster {cluster} has no node {asked}: add it to the engine's configuration first")
+    return None
+
+
+class Cue(Enum):
+    """What a request can be told."""
+
+    MAY = "it may be granted"
+    WAIT = "not yet"
+    NEVER = "never"
+    CANCEL = "taken back"
+    SENT = "the descriptor is in the socket"
+    UNSENT = "no descriptor could be had"
+
+
+# What follows for a request.
+
+
+def _grant(s: Step, r: Request, *_: object) -> None:
+    """Send the lock."""
+    r = s.request(r)
+    r.phase, r.errno = LockState.GRANTED, 0
+    s.do(Grant(r.connection, r.request, r.identity.number))
+
+
+def _queue(s: Step, r: Request, _: Cue, reason: str, *__: object) -> None:
+    """Say why not yet; say it again only when the reason is another."""
+    if r.phase is not LockState.QUEUED or r.reason != reason:
+        _wait(s, r, reason)
+
+
+def _refuse(s: Step, r: Request, _: Cue, reason: str, errno: int) -> None:
+    """Say why never."""
+    s.drop(r)
+    s.do(Say(r.connection, LockRefused(r.request, errno, reason)), _log(Event.LOCK_REFUSED, r, reason, errno))
+
+
+def _forget(s: Step, r: Request, *_: object) -> None:
+    """The asker took it back."""
+    s.drop(r)
+    s.do(_log(Event.LOCK_CANCELLED, r))
+
+
+def _over(s: Step, r: Request, *_: object) -> None:
+    """Granted, and no more ours."""
+    s.drop(r)
+    s.state.granted |= {(r.connection, r.identity.number)}
+    s.do(_log(Event.LOCK_GRANTED, r))
+
+
+def _try_later(s: Step, r: Request, _: Cue, __: str, errno: int) -> None:
+    """No descriptor was to be had: try again in a second."""
+    r = s.request(r)
+    r.errno, r.again_at = errno, s.now + TRY_AGAIN
+    _wait(s, r, f"no descriptor for it could be had: {errno_words(errno)}; tried again each second", errno)
+
+
+def _stay(*_: object) -> None:
+    """As it is. A grant on its way holds the node still, so whatever the verdict is by now, it is right."""
+
+
+def _stray(s: Step, r: Request, cue: Cue, *_: object) -> None:
+    """An answer to a grant that was not given."""
+    s.surprise(r.phase.name, f"{cue.name} of request {r.request}")
+
+
+def _wait(s: Step, r: Request, reason: str, errno: int | None = None) -> None:
+    r = s.request(r)
+    r.phase, r.reason = LockState.QUEUED, reason
+    s.do(Say(r.connection, Queued(r.request, reason)), _log(Event.LOCK_QUEUED, r, reason, errno))
+
+
+def _log(event: Event, r: Request, cause: str | None = None, errno: int | None = None) -> Log:
+    i = r.identity
+    return log(event, number=i.number, address=i.address, port=i.port, request=r.request, errno=errno, cause=cause)
+
+
+Rule: TypeAlias = Callable[[Step, Request, Cue, str, int], None]
+_OPEN = (LockState.ASKED, LockState.QUEUED)
+
+REQUEST: Table[LockState, Cue, Rule] = Table.of(
+    "One lock request",
+    LockState,
+    {
+        Cue.MAY: Row(_stay, dict.fromkeys(_OPEN, to(_grant, LockState.GRANTED))),
+        Cue.WAIT: Row(_stay, dict.fromkeys(_OPEN, to(_queue, LockState.QUEUED))),
+        Cue.NEVER: Row(_stay, dict.fromkeys(_OPEN, to(_refuse, LockState.GONE))),
+        # Story 14: the grant reaches an asker who no longer knows its request, and closes the descriptor.
+        Cue.CANCEL: Row(_stay, dict.fromkeys((*_OPEN, LockState.GRANTED), to(_forget, LockState.GONE))),
+        Cue.SENT: Row(_stray, {LockState.GRANTED: to(_over, LockState.GONE), LockState.GONE: to(_stay)}),
+        Cue.UNSENT: Row(_stray, {LockState.GRANTED: to(_try_later, LockState.QUEUED), LockState.GONE: to(_stay)}),
+    },
+)
+
+
+def ask(s: Step, asked: Asked) -> None:
+    """Take a request in; `answer_all` answers it."""
+    requests, peer = s.state.requests, asked.connection
+    if (peer, asked.request) in requests:
+        _violated(s, peer, f"LOCK {asked.request} while that request is not answered yet")
+    elif len(requests) >= MOST_REQUESTS <= sum(r.connection == peer for r in requests.values()):
+        _violated(s, peer, f"more than {MOST_REQUESTS} unanswered LOCKs")
+    else:
+        r = Request(peer, asked.request, asked.identity, ring=asked.ring)
+        s.state.requests = requests.put((peer, asked.request), r)
+        s.state.peers |= {peer}
+        s.do(_log(Event.LOCK_ASKED, r))
+
+
+def forget(s: Step, asked: ForgetAsked) -> None:
+    """Take a FORGET in; lives.answer answers it."""
+    if why := dlm.why_not(s.state, asked):
+        _violated(s, asked.connection, why)
+    else:
+        dlm.forget(s, asked)
+
+
+def tell(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> None:
+    """Tell a request something.
+
+    Args:
+        s: the step.
+        r: the request as it is.
+        cue: what.
+        reason: why, for WAIT and NEVER.
+        errno: why, for NEVER and UNSENT.
+    """
+    REQUEST[r.phase, cue].rule(s, r, cue, reason, errno)
+
+
+def heard(s: Step, event: Cancelled | GrantSent | GrantUndeliverable) -> None:
+    """What has become of a request. One that is over already needs to know nothing: CANCEL and the answer crossed."""
+    r = s.state.requests.get((event.connection, event.request))
+    if r is None:
+        return
+    match event:
+        case Cancelled():
+            tell(s, r, Cue.CANCEL)
+        case GrantSent():
+            tell(s, r, Cue.SENT)
+        case GrantUndeliverable(errno=errno):
+            tell(s, r, Cue.UNSENT, errno=errno)
+
+
+def answer_all(s: Step) -> None:
+    """Hold every unfinished request against the present, in the order of asking."""
+    for r in s.state.requests.values():
+        if r.phase is not LockState.GRANTED:
+            _answer(s, r)
+
+
+def _answer(s: Step, r: Request) -> None:
+    found = verdict(s.state, r.identity)
+    if isinstance(found, Now) and (reason := dlm.keeps_back(s, r)):
+        found = Later(reason)
+    match found:
+        case Never(errno, reason):
+            tell(s, r, Cue.NEVER, reason, errno)
+        case Later(reason):
+            slot = s.state.slots.get(r.identity.number)
+            if r.phase is LockState.QUEUED and slot is not None and slot.in_flight:
+                reason = r.reason  # it is being looked at: the answer to that is the next reason
+            tell(s, r, Cue.WAIT, reason)
+        case Now() if r.errno and r.again_at > s.now:
+            tell(s, r, Cue.WAIT, r.reason)
+        case Now():
+            tell(s, r, Cue.MAY)
+
+
+def closed(s: Step, connection: int) -> None:
+    """The connection is gone; so are its requests, and whatever it held was closed by the kernel."""
+    state = s.state
+    state.requests = Requests({key: r for key, r in state.requests.items() if r.connection != connection})
+    dlm.closed(s, connection)
+    state.peers -= {connection}
+    state.granted = frozenset(g for g in state.granted if g[0] != connection)
+
+
+def _violated(s: Step, connection: int, cause: str) -> None:
+    totals = s.state.totals
+    s.state.totals = replace(totals, violations=totals.violations + 1)
+    s.do(log(Event.VIOLATION, "warning", peer=f"connection {connection}", cause=cause), Drop(connection, cause))

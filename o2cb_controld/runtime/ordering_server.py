@@ -1,0 +1,132 @@
+"""The ordering socket: records of connections as events, and the mind's answers as records."""
+
+import errno
+from collections.abc import Callable, Sized
+from typing import Final, Protocol
+
+from libo2cb.config import Sockets
+from libo2cb.daemon.logs import Logger
+from libo2cb.daemon.server import Connection, RecordServer
+from libo2cb.daemon.stream import Violation
+from libo2cb.events import Event, log
+from libo2cb.kernel.locks import Descriptor
+from o2cb_controld import events as told
+from o2cb_controld.actions import Grant
+from o2cb_controld.runtime.queries import MOST_WAITING, Documents
+from protocol import client, ordering
+from protocol.framing import BadMessage
+
+MOST_EVENTS: Final = 65_536
+"""Events that may wait for the mind; who says one more is told so, and closed. The engine's are always taken."""
+
+
+class Mind(Protocol):
+    """Who is told."""
+
+    logger: Logger
+
+    @property
+    def inbox(self) -> Sized:
+        """What waits for the mind."""
+
+    def tell(self, event: told.MindEvent) -> None:
+        """An event."""
+
+
+class Peers:
+    """Whoever speaks to us on the ordering socket.
+
+    Args:
+        sockets: the configuration's part on sockets.
+        trusted: uids whose ordering words are believed (law 14).
+        mind: who is told.
+        documents: answers what only asks.
+    """
+
+    def __init__(self, sockets: Sockets, trusted: frozenset[int], mind: Mind, documents: Documents) -> None:
+        self.server = RecordServer(self, sockets.ordering, mode=0o666, max_per_uid=sockets.max_per_uid)
+        self._trusted = trusted
+        self._mind = mind
+        self._documents = documents
+        documents.server = self.server
+
+    def say(self, connection: int, record: bytes, lock: Descriptor | None = None) -> bool:
+        """Send a record, with a lock or without, if the connection is still there; whether it is."""
+        to = self.server.connections.get(connection)
+        if to is not None and to.open:
+            to.send(record, lock)  # it closes the lock once that is sent, or never can be
+            return True
+        if lock is not None:
+            lock.close()  # Closed is on its way, or was told
+        return False
+
+    def grant(self, grant: Grant, take: Callable[[], Descriptor | None]) -> None:
+        """Take the shared lock, and send it."""
+        try:
+            lock = take()
+        except OSError as error:
+            self._mind.tell(told.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
+            return
+        if lock is None:
+            self._mind.tell(told.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
+        elif self.say(grant.connection, ordering.encode(ordering.Locked(grant.request)), lock):
+            self._mind.tell(told.GrantSent(grant.connection, grant.request))
+
+    def drop(self, connection: int, why: str) -> None:
+        """Say why, and close."""
+        if (to := self.server.connections.get(connection)) is not None:
+            to.send(client.status(errno.EINVAL, why))
+            to.close_after_flush()
+
+    def opened(self, connection: Connection) -> None:
+        """Nothing: a connection is somebody once it speaks."""
+
+    def closed(self, connection: Connection) -> None:
+        """Its requests are void."""
+        self._mind.tell(told.Closed(connection.id))
+
+    def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
+        """One record; every one is answered or acted on."""
+        if descriptor is not None:
+            descriptor.close()
+        try:
+            message = ordering.parse(text)
+        except BadMessage as error:
+            self._violated(connection, errno.EINVAL, str(error))
+            return
+        if isinstance(message, client.Report | client.Dump):
+            if not self._documents.ask(connection, message):
+                self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
+                why = f"{MOST_WAITING} of your questions wait already; send the next when one is answered"
+                self._violated(connection, errno.EBUSY, why)
+                connection.close_after_flush()
+        elif connection.uid not in self._trusted:
+            why = f"{message.word} is root's to say, and you are uid {connection.uid}"
+            self._violated(connection, errno.EPERM, why)
+        elif len(self._mind.inbox) >= MOST_EVENTS:
+            self._violated(connection, errno.EBUSY, f"{MOST_EVENTS} events wait here already; ask again later")
+            connection.close_after_flush()
+        else:
+            self._hear(connection, message)
+
+    def _hear(self, connection: Connection, message: ordering.OrderingMessage) -> None:
+        match message:
+            case ordering.Lock(request, identity):
+                self._mind.tell(told.Asked(connection.id, request, identity))
+            case ordering.LockIn(request, identity, ring):
+                self._mind.tell(told.Asked(connection.id, request, identity, ring))
+            case ordering.Forget(life, lockspace):
+                self._mind.tell(told.ForgetAsked(connection.id, life, lockspace))
+            case ordering.Cancel(request):
+                self._mind.tell(told.Cancelled(connection.id, request))
+            case ordering.Unlocked(number):
+                self._mind.tell(told.HintUnlocked(connection.id, number))
+            case client.Replace():
+                connection.send(client.status(0, "o2cb_controld exits now, and leaves everything standing"))
+                self._mind.tell(told.Replace())
+            case _:
+                self._violated(connection, errno.EINVAL, f"{message.word} is for o2cb_controld to say")
+
+    def _violated(self, connection: Connection, code: int, cause: str) -> None:
+        self._mind.logger.write(log(Event.VIOLATION, "warning", peer=str(connection), cause=cause))
+        connection.send(client.status(code, cause))

@@ -1,0 +1,104 @@
+"""What a person does about what waits; nothing where it passes by itself (law 17). The reasons are in reasons.py.
+
+A change that waits for a link, or for the lock of a filesystem, waits for that filesystem: ocfs2_controld says what to
+do about it.
+"""
+
+from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY, ENOENT
+from typing import Final
+
+from libo2cb.wording import shown
+from o2cb_controld.drivers import dlm
+from o2cb_controld.state import Cause, Pin, State, Tree
+from o2cb_controld.status.reasons import DEBUGFS, holder_stays
+from o2cb_controld.topology import Held, Need, Nothing
+
+_NO_RELOAD: Final = "a reload renumbers no running node"
+
+
+def for_tree(state: State) -> str:
+    """What to do while the tree cannot be read or made. What to do about the engine, status knows."""
+    if not state.engine.up or state.tree is Tree.STANDS or not state.errno:
+        return ""
+    if state.errno == ENOENT and state.driver != "sandbox" and state.setup.real_kernel:
+        modules = "ocfs2_nodemanager" if state.lives is None else "-a dlm ocfs2_stack_user"
+        other = "" if state.lives is None else "; a cloud kernel has neither: boot the standard one"
+        return f"modprobe {modules}, with configfs mounted on /sys/kernel/config{other}"
+    if state.errno == EBUSY and state.lives is not None:
+        return "unmount this node's volumes, and stop its LVM lockspaces"
+    return state.setup.for_errno(state.errno)
+
+
+def for_this_node(state: State) -> str:
+    """What to do when this node can have no place in the tree (see reasons.this_node)."""
+    engine = state.engine
+    if engine.renumbered:
+        return f"unmount here, then systemctl restart corosync: {_NO_RELOAD}"
+    if any(c.number == engine.local for c in engine.configured):
+        return ""  # the node itself is shown, with what does not fit
+    return (
+        "add it to the cluster engine's configuration on all nodes, then restart the cluster engine here; or stop that"
+    )
+
+
+def for_stranger(number: int) -> str:
+    """What to do about a member that the configuration does not have."""
+    return (
+        "see that the cluster engine's configuration is the same on all nodes; where it has another number for node"
+        f" {number} by now, unmount there and restart the cluster engine: {_NO_RELOAD}"
+    )
+
+
+def for_change(state: State, number: int, need: Need) -> str:
+    """What to do about a change that waits."""
+    if isinstance(need, Nothing) or not state.acting:
+        return ""
+    if isinstance(need, Held):
+        what = "name" if need.what.startswith("the name") else "address"
+        name = shown(state.called(need.identity.name))
+        give = f"give {name} (number {number}) another {what} in the cluster engine's configuration"
+        if not holder_stays(state, need):
+            return ""
+        # The engine knows better where the address comes from: from its configuration, or from /etc/hosts.
+        return next((c.do for c in state.engine.configured if c.number == number and what == "address"), "") or give
+    slot = state.slots.get(number)
+    if slot is None or slot.cause is None:
+        return ""
+    if dlm.keeps_local(state, number):
+        return state.setup.begin_anew
+    name = shown(state.called(slot.directory) if slot.directory else state.name_of(number))
+    if number in state.readdressed and slot.cause.pin in {Pin.LOCK, Pin.LINK}:
+        return f"unmount on {name} what is mounted here as well: then its new address is taken"
+    return _for_cause(state, number, slot.cause, name)
+
+
+def _for_cause(state: State, number: int, cause: Cause, name: str) -> str:
+    match cause.pin:
+        case Pin.LOCK | Pin.LINK:
+            return ""
+        case Pin.BEAT:
+            return f"unmount {', '.join(shown(r) for r in cause.regions)} on {name}"
+        case Pin.BLIND:
+            return f"mount -t debugfs debugfs {DEBUGFS}"
+    wanted = next((w for w in state.wanted if w.number == number), None)
+    if cause.errno == EBUSY:
+        return ""  # see for_good
+    if cause.errno == EADDRNOTAVAIL and wanted is not None:
+        hosts = " and in /etc/hosts" if state.setup.engine == "corosync" else ""
+        return (
+            f"give this node an address that one of its interfaces has, in the cluster engine's configuration{hosts};"
+            f" or give an interface the address {wanted.address}"
+        )
+    if cause.errno == EADDRINUSE and wanted is not None:
+        return f"end the program that listens on port {wanted.port} (ss -ltnp), or set cluster.port on all nodes"
+    return state.setup.for_errno(cause.errno)
+
+
+def for_good(state: State, number: int) -> str:
+    """What to do about a change that still waits after a minute, though it should have passed by itself.
+
+    The kernel keeps a node while it has a connection to it, which ends with the idle timeout, 30 s by default.
+    """
+    slot = state.slots.get(number)
+    held = slot is not None and slot.cause is not None and slot.cause.errno == EBUSY
+    return state.setup.for_errno(EBUSY) if held and state.driver != "sandbox" else ""

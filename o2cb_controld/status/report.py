@@ -1,0 +1,215 @@
+"""What o2cb_controld answers to REPORT: a function of the mind's state and a few facts of the shell."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Literal
+
+from libo2cb.engine.advice import for_quorum
+from libo2cb.engine.port import Cut
+from libo2cb.kernel.port import StandingNode
+from libo2cb.status.process import DaemonRun
+from libo2cb.status.schema import CutLink, EngineState, Identity, LockRequest, O2cbReport, TreeNode, Wait
+from libo2cb.wording import shown
+from o2cb_controld.state import State
+from o2cb_controld.status.reasons import lock_of, what, why
+from o2cb_controld.status.waits import waiting
+from o2cb_controld.topology import ORPHANS, Difference, Held, Nothing, unfit
+from protocol.identity import NodeIdentity
+
+Tree = Literal["ok", "missing", "incomplete", "differs", "unwanted", "unfit"]
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What the mind does not know.
+
+    Attributes:
+        process: this run of the daemon.
+        made: when the report is made, seconds since the epoch.
+        links: regions by node name, as the kernel shows them now.
+        uses: what would keep the daemon from ending now.
+        peers: connections by id, as a person knows them: "ocfs2_controld pid 4711".
+        violations: of connections, by kind.
+        silent: a call from which the kernel has not returned for long, and since how many seconds; None for none.
+        cuts: those of the DLM's link, each with when it was first seen, on the mind's clock.
+    """
+
+    process: DaemonRun
+    made: float
+    links: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    uses: tuple[str, ...] = ()
+    peers: Mapping[int, str] = field(default_factory=dict)
+    violations: Mapping[str, int] = field(default_factory=dict)
+    silent: tuple[str, float] | None = None
+    cuts: Mapping[Cut, float] = field(default_factory=dict)
+
+
+def build(state: State, now: float, facts: Facts) -> O2cbReport:
+    """The report.
+
+    Args:
+        state: the mind's state.
+        now: on the mind's clock.
+        facts: from the shell.
+    """
+    engine = state.engine
+    members = engine.members or ()
+    numbers = {c.number for c in engine.configured}
+    difference = state.difference()
+    local_name = state.name_of(engine.local) if engine.local else None
+    own = {"ordering": state.totals.violations, "surprise": state.totals.surprises}
+    violations = {**facts.violations, **{kind: count for kind, count in own.items() if count}}
+    return O2cbReport(
+        **facts.process.named(facts.made),
+        ready=state.ready,
+        reason=None if state.ready else state.unready or "it has just started",
+        cluster=engine.cluster or None,
+        local=engine.local or None,
+        local_name=local_name,
+        engine=EngineState(
+            up=engine.up,
+            ring=str(engine.ring) if engine.ring else None,
+            quorate=engine.quorate,
+            votes=f"{len(numbers.intersection(members))}/{len(numbers)}" if numbers else None,
+            members=members,
+            reason=engine.reason or None,
+            do=_for_engine(state) or None,
+        ),
+        waits=_waits(state, now, facts, difference),
+        signals_refused=dict(state.totals.refused_signals),
+        violations=violations,
+        driver=state.driver,
+        nodes=_nodes(state, now, facts, difference),
+        requests=tuple(
+            LockRequest(
+                request=r.request,
+                node=_identity(r.identity),
+                seconds=_seconds(state, now, lock_of(r)),
+                why=r.reason or "it was asked this moment",
+            )
+            for r in state.requests.values()
+        ),
+        cut_links=tuple(
+            CutLink(name=state.name_of(c.node), number=c.node, link=c.link, address=c.address, seconds=now - since)
+            for c, since in sorted(facts.cuts.items())
+            if c.node in members
+        ),
+        staying="; ".join(facts.uses) or None,
+        notes=(*engine.notes, *_old_names(state, difference)),
+    )
+
+
+def _old_names(state: State, difference: Difference) -> Iterator[str]:
+    """What the kernel still calls otherwise, as its own log does. Nobody waits for that, so it is no finding."""
+    for number in difference.renamed():
+        if (standing := difference.holder(number)) is not None:
+            name = shown(state.name_of(number))
+            old = shown(standing.name)
+            yield f"in this node's kernel and its log {name} is still called {old}, until {name} has nothing mounted"
+
+
+def _for_engine(state: State) -> str:
+    """What to do while the engine is away; or while it has no quorum, which with disk heartbeat concerns nobody."""
+    engine = state.engine
+    if not engine.up:
+        return engine.do or state.setup.start_engine
+    if engine.quorate or engine.ring is None or state.driver == "classic":
+        return ""
+    return for_quorum(engine.votes, engine.members or (), (c.number for c in engine.configured), state.driver)
+
+
+def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tuple[Wait, ...]:
+    known = waiting(state)
+    for renamed in difference.renamed():
+        known.pop(what(state, renamed, difference.need(renamed)), None)
+    waits = []
+    for thing, wait in state.waits.items():
+        seconds, found = now - wait.since, known.get(thing)
+        if found is not None and seconds >= state.patience:
+            do = found.remedy(seconds) or None
+            waits.append(Wait(what=thing, seconds=seconds, why=found.why, do=do, node=found.node or None))
+    if facts.silent is not None:
+        call, seconds = facts.silent
+        why_silent = "the kernel has not returned from this call; all other changes wait behind it"
+        waits.append(Wait(what=call, seconds=seconds, why=why_silent, do="look into the kernel's log (dmesg)"))
+    return tuple(sorted(waits, key=lambda w: -w.seconds))
+
+
+def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tuple[TreeNode, ...]:
+    members = state.engine.members or ()
+    nodes: list[TreeNode] = []
+    unawaited = (*difference.renamed(), *difference.renewed())
+    configured = {c.number: c for c in state.engine.configured}
+    for number in difference.numbers():
+        if number == ORPHANS:
+            continue
+        standing = difference.holder(number)
+        wanted = difference.wanted.get(number)
+        need = difference.need(number)
+        slot = state.slots.get(number)
+        waits = isinstance(need, Held) or (slot is not None and bool(slot.cause))
+        queued = waits and number not in unawaited and not isinstance(need, Nothing)
+        there = standing.identity if standing else wanted
+        if there is None:
+            continue
+        node = configured.get(number)
+        differs = standing is not None and wanted is not None and not difference.stands(wanted)
+        nodes.append(
+            TreeNode(
+                name=node.name if node else state.called(there.name),
+                number=number,
+                address=there.address,
+                port=there.port,
+                local=number == state.engine.local,
+                member=number in members,
+                tree=_tree(standing, wanted, difference),
+                holders=tuple(sorted(facts.peers.get(c, f"connection {c}") for c, n in state.granted if n == number)),
+                links=facts.links.get(there.name, ()),
+                queue=f"{what(state, number, need)}: {why(state, number, need)}" if queued else None,
+                queue_seconds=_seconds(state, now, what(state, number, need)) if queued else None,
+                wanted=_identity(state.known(wanted)) if differs and wanted else None,
+                unreached=node.unreached or None if node else None,
+                do=node.do or None if node else None,
+            )
+        )
+    nodes += [_bare(s) for s in state.standing if s.number == ORPHANS]
+    for u in unfit(state.engine.configured, state.port, state.remedies):
+        address = next(c.address for c in state.engine.configured if c.number == u.number)
+        nodes.append(
+            TreeNode(
+                name=u.name,
+                number=u.number,
+                address=address,
+                port=state.port,
+                local=u.number == state.engine.local,
+                member=u.number in members,
+                tree="unfit",
+                queue=u.why,
+                do=u.do or None,
+            )
+        )
+    return tuple(sorted(nodes, key=lambda n: (n.number, n.name)))
+
+
+def _bare(s: StandingNode) -> TreeNode:
+    return TreeNode(name=s.name, number=0, address=s.address, port=s.port, member=False, tree="incomplete")
+
+
+def _tree(standing: StandingNode | None, wanted: NodeIdentity | None, difference: Difference) -> Tree:
+    if standing is None:
+        return "missing"
+    if wanted is None:
+        return "unwanted"
+    if difference.stands(wanted):
+        return "ok"
+    return "differs" if standing.complete and standing.identity.key != wanted.key else "incomplete"
+
+
+def _identity(i: NodeIdentity) -> Identity:
+    return Identity(name=i.name, number=i.number, address=i.address, port=i.port)
+
+
+def _seconds(state: State, now: float, thing: str) -> float:
+    """For how long this has been waiting."""
+    wait = state.waits.get(thing)
+    return now - wait.since if wait is not None else 0.0

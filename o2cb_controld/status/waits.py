@@ -1,0 +1,73 @@
+"""All that waits in o2cb_controld: what, why, and what a person does about it (law 17). For log and status alike."""
+
+from typing import Final
+
+from o2cb_controld.state import Ending, LockState, State
+from o2cb_controld.status import remedies
+from o2cb_controld.status.reasons import lock_of, standing_back, strangers, this_node, what, why
+from o2cb_controld.topology import ORPHANS
+from protocol.frozen import frozen
+
+TREE: Final = "the node tree"
+FOR_GOOD: Final = 60.0
+"""Seconds after which what should pass by itself is taken for stuck."""
+
+
+@frozen
+class Wait:
+    """Something that waits.
+
+    Attributes:
+        why: what for.
+        do: what a person does about it; empty where it goes on by itself.
+        late: the same, when it still waits after FOR_GOOD.
+        node: number of the node that is to be changed; 0 for none.
+    """
+
+    why: str
+    do: str = ""
+    late: str = ""
+    node: int = 0
+
+    def remedy(self, seconds: float) -> str:
+        """What to do after it has waited for so long."""
+        return self.do or (self.late if seconds >= FOR_GOOD else "")
+
+    @property
+    def cause(self) -> str:
+        """Why, and what to do, as the log says it."""
+        if self.do:
+            return f"{self.why}; do: {self.do}"
+        return f"{self.why}; do, if it lasts: {self.late}" if self.late else self.why
+
+
+def with_remedy(state: State, reason: str) -> str:
+    """A reason for which this daemon is not ready, and what to do about it, as the log says it."""
+    do = next((w.do for w in waiting(state).values() if w.do and w.why in reason), "")
+    return f"{reason}; do: {do}" if do else reason
+
+
+def waiting(state: State) -> dict[str, Wait]:
+    """All that waits, by what it is."""
+    found: dict[str, Wait] = {}
+    if (back := standing_back(state)) and state.ending is not Ending.CLOSING:
+        found[TREE] = Wait(back, remedies.for_tree(state))
+    engine = state.engine
+    if state.acting and engine.up and (wrong := this_node(state)):
+        found["adding of this node"] = Wait(wrong, remedies.for_this_node(state), node=engine.local)
+    for number in strangers(state):
+        why_not = "it is a member of the cluster engine, whose configuration has no node of that number"
+        found[f"adding of node {number}"] = Wait(why_not, remedies.for_stranger(number), node=number)
+    difference = state.difference()
+    renewed = difference.renewed()
+    for number in difference.differing():
+        if number in renewed:
+            continue  # whoever needs it new waits with a request, or with a START
+        need = difference.need(number)
+        do, late = remedies.for_change(state, number, need), remedies.for_good(state, number)
+        found[what(state, number, need)] = Wait(why(state, number, need), do, late, 0 if number == ORPHANS else number)
+    for r in state.requests.values():
+        found[lock_of(r)] = Wait(r.reason if r.phase is LockState.QUEUED else "its grant is being sent")
+    if state.ending not in (Ending.RUNNING, Ending.PROMISED):
+        found["end of this daemon"] = Wait(state.ending.value)
+    return found

@@ -1,0 +1,1 @@
+"""State, events, actions, the replicated table, and the interfaces that the other layers implement."""

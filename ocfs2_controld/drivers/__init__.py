@@ -1,0 +1,1 @@
+"""The kernel interfaces that mount groups can run on."""

@@ -1,0 +1,73 @@
+"""MOUNT with the driver dlm: the client waits here, outside of the kernel, until its join would go through. Pure.
+
+Admission reserves nothing. The join is the kernel's event that follows, and the leave another one: so MRESULT and
+UNMOUNT change nothing, and neither does a client's death.
+"""
+
+from errno import EBUSY, EINVAL, ETIMEDOUT
+
+from libo2cb.events import Event, log
+from ocfs2_controld.core.state import Role, Step, Usage
+from ocfs2_controld.drivers.dlm.state import Mounter
+from ocfs2_controld.mount.requests import (
+    ALREADY,
+    Details,
+    Happening,
+    answer_mount,
+    answer_unmount,
+    let_wait,
+    with_warning,
+)
+from ocfs2_controld.status.reasons import admission_wait, wrong_cluster
+from protocol.group import Join, Withdraw
+
+
+def happen(s: Step, happening: Happening, fs: str, d: Details) -> None:
+    """What a client says or does."""
+    state = s.state
+    if happening is Happening.MOUNT:
+        let_wait(s, fs, d)
+        mounter = Mounter(d.cluster, d.label, s.now + state.settings.mount_seconds)
+        state.mounters = state.mounters.put(d.connection, mounter)
+    elif happening is Happening.UNMOUNT:
+        answer_unmount(s, fs, d, 0, "OK")
+    elif happening is Happening.CLIENT_GONE and d.connection in state.mounters:
+        s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
+        state.mounters = state.mounters.without(d.connection)
+
+
+def settle(s: Step) -> None:
+    """Answer each MOUNT that need not wait any more, or may not."""
+    state = s.state
+    for connection, mounter in state.mounters.items():
+        fs = state.sessions[connection].fs
+        if (answer := _judge(s, fs, mounter)) is None:
+            _have_unseen_fenced(s, fs)
+        else:
+            state.mounters = state.mounters.without(connection)
+            answer_mount(s, fs, connection, *answer, role=Role.TOLD if answer[0] in (0, ALREADY) else Role.FREE)
+
+
+def _judge(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
+    state = s.state
+    if state.engine.cluster not in ("", mounter.cluster):
+        return EINVAL, wrong_cluster(mounter.cluster, state.engine.cluster)
+    if state.local(fs).usage is Usage.USED:
+        return ALREADY, with_warning(s, "Already mounted, go ahead")
+    if state.barred is not None and state.barred.sure:
+        return EBUSY, state.barred.why
+    why = admission_wait(state, fs, s.now)
+    if not why:
+        return 0, with_warning(s, "OK")
+    if s.now < mounter.deadline:
+        return None
+    s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
+    return ETIMEDOUT, f"gave up after {state.settings.mount_seconds:.0f} s: {why}"
+
+
+def _have_unseen_fenced(s: Step, fs: str) -> None:
+    """A node that was never seen is fenced once a group waits for it. A join that is taken back leaves such a group."""
+    state = s.state
+    unseen = state.complete and state.good and state.barred is None and state.table and state.table.unseen
+    if unseen and state.group(fs).idle and fs not in state.locals and s.say(Join(fs)):
+        s.say(Withdraw(fs))

@@ -1,0 +1,202 @@
+"""The life of a lockspace on this node. The kernel says when it begins and ends, whoever has made it. Pure.
+
+    asked           the kernel waits: a program joins, or leaves
+    settle_join     the join goes to the group (JOINING), which takes locks, stops, and links (groupwork.py)
+    start           all have stopped, and the lost are forgotten: START
+    kernel_done     it was made: this node is a member for good (USED), and the kernel is answered
+    refuse          or it did not come to that in time (IDLE)
+    leave           STOP, unlink, answer; the group hears of it in the same step (LEAVING)
+
+A kernel lets one join or leave through at a time, and waits without limit. So a leave waits for nobody, and a join
+only for a short time. What may take longer waits outside (admission.py).
+"""
+
+from errno import EAGAIN, EBUSY, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT
+from typing import Final
+
+from libo2cb.events import Event, log
+from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import Call, KernelDone
+from ocfs2_controld.core.state import FencingKind, State, Step, Usage
+from ocfs2_controld.drivers.dlm import echo, recovery
+from ocfs2_controld.drivers.dlm.state import NEW, RefusedJoin, SinceStart, WaitingJoin
+from ocfs2_controld.group import kernel_calls
+from ocfs2_controld.group.channel import halt
+from ocfs2_controld.mount.limits import no_room
+from ocfs2_controld.mount.requests import become
+from ocfs2_controld.status import remedies
+from ocfs2_controld.status.reasons import fence_wait, unfenced, why_mount_waits
+from protocol.framing import BadMessage
+from protocol.frozen import FrozenMap
+from protocol.group import Leave, Withdraw
+from protocol.ordering import check_lockspace
+
+MOST_REFUSED: Final = 16
+"""Refused joins that status remembers."""
+
+
+def asked(s: Step, fs: str, waits: Waits) -> None:
+    """The kernel waits for an answer."""
+    state = s.state
+    answered = any(isinstance(a, CallKernel) and a.call is Call.ANSWER for a in s.actions)
+    if answered or (state.join is not None and (state.join.fs, Waits.JOIN) == (fs, waits)):
+        return  # the same event once more: the next one cannot come before our answer has reached the kernel
+    s.do(log(Event.LOCKSPACE_ASKED, fs=fs, what=waits.value))
+    if waits is Waits.LEAVE:
+        leave(s, fs)
+        _answer(s, fs, waits)
+        return
+    if state.local(fs).usage is Usage.USED:
+        leave(s, fs)  # the one that we know of has ended without an event, just before this daemon came
+    state.join = WaitingJoin(fs, s.now + state.settings.join_seconds)
+    if unfit := _unfit(state, fs):
+        refuse(s, fs, *unfit)
+
+
+def _unfit(state: State, fs: str) -> tuple[int, str] | None:
+    try:
+        check_lockspace(fs)
+    except BadMessage as error:
+        return EINVAL, str(error)
+    return no_room(state, fs, "")
+
+
+def settle_join(s: Step) -> None:
+    """Hand the waiting join to its group, once an earlier leave is through; or refuse it."""
+    state, join = s.state, s.state.join
+    if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
+        return
+    if hopeless := _hopeless(state, join, s.now):
+        refuse(s, join.fs, *hopeless)
+    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None:
+        become(s, join.fs, Usage.JOINING)
+
+
+def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
+    """Errno and sentence where to wait any longer would only hold up the other mounts and umounts of this node."""
+    engine = state.engine
+    if state.barred is not None and state.barred.sure:
+        return EBUSY, state.barred.why
+    if not engine.up and state.table is not None:
+        return ENOTCONN, f"the cluster engine is lost: {engine.why}"
+    if engine.ring is not None and not engine.quorate:
+        return ENOTCONN, f"no quorum ({len(engine.members)}/{len(engine.nodes)} nodes are here)"
+    # A node that was never seen may be about to start its daemon.
+    owed = unfenced(state, (x for x in state.group(join.fs).lost if not x.unknown))
+    if owed and state.settings.fencing is FencingKind.MANUAL:
+        return EAGAIN, fence_wait(state, owed[0], now)
+    if join.deadline <= now:
+        after = "" if echo.owing(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
+        return ETIMEDOUT, f"gave up{after}: {why_mount_waits(state, join.fs, now)}"
+    return None
+
+
+def refuse(s: Step, fs: str, errno: int, why: str) -> None:
+    """Let the join fail, if it still waits. It has taken no lock, so the group may hear of it later."""
+    state = s.state
+    if state.join is None or state.join.fs != fs:
+        return
+    refused = RefusedJoin(fs, errno, why, remedies.for_group(state, fs, s.now), s.now)
+    if state.local(fs).usage is Usage.JOINING:
+        become(s, fs, Usage.IDLE)
+        kernel_calls.take_down(s, fs)
+    _answer(s, fs, Waits.JOIN, errno, f"{why}; do: {refused.do}" if refused.do else why)
+    state.refused_joins = (*state.refused_joins, refused)[-MOST_REFUSED:]
+
+
+def takes_part(state: State, fs: str) -> bool:
+    """Whether there is a lockspace to start, and no word on its way that takes this node out of its group.
+
+    Rule `withdrawn`: A's join is refused, and its program tries again at once. Were A to make the START of the first
+    try for the second, its own Withdraw would then have B start without it.
+    """
+    wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
+    return wanted and Withdraw(fs) not in state.said and Leave(fs) not in state.said
+
+
+def start(s: Step, fs: str) -> None:
+    """START, with all members linked and stopped."""
+    if echo.awaited(s, fs):
+        return
+    if not recovery.unforgotten(s.state, fs):
+        kernel_calls.ask_kernel(s, fs, Call.START)
+
+
+def kernel_done(s: Step, event: KernelDone) -> None:
+    """A call has returned. It is told before all else, so the group is as it was when the call was asked for."""
+    fs = event.fs
+    if event.call in (Call.STOP, Call.ANSWER):
+        if event.errno:  # a join that could not be let in has failed
+            s.do(log(Event.KERNEL_REFUSED, "error", fs=fs, call="answer", errno=event.errno, cause=event.why))
+            leave(s, fs)
+        return
+    kernel_calls.kernel_done(s, event)
+    if event.call is Call.START and event.errno in (0, EBUSY, EIO):
+        _started(s, fs)
+        if event.errno:  # nobody knows whether it runs
+            halt(s, fs, event.why)
+    elif event.errno and s.state.local(fs).usage is Usage.JOINING:
+        refuse(s, fs, event.errno, event.why)  # the members are stopped for it, and must not wait for more tries
+    elif event.call is Call.START and event.errno == ENOENT:
+        leave(s, fs)
+
+
+def _started(s: Step, fs: str) -> None:
+    """From its first START on a lockspace has a slot among the members' kernels: its join cannot be taken back.
+
+    So it is answered at once. The mounter hears last all the same (law 10): its kernel waits until all have started.
+    """
+    kernel_calls.run(s, fs, s.state.group(fs))
+    s.local(fs).space = NEW
+    if s.state.local(fs).usage is Usage.JOINING:
+        become(s, fs, Usage.USED)
+        _answer(s, fs, Waits.JOIN)
+
+
+def leave(s: Step, fs: str) -> None:
+    """Its programs have given back all locks. To stop alone is harmless, so this needs no quorum and no engine."""
+    halt(s, fs, "this node leaves")
+    become(s, fs, Usage.LEAVING).space = NEW
+    kernel_calls.take_down(s, fs)
+
+
+def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = None) -> None:
+    """Last of all (rule `order`): a STOP after it would never return, and a successor finds the event until then."""
+    s.state.join = None
+    s.state.refused_joins = tuple(x for x in s.state.refused_joins if x.fs != fs)
+    said = log(Event.LOCKSPACE_ANSWERED, "error" if errno else "info", fs=fs, what=waits.value, errno=errno, cause=why)
+    s.do(CallKernel(Call.ANSWER, fs, errno), said)
+
+
+def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
+    """Take over what an earlier run has left, and clear nothing that runs (law 5).
+
+    Args:
+        s: the step.
+        space: as the kernel shows it.
+        source: device path and label, where it is mounted.
+    """
+    fs = space.name
+    if space.waits is Waits.JOIN and not space.links:
+        asked(s, fs, Waits.JOIN)
+        return
+    local = become(s, fs, Usage.USED)
+    local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
+    local.found = space.running in (Running.STARTING, Running.RUNNING)
+    local.space, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
+    local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source
+    s.do(log(Event.ADOPTED, fs=fs, links=list(space.links)))
+    if space.running is Running.STOPPED:
+        s.do(CallKernel(Call.STOP, fs))  # one whose recovery has failed, or has not begun yet, looks the same
+    if space.running in (Running.ENDING, Running.GONE):
+        leave(s, fs)
+    elif space.waits is Waits.LEAVE:
+        asked(s, fs, Waits.LEAVE)
+    elif space.waits is Waits.JOIN and local.found:
+        _answer(s, fs, Waits.JOIN)
+    elif space.waits is Waits.JOIN:
+        # Whether it was started once, nothing tells: it can neither go on as a member nor join as a new one.
+        leave(s, fs)
+        s.state.join = WaitingJoin(fs, s.now)
+        refuse(s, fs, EAGAIN, "ocfs2_controld was restarted in the midst of the join: try again")

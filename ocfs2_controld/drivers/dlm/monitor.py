@@ -1,0 +1,115 @@
+"""This daemon as fs/dlm knows it: it holds /dev/dlm-monitor, and hears the events of lockspaces.
+
+When the monitor is closed for the last time the kernel stops every lockspace. A copy is parked with the service
+manager, so they run on while this daemon is restarted. While any copy is open a lockspace can be made, which needs the
+local node: so the service lock is taken before it, parked beside it, and closed after it (rule `monitor`).
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Callable
+from errno import ESHUTDOWN
+from functools import partial
+from typing import Final
+
+from libo2cb.daemon import parking
+from libo2cb.daemon.threads import in_thread
+from libo2cb.errors import KernelRefusal, ModuleNotLoaded, NotThere
+from libo2cb.events import Event, Log, log
+from libo2cb.kernel.dlm.port import DlmLockspacesPort, Waits
+from libo2cb.kernel.locks import Descriptor, LockDirectory
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import LockspaceWaits
+
+MONITOR, SERVICE, CLAIM = "dlm-monitor", "service-lock", "dlm_controld-lock"
+"""Names of the parked descriptors. A successor of a later release looks for them."""
+AGAIN: Final = 0.5
+"""Seconds between two tries."""
+
+
+class Presence:
+    """From the running loop, but for `pause`.
+
+    Args:
+        lockspaces: the kernel's.
+        locks: the run directory's lock files.
+        note: takes lines for the log.
+        claim: the lock that keeps dlm_controld away; it is parked, too.
+    """
+
+    def __init__(
+        self, lockspaces: DlmLockspacesPort, locks: LockDirectory, note: Callable[[Log], None], claim: int
+    ) -> None:
+        self._claim = claim
+        self._spaces = lockspaces
+        self._locks = locks
+        self._note = note
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._service: Descriptor | None = None
+        self._stirred = False
+
+    async def open(self, stir: Callable[[], None]) -> None:
+        """Hold the monitor, and call `stir` when there is news. Before lockspaces are listed, so that none is missed.
+
+        Raises:
+            O2cbError, OSError: this kernel has no fs/dlm, or it may not be used.
+        """
+        self._loop = asyncio.get_running_loop()
+        while (service := self._locks.hold_service()) is None:  # noqa: ASYNC110 (a flock tells nobody when it is free)
+            await asyncio.sleep(AGAIN)  # o2cb_controld is ending
+        self._service = service
+        try:
+            monitor = self._spaces.hold_monitor()
+        except NotThere as refusal:
+            do = "modprobe dlm (Debian's cloud kernel has none)"
+            raise ModuleNotLoaded("/dev/dlm-monitor", says="is not there", do=do) from refusal
+        parked = parking.handed_back()
+        for name, descriptor in ((CLAIM, self._claim), (SERVICE, service.fileno()), (MONITOR, monitor)):
+            if name in parked:
+                os.close(parked[name])  # the manager keeps its own
+            else:
+                await in_thread(partial(parking.park, name, descriptor), "park")
+
+        def changed(_: str) -> None:
+            self._stirred = True
+            stir()
+
+        self._spaces.watch(changed)
+
+    def news(self) -> list[LockspaceWaits]:
+        """The event that waits. Asked between two steps, so that none is told after its answer."""
+        stirred, self._stirred = self._stirred, False
+        event = self._spaces.waiting() if stirred else None
+        return [] if event is None else [LockspaceWaits(*event)]
+
+    def pause(self, call: CallKernel, refusal: KernelRefusal) -> None:
+        """For the kernel's thread, between two tries of a call that has to be made."""
+        what = call.call.name.lower()
+        line = log(Event.KERNEL_REFUSED, "error", fs=call.fs, call=what, errno=refusal.errno, cause=str(refusal))
+        if self._loop is not None:
+            self._loop.call_soon_threadsafe(self._note, line)
+        time.sleep(AGAIN)
+
+    async def close(self, *, for_good: bool) -> None:
+        """Stop hearing.
+
+        Args:
+            for_good: no successor is expected. Then no join is left waiting, and no new one can begin (law 20).
+        """
+        if for_good and self._service is not None:
+            with contextlib.suppress(KernelRefusal, OSError):
+                await in_thread(self._withdraw, "monitor")
+        self._spaces.close()
+        if self._service is not None:
+            self._service.close()
+
+    def _withdraw(self) -> None:
+        try:
+            if all(space.waits is Waits.JOIN and not space.links for space in self._spaces.lockspaces()):
+                parking.unpark(MONITOR, SERVICE, CLAIM)
+                self._spaces.close_monitor()
+        finally:
+            if (event := self._spaces.waiting()) is not None and event[1] is Waits.JOIN:
+                self._spaces.answer(event[0], ESHUTDOWN)

@@ -1,0 +1,1 @@
+"""Fencing: which node fences which, when, and by which method."""

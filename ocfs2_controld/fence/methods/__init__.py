@@ -1,0 +1,1 @@
+"""The fence methods, one module each."""

@@ -1,0 +1,129 @@
+"""Tests of the other nodes' fence devices: at start, in a rhythm, and when asked. Status shows what has failed.
+
+A node's own devices are tested by the others, who would use them: many machines cannot reach their own controller.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from libo2cb.config import Config
+from libo2cb.daemon.threads import in_thread
+from libo2cb.events import Event, Log, log
+from libo2cb.fence.trial import SOCKET, FenceTester
+from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
+from ocfs2_controld.core.state import Engine, FencePhase, State
+
+FIRST_RETRY: Final = 10.0
+"""Seconds from a failed test to the next. The device may have one session, which another node's test had."""
+LONGEST_RETRY: Final = 3600.0
+"""The pause doubles up to this: a device locks the account of who tries a wrong password often."""
+
+
+class FenceWatch:
+    """A Side, for fencing.kind "agents".
+
+    Args:
+        config: the configuration.
+        note: takes lines for the log.
+    """
+
+    def __init__(self, config: Config, note: Callable[[Log], None]) -> None:
+        self._every = config.fencing.test_every
+        self._path = config.sockets.run / SOCKET
+        self._tester = FenceTester(config.fencing)
+        self._note = note
+        self._engine = Engine()
+        self._fences = False
+        self._peers: dict[str, bool] = {}  # whether each is a member
+        self._results: dict[str, list[FenceTest]] = {}
+        self._due: dict[str, float] = {}
+        self._pauses: dict[str, float] = {}
+        self._askers: list[asyncio.StreamWriter] = []
+        self._stirred = asyncio.Event()
+        self._server: asyncio.Server | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        """Test as soon as the engine has named the nodes."""
+        self._server = await asyncio.start_unix_server(self._asked, self._path)
+        self._path.chmod(0o600)
+        self._task = asyncio.create_task(self._watch(), name="fence tests")
+
+    def look(self, state: State) -> None:
+        """Follow the nodes. One that comes is tested anew: only now can its device be seen to be right about it."""
+        fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
+        if state.engine is self._engine and fences == self._fences:
+            return
+        engine = self._engine = state.engine
+        self._fences = fences
+        if engine.up and engine.ring is not None:
+            peers = {n.name: n.number in engine.members for n in engine.nodes if n.number != engine.local}
+            stayed = {name for name, member in peers.items() if self._peers.get(name) in {member, True}}
+            self._due = {name: self._due[name] if name in stayed else 0.0 for name in peers}
+            self._peers = peers
+        self._stirred.set()
+
+    async def close(self) -> None:
+        """Test no more."""
+        if self._task is not None:
+            self._task.cancel()
+        if self._server is not None:
+            self._server.close()
+        self._answer()
+
+    def reported(self, report: Ocfs2Report) -> Ocfs2Report:
+        """The report with the last tests."""
+        tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
+        sentence = "a lost node is switched off by fence agents"
+        fencing = Fencing(kind="command", alone=True, sentence=sentence, agents=True, tests=tests)
+        return report.model_copy(update={"fencing": fencing})
+
+    def _asked(self, _: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:
+        self._askers.append(asker)
+        self._due = dict.fromkeys(self._due, 0.0)
+        self._stirred.set()
+
+    def _answer(self) -> None:
+        while self._askers:
+            self._askers.pop().close()
+
+    async def _watch(self) -> None:
+        clock = asyncio.get_running_loop().time
+        while True:
+            self._stirred.clear()
+            # No test takes the device's one session from a fence.
+            name = None if self._fences else min(self._due, key=self._due.__getitem__, default=None)
+            if name is None or self._due[name]:
+                self._answer()
+            if name is not None and self._due[name] <= clock():
+                self._due[name] = float("inf")
+                pause = await self._test(name)
+                if name in self._due:
+                    self._due[name] = min(self._due[name], clock() + pause)
+                continue
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(None if name is None else self._due[name]):
+                    await self._stirred.wait()
+
+    async def _test(self, name: str) -> float:
+        """Test a node's devices; seconds until the next time."""
+        runs = self._peers[name]
+        try:
+            tests = await in_thread(partial(self._tester.test, name, runs=runs), f"fence test {name}")
+        except OSError as error:
+            self._note(log(Event.FENCE_TESTED, "error", name=name, ok=False, cause=str(error)))
+            return FIRST_RETRY
+        if self._peers.get(name) != runs:
+            return 0.0
+        self._results[name] = tests
+        for test in tests:
+            level = "info" if test.ok else "error"
+            self._note(log(Event.FENCE_TESTED, level, name=name, agent=test.agent, ok=test.ok, cause=test.text))
+        pause = self._pauses.pop(name, FIRST_RETRY)
+        if all(test.ok for test in tests):
+            return self._every
+        self._pauses[name] = min(2 * pause, LONGEST_RETRY)
+        return min(pause, self._every)

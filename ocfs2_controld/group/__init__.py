@@ -1,0 +1,1 @@
+"""Mount groups: membership, state exchange, and STOP and START recovery."""

@@ -1,0 +1,100 @@
+"""Calls to the kernel as the mind keeps them: asked for once, noted on return, tried again when refused. Pure."""
+
+from libo2cb.events import Event, log
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import Call as KernelCall
+from ocfs2_controld.core.events import KernelDone
+from ocfs2_controld.core.state import State, Step
+from ocfs2_controld.group import node_locks
+from protocol.frozen import FrozenMap
+from protocol.group import NO_START, Group
+from protocol.identity import Life
+
+RETRY_FIRST, RETRY_MOST = 0.5, 5.0
+"""Seconds after which a call that the kernel refused is tried again; growing with the time it has been refused."""
+
+
+def kernel_done(s: Step, event: KernelDone) -> None:
+    """A call to the kernel's tree has returned."""
+    local, number = s.local(event.fs), event.number
+    local.calls -= {(event.call.name, number)}
+    name = s.state.engine.name(number)
+    if event.errno:
+        # A region and its links are made, and taken down, in one errand: the first refusal is the cause of those after.
+        if event.call is KernelCall.LINK and not local.region and local.refusal is not None:
+            return
+        if event.call is KernelCall.REMOVE_REGION and local.links:
+            return
+        verb = event.call.name.lower().replace("_", " ")
+        what = f"{verb} {name}" if number else verb
+        s.do(log(Event.KERNEL_REFUSED, "error", fs=event.fs, call=what, errno=event.errno, cause=event.why))
+        s.count("kernel_refusals")
+        if local.refused_since is None:
+            local.refused_since = s.now
+        local.refusal = (what, event.errno, event.why)
+        local.retry_at = s.now + min(RETRY_MOST, max(RETRY_FIRST, s.now - local.refused_since))
+        return
+    local.refusal = local.refused_since = local.retry_at = None
+    match event.call:
+        case KernelCall.MAKE_REGION:
+            local.region = True
+            s.do(log(Event.REGION_MADE, fs=event.fs))
+        case KernelCall.REMOVE_REGION:
+            local.region, local.running, local.started, local.stopped_at = False, False, NO_START, None
+            s.do(log(Event.REGION_REMOVED, fs=event.fs))
+        case KernelCall.LINK:
+            life = _life_of(s.state, event.fs, number)
+            local.links = local.links.put(number, life)
+            here = s.state.present.get(number)
+            address = here.identity.address if here is not None else None
+            meant = None if life is None else str(life)
+            s.do(log(Event.LINKED, fs=event.fs, number=number, name=name, address=address, life=meant))
+        case KernelCall.UNLINK:
+            local.links = local.links.without(number)
+            s.do(log(Event.UNLINKED, fs=event.fs, number=number, name=name))
+            node_locks.hint(s, number)
+            s.needs_changed = True
+
+
+def _life_of(state: State, fs: str, number: int) -> Life | None:
+    return next((x for x in state.group(fs).members if x.node == number), None)
+
+
+def ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
+    """Have the call made for each of these nodes, or for the region itself (number 0), unless it is under way."""
+    local = s.state.local(fs)
+    asked = [n for n in numbers or (0,) if (call.name, n) not in local.calls]
+    if not asked or (local.retry_at is not None and local.retry_at > s.now):
+        return
+    s.local(fs).calls = local.calls.union((call.name, n) for n in asked)
+    s.do(*(CallKernel(call, fs, n) for n in asked))
+
+
+def take_down(s: Step, fs: str) -> None:
+    """Remove links and region, in one errand. Where a link does not go, the region does not either."""
+    local = s.state.local(fs)
+    if local.links:
+        ask_kernel(s, fs, KernelCall.UNLINK, *sorted(local.links))
+    if local.region:
+        ask_kernel(s, fs, KernelCall.REMOVE_REGION)
+
+
+def run(s: Step, fs: str, g: Group) -> None:
+    """The kernel has what this START asks for: the group runs here again."""
+    state, local = s.state, s.local(fs)
+    if g.lost and state.last_death is not None and state.last_death[0] in g.lost:
+        stopped = None if local.stopped_at is None else s.now - local.stopped_at
+        state.last_death = (state.last_death[0], state.last_death[1], stopped)
+    local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
+    members = {x.node: x for x in g.members}
+    local.links = FrozenMap({n: members[n] for n in local.links})
+    s.do(
+        log(
+            Event.GROUP_STARTED,
+            fs=fs,
+            start=str(g.start),
+            ring=str(state.channel.ring),
+            members=[str(x) for x in g.members],
+            lost=[str(x) for x in g.lost],
+        )
+    )

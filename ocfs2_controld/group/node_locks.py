@@ -1,0 +1,200 @@
+"""Our side of the ordering protocol: which locks are asked for, held, and given back. Pure.
+
+A link is made only under a lock that was granted for exactly this identity of the node, and the lock is kept until the
+last link to the node is gone. Links found at a restart need no lock: they protect themselves, since o2cb_controld lists
+links before each change.
+"""
+
+from errno import EINVAL
+
+from libo2cb.errors import O2cbError
+from libo2cb.events import Event, log
+from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE, check_identity
+from ocfs2_controld.core.actions import CloseLock, DropLock, KeepLock, SayOrdering
+from ocfs2_controld.core.events import OrderingSaid
+from ocfs2_controld.core.state import LockKey, Locks, Step
+from protocol.framing import BadMessage, TextTooLong
+from protocol.frozen import EMPTY, FrozenMap, replace
+from protocol.identity import Life, NodeIdentity
+from protocol.ordering import Cancel, Lock, Locked, LockIn, Queued, Refused, Unlocked, Waiting, encode
+
+
+def _put(s: Step, locks: Locks) -> None:
+    """Other locks than before: look at each group that needs some."""
+    s.state.locks = locks
+    s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
+
+
+def connected(s: Step) -> None:
+    """Connected (again): what we still want is asked for (again) at the end of the step."""
+    _put(s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY))
+    s.state.forgetting = frozenset()
+    s.needs_changed = True
+
+
+def disconnected(s: Step, why: str) -> None:
+    """o2cb_controld is away. The locks that we hold are ours all the same: they are descriptors."""
+    _put(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
+    s.state.forgetting = frozenset()
+
+
+def _wanted(s: Step) -> dict[tuple[int, str, int], NodeIdentity]:
+    return {x.key: x for local in s.state.locals.values() for x in local.needs}
+
+
+def linked(s: Step, number: int) -> bool:
+    """Whether any filesystem links this node."""
+    return any(number in local.links for local in s.state.locals.values())
+
+
+def heard(s: Step, event: OrderingSaid) -> None:
+    """A message of o2cb_controld."""
+    message, locks = event.message, s.state.locks
+    match message:
+        case Locked():
+            _granted(s, message.request, event.descriptor)
+        case Queued() if message.request in locks.asked:
+            key = locks.asked[message.request].key
+            s.do(log(Event.LOCK_QUEUED, number=key[0], request=message.request, cause=message.reason))
+            _put(s, replace(locks, queued=locks.queued.put(key, message.reason)))
+        case Refused() if message.request in locks.asked:
+            identity = locks.asked[message.request]
+            s.do(
+                log(
+                    Event.LOCK_REFUSED,
+                    "warning",
+                    number=identity.number,
+                    request=message.request,
+                    errno=message.errno,
+                    cause=message.reason,
+                )
+            )
+            refused = locks.refused.put(identity.key, (message.errno, message.reason))
+            _put(s, replace(_answered(locks, message.request, identity), refused=refused))
+        case Waiting() if FIRST_NODE <= message.number <= LAST_NODE:
+            _put(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
+        case Queued() | Refused():
+            pass  # an answer to what was cancelled
+        case Waiting():
+            s.count("violations")
+            s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=f"there is no node {message.number}"))
+        case _:
+            s.count("violations")
+            s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=f"{message.word} is not for it to say"))
+
+
+def _granted(s: Step, request: int, descriptor: bool) -> None:
+    """A grant counts by its request's id: A asks, cancels, asks again; the first answer is not the second's."""
+    locks = s.state.locks
+    identity = locks.asked.get(request)
+    if not descriptor:
+        s.count("violations")
+        s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause="LOCKED without a descriptor is no grant"))
+        if identity is not None:
+            _put(s, replace(locks, asked=locks.asked.without(request)))
+            s.needs_changed = True
+        return
+    wanted = identity is not None and (identity.key in _wanted(s) or linked(s, identity.number))
+    if identity is None or not wanted or identity.key in locks.held:
+        s.do(DropLock())
+        if identity is not None:
+            _put(s, _answered(locks, request, identity))
+        return
+    number, address, port = identity.key
+    s.do(KeepLock(identity.key), log(Event.LOCK_HELD, number=number, address=address, port=port))
+    _put(s, replace(_answered(locks, request, identity), held=locks.held | {identity.key}))
+
+
+def _answered(locks: Locks, request: int, identity: NodeIdentity) -> Locks:
+    return replace(locks, asked=locks.asked.without(request), queued=locks.queued.without(identity.key))
+
+
+def _unsayable(identity: NodeIdentity) -> str:
+    """Why no LOCK can name this node, which o2cb_controld would refuse all the same; empty if one can.
+
+    B has a name of 65 bytes, and asks to join. A daemon that tried to say LOCK would end, and so would those of all
+    members, each with its mounts.
+    """
+    try:
+        encode(Lock(0, identity))
+    except (BadMessage, TextTooLong) as error:
+        try:
+            check_identity(identity)
+        except O2cbError as refusal:
+            # Without its subject: whoever tells of it names the node, and a name of 255 bytes would leave no room.
+            return f"{refusal.why}; {refusal.do}"
+        return str(error)
+    return ""
+
+
+def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
+    if why := _unsayable(identity):
+        return replace(locks, refused=locks.refused.put(identity.key, (EINVAL, why)))
+    request = locks.following
+    number, address, port = identity.key
+    ring = s.state.channel.ring if s.state.settings.dlm else None
+    s.do(
+        SayOrdering(Lock(request, identity) if ring is None else LockIn(request, identity, ring)),
+        log(Event.LOCK_ASKED, "debug", number=number, address=address, port=port, request=request),
+    )
+    return replace(locks, asked=locks.asked.put(request, identity), following=request + 1)
+
+
+def _cancel(s: Step, locks: Locks, request: int) -> Locks:
+    identity = locks.asked[request]
+    s.do(SayOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
+    return _answered(locks, request, identity)
+
+
+def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
+    number, address, port = key
+    s.do(CloseLock(key), log(Event.LOCK_CLOSED, number=number, address=address, port=port))
+    if locks.connected:
+        s.do(SayOrdering(Unlocked(number)))
+    return replace(locks, held=locks.held - {key}, waiting=locks.waiting.without(number))
+
+
+def arrived(s: Step, lives: set[Life]) -> None:
+    """With fs/dlm a lock is for one life (rule `life`): give up what may have been asked for an older one than these.
+
+    A has B's lock for a join. B dies, is back at the same address, and joins again. With the old lock A would link the
+    new life to the old one's entry. Where B was only cut off, and is linked, the lock is good.
+    """
+    locks, spaces = s.state.locks, s.state.locals.values()
+    new = {x.node for x in lives if not any(local.links.get(x.node) == x for local in spaces)}
+    for request, identity in locks.asked.items():
+        if identity.number in new:
+            locks = _cancel(s, locks, request)
+    for key in sorted(locks.held):
+        if key[0] in new:
+            locks = _close(s, locks, key)
+    s.state.locks = locks
+
+
+def settle(s: Step) -> None:
+    """Ask for what is needed, take back what is not, and close what neither a link nor a need keeps."""
+    locks, wanted = s.state.locks, _wanted(s)
+    for request, identity in locks.asked.items():
+        if identity.key not in wanted:
+            locks = _cancel(s, locks, request)
+    for key in sorted(locks.held):
+        if key not in wanted and not linked(s, key[0]):
+            locks = _close(s, locks, key)
+    refused = {k: v for k, v in locks.refused.items() if k in wanted}
+    if len(refused) != len(locks.refused):
+        locks = replace(locks, refused=FrozenMap(refused))
+    asked = {x.key for x in locks.asked.values()}
+    # With fs/dlm a lock is for a life, and between two changes nobody knows which one a node has.
+    if locks.connected and (s.state.complete or not s.state.settings.dlm):
+        for key, identity in sorted(wanted.items()):
+            if key not in locks.held and key not in asked and key not in locks.refused:
+                locks = _ask(locks, identity, s)
+    s.state.locks = locks
+    s.needs_changed = False
+
+
+def hint(s: Step, number: int) -> None:
+    """The last link to a node is gone: o2cb_controld may look again. A lost hint costs a second."""
+    held = any(key[0] == number for key in s.state.locks.held)
+    if s.state.locks.connected and not held and not linked(s, number):
+        s.do(SayOrdering(Unlocked(number)))

@@ -1,0 +1,1 @@
+"""Requests from clients such as mount.ocfs2: MOUNT, MRESULT and UNMOUNT."""

@@ -1,0 +1,285 @@
+"""Client connections: what each request means in each state of its connection. Pure.
+
+A connection serves one MOUNT at a time: FREE -> WAITING -> TOLD -> FREE. Requests that only ask never come here
+(questions.py). Errors belong to the request that made them, never to the filesystem or to the next request.
+"""
+
+from collections.abc import Callable
+from enum import Enum, auto
+from errno import EBUSY, EINVAL, ENAMETOOLONG, ENOENT, EPERM
+from typing import TypeAlias
+
+from libo2cb.daemon.machine import Row, Table, to
+from libo2cb.events import Event, log
+from ocfs2_controld.core.actions import Answer, Exit
+from ocfs2_controld.core.events import Acknowledged, ClientClosed, ClientGarbled, ClientOpened, ClientSaid
+from ocfs2_controld.core.state import Role, Session, State, Step
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.drivers.dlm import admission
+from ocfs2_controld.mount.limits import no_room
+from ocfs2_controld.mount.requests import Details, Happening, answer_unmount, happen
+from ocfs2_controld.status.reasons import wrong_cluster
+from protocol.client import ClientMessage, Fenced, Mount, MountResult, Replace, Unmount
+from protocol.group import Fenced as FencedWord
+from protocol.identity import Life
+
+FSTYPE = "ocfs2"
+UUID_LENGTH = 32
+REPLACED = "replaced"
+"""Why a daemon ends that was told REPLACE."""
+
+
+class Cue(Enum):
+    """What a client may send, or do."""
+
+    MOUNT = auto()
+    RESULT = auto()
+    UNMOUNT = auto()
+    FENCED = auto()
+    REPLACE = auto()
+    WRONG = auto()  # a word that only the daemon says
+    GARBLED = auto()  # no word of the protocol
+    CLOSED = auto()  # the connection has ended, or an answer could not be delivered
+
+
+_REQUESTS: dict[type[ClientMessage], Cue] = {
+    Mount: Cue.MOUNT,
+    MountResult: Cue.RESULT,
+    Unmount: Cue.UNMOUNT,
+    Fenced: Cue.FENCED,
+    Replace: Cue.REPLACE,
+}
+_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCED, Cue.REPLACE})
+"""Requests that change something, and need root (law 14)."""
+
+
+Said: TypeAlias = ClientSaid | ClientGarbled | ClientClosed
+
+
+def _message(event: Said) -> ClientMessage:
+    assert isinstance(event, ClientSaid)  # noqa: S101 (a rule that asks for it is only for words)
+    return event.message
+
+
+def _happen(s: Step, happening: Happening, fs: str, details: Details) -> None:
+    (admission.happen if s.state.settings.dlm else happen)(s, happening, fs, details)
+
+
+def _wrong(s: Step, event: Said, code: int, text: str) -> None:
+    """Send STATUS for a request that breaks the rules, and count it."""
+    pid = s.state.sessions[event.connection].peer.pid
+    s.count("violations")
+    s.do(log(Event.VIOLATION, "warning", peer=f"pid {pid}", cause=text), Answer(event.connection, code, text))
+
+
+def _check_uuid(uuid: str) -> tuple[int, str] | None:
+    if len(uuid) > UUID_LENGTH:
+        return ENAMETOOLONG, f"UUID too long: {uuid}"
+    if len(uuid) != UUID_LENGTH or not all(c in "0123456789ABCDEFabcdef" for c in uuid):
+        return EINVAL, f"UUID {uuid!r} is not 32 hexadecimal digits"
+    return None
+
+
+def _refuse_mount(state: State, event: ClientSaid, m: Mount) -> tuple[int, str] | None:
+    ours = state.engine.cluster
+    if m.fstype != FSTYPE:
+        return EINVAL, f"Invalid filesystem type: {m.fstype}"
+    if bad := _check_uuid(m.uuid):
+        return bad
+    if ours and m.cluster != ours:
+        return EINVAL, wrong_cluster(m.cluster, ours)
+    if not m.service:
+        return EINVAL, "Invalid service name: empty"
+    if event.problem is not None:
+        return event.problem
+    return no_room(state, m.uuid.upper(), m.service)
+
+
+def _mount(s: Step, event: Said) -> None:
+    m, session = _message(event), s.session(event.connection)
+    if not isinstance(m, Mount) or not isinstance(event, ClientSaid) or session is None:
+        return
+    peer, uuid, service = session.peer, m.uuid.upper(), m.service
+    s.do(
+        log(
+            Event.MOUNT_ASKED,
+            fs=uuid,
+            pid=peer.pid,
+            uid=peer.uid,
+            program=peer.program,
+            device=m.device,
+            service=service,
+        )
+    )
+    if bad := _refuse_mount(s.state, event, m):
+        code, text = bad
+        s.do(
+            Answer(event.connection, code, text),
+            log(Event.MOUNT_ANSWERED, fs=uuid, code=code, cause=text, service=service),
+        )
+        return
+    session.fs, session.service = uuid, service
+    details = Details(
+        event.connection, service, device=event.device or "", path=m.device, label=event.label, cluster=m.cluster
+    )
+    _happen(s, Happening.MOUNT, uuid, details)
+    if not s.state.engine.cluster and uuid in s.state.locals and not s.state.settings.dlm:
+        s.local(uuid).cluster = m.cluster
+
+
+def _mount_twice(s: Step, event: Said) -> None:
+    s.do(Answer(event.connection, EBUSY, "Another mount is in progress"))
+
+
+def _not_attached(s: Step, event: Said) -> None:
+    _wrong(s, event, EINVAL, "Client is not attached to a mountgroup")
+
+
+def _too_early(s: Step, event: Said) -> None:
+    _wrong(s, event, EINVAL, "MRESULT before the answer to MOUNT")
+
+
+def _result(s: Step, event: Said) -> None:
+    """An MRESULT that does not fit leaves the operation open: the right one may follow."""
+    m, session = _message(event), s.state.sessions[event.connection]
+    if not isinstance(m, MountResult):
+        return
+    if m.fstype != FSTYPE:
+        _wrong(s, event, EINVAL, f"Invalid filesystem type: {m.fstype}")
+    elif m.uuid.upper() != session.fs:
+        _wrong(s, event, EINVAL, f"MRESULT for {m.uuid}, but this client mounts {session.fs}")
+    elif m.service != session.service:
+        _wrong(s, event, ENOENT, f"Unknown service {m.service} for filesystem {session.fs}")
+    else:
+        if (mine := s.session(event.connection)) is not None:
+            mine.role, mine.since = Role.FREE, s.now
+        s.do(log(Event.MOUNT_RESULT, fs=session.fs, code=m.code, service=m.service))
+        happening = Happening.RESULT_FAILED if m.code else Happening.RESULT_OK
+        _happen(s, happening, session.fs, Details(event.connection, m.service, m.code))
+        s.do(Answer(event.connection, 0, "OK"))
+
+
+def _unmount(s: Step, event: Said) -> None:
+    m, peer = _message(event), s.state.sessions[event.connection].peer
+    if not isinstance(m, Unmount):
+        return
+    uuid, details = m.uuid.upper(), Details(event.connection, m.service)
+    s.do(log(Event.UNMOUNT_ASKED, fs=uuid, pid=peer.pid, uid=peer.uid, program=peer.program, service=m.service))
+    if m.fstype != FSTYPE:
+        answer_unmount(s, uuid, details, EINVAL, f"Invalid filesystem type: {m.fstype}")
+    elif bad := _check_uuid(m.uuid):
+        answer_unmount(s, uuid, details, *bad)
+    else:
+        _happen(s, Happening.UNMOUNT, uuid, details)
+
+
+def _lost_lives(state: State, node: str, life: str) -> list[Life]:
+    """The lives that an operator means, of those for which some group waits.
+
+    A name goes before a number: one node's name may be the number of another.
+    """
+    asked = needs_fence(state.table) if state.table else ()
+    named = {n.number for n in state.engine.nodes if n.name == node}
+    lives = [x for x in asked if x.node in named or (not named and node in (state.engine.name(x.node), str(x.node)))]
+    return lives if life in ("", "-", "*") else [x for x in lives if life in (str(x), x.boot)]
+
+
+def _fenced(s: Step, event: Said) -> None:
+    """An operator says that a node is off. Believed for what is asked for, and for nothing else (law 11)."""
+    m, uid = _message(event), s.state.sessions[event.connection].peer.uid
+    if not isinstance(m, Fenced):
+        return
+    lives = _lost_lives(s.state, m.node, m.life)
+    if not s.state.complete:
+        code, text = EBUSY, "The cluster is in the midst of a change of membership; say it again in a moment"
+    elif not lives:
+        code, text = ENOENT, f"No group waits for a fence of {m.node}; nothing was changed"
+    else:
+        code, text = 0, f"{m.node} is taken as fenced"
+        _acknowledge(s, lives, uid)
+    s.do(Answer(event.connection, code, text))
+
+
+def acknowledged(s: Step, event: Acknowledged) -> None:
+    """The same by a node's number, from a tool that reads no answer."""
+    asked = needs_fence(s.state.table) if s.state.table and s.state.complete else ()
+    lives = [x for x in asked if x.node == event.node]
+    if not lives:
+        why = "no group waits for its fence" if s.state.complete else "the members change: say it again in a moment"
+        s.do(log(Event.NOTE, "warning", cause=f"fence_ack {event.node} has changed nothing: {why}"))
+    _acknowledge(s, lives, event.uid)
+
+
+def _acknowledge(s: Step, lives: list[Life], uid: int) -> None:
+    for life in lives:
+        s.do(log(Event.ACKNOWLEDGED, "warning", life=str(life), uid=uid))
+        s.say(FencedWord(life, f"acknowledged by uid {uid}"))
+
+
+def _replace(s: Step, event: Said) -> None:
+    s.state.ending = REPLACED
+    s.do(
+        log(Event.REPLACED, "warning"),
+        Answer(event.connection, 0, "OK, everything is left standing for the successor"),
+        Exit(0, "replaced: everything is left standing for a successor"),
+    )
+
+
+def _not_a_clients(s: Step, event: Said) -> None:
+    _wrong(s, event, EINVAL, f"{_message(event).word} is not for a client to say")
+
+
+def _garbled(s: Step, event: Said) -> None:
+    if isinstance(event, ClientGarbled):
+        _wrong(s, event, event.code, event.why)
+
+
+def _forget(s: Step, event: Said) -> None:
+    s.state.sessions = s.state.sessions.without(event.connection)
+
+
+def _abandon(s: Step, event: Said) -> None:
+    """The client ended in the midst of its MOUNT; its session is still there for the rule to look at."""
+    _happen(s, Happening.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection))
+    _forget(s, event)
+
+
+Rule: TypeAlias = Callable[[Step, Said], None]
+_F, _W, _T = Role
+SESSIONS: Table[Role, Cue, Rule] = Table.of(
+    "A client's connection",
+    Role,
+    {
+        Cue.MOUNT: Row(_mount_twice, {_F: to(_mount, _W, _T)}),
+        Cue.RESULT: Row(_not_attached, {_W: to(_too_early), _T: to(_result, _F)}),
+        Cue.UNMOUNT: Row(_unmount),
+        Cue.FENCED: Row(_fenced),
+        Cue.REPLACE: Row(_replace),
+        Cue.WRONG: Row(_not_a_clients),
+        Cue.GARBLED: Row(_garbled),
+        Cue.CLOSED: Row(_abandon, {_F: to(_forget)}),
+    },
+)
+
+
+def opened(s: Step, event: ClientOpened) -> None:
+    """A client has connected."""
+    s.state.sessions = s.state.sessions.put(event.connection, Session(event.peer, since=s.now))
+
+
+def said(s: Step, event: Said) -> None:
+    """A client has sent a record, or its connection has ended."""
+    session = s.state.sessions.get(event.connection)
+    if session is None:
+        return
+    match event:
+        case ClientSaid(message=message):
+            request = _REQUESTS.get(type(message), Cue.WRONG)
+            if request in _CHANGES and not session.peer.trusted:
+                _wrong(s, event, EPERM, f"Only root may say {message.word}")
+                return
+        case ClientGarbled():
+            request = Cue.GARBLED
+        case ClientClosed():
+            request = Cue.CLOSED
+    SESSIONS[session.role, request].rule(s, event)

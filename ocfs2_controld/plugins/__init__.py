@@ -1,0 +1,1 @@
+"""Services that read the daemon's state and have descriptors of their own."""

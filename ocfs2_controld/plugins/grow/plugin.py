@@ -1,0 +1,134 @@
+"""The shell: the socket of ocfs2_grow, the channel, and the thread that runs lvchange."""
+
+import asyncio
+import os
+from collections.abc import Callable
+from errno import EAGAIN, EPERM
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from libo2cb.daemon.server import Connection, RecordServer
+from libo2cb.daemon.threads import Worker
+from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, ChannelPort, Delivered
+from libo2cb.events import Event, Log, log
+from libo2cb.kernel.locks import Descriptor
+from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.grow import lvm
+from ocfs2_controld.plugins.grow.round import RefreshEnd, RefreshRound, answered, begin, changed, overdue
+from protocol import client, grow
+from protocol.framing import BadMessage
+
+MOST_WAITING: Final = 16
+"""Requests that wait for lvchange here, and connections of ocfs2_grow."""
+
+
+class Refresher:
+    """The side that has logical volumes refreshed. A connection carries one request, whose serial is its id.
+
+    Args:
+        run: the run directory.
+        channel: its own channel, not started.
+        note: takes lines for the log.
+    """
+
+    def __init__(self, run: Path, channel: ChannelPort, note: Callable[[Log], None]) -> None:
+        self._channel = channel
+        self._note = note
+        self._server = RecordServer(self, str(run / grow.SOCKET), max_per_uid=MOST_WAITING)
+        self._worker = Worker("lvchange")
+        self._waiting = 0
+        self._state: State | None = None
+        self._members: frozenset[ChannelMember] = frozenset()
+        self._rounds: dict[int, RefreshRound] = {}
+
+    async def start(self) -> None:
+        """Listen, and join the channel."""
+        self._server.listen()
+        await self._channel.start(self._hear)
+
+    def look(self, state: State) -> None:
+        """The mind has made a step."""
+        self._state = state
+
+    async def close(self) -> None:
+        """An lvchange that runs goes on."""
+        self._rounds.clear()
+        self._server.close()
+        self._worker.close()
+        await self._channel.close()
+
+    def opened(self, connection: Connection) -> None:
+        """For the server."""
+
+    def closed(self, connection: Connection) -> None:
+        """For the server."""
+        self._rounds.pop(connection.id, None)
+
+    def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
+        """For the server, which takes no descriptors."""
+        del descriptor
+        serial = connection.id
+        try:
+            if connection.uid not in {0, os.geteuid()}:
+                raise BadMessage("only root may have a volume refreshed", EPERM)
+            if serial in self._rounds:
+                raise BadMessage("a connection carries one request")
+            if self._state is None:
+                raise BadMessage("ocfs2_controld is still starting", EAGAIN)
+            request = grow.parse_request(text)
+        except BadMessage as error:
+            self._go_on(serial, RefreshEnd(error.code, str(error)))
+            return
+        self._go_on(serial, begin(self._state, request, self._members))
+        if serial in self._rounds:
+            self._channel.send(grow.text(grow.RefreshAsked(serial, request)))
+            asyncio.get_running_loop().call_later(grow.SECONDS, self._step, serial, overdue)
+
+    def _step(self, serial: int, rule: Callable[[State, RefreshRound], RefreshRound | RefreshEnd]) -> None:
+        if serial in self._rounds and self._state is not None:
+            self._go_on(serial, rule(self._state, self._rounds.pop(serial)))
+
+    def _go_on(self, serial: int, outcome: RefreshRound | RefreshEnd) -> None:
+        if isinstance(outcome, RefreshRound):
+            self._rounds[serial] = outcome
+        elif connection := self._server.connections.get(serial):
+            connection.send(client.status(outcome.code, outcome.text))
+            connection.close_after_flush()
+
+    def _hear(self, event: ChannelEvent) -> None:
+        if isinstance(event, ChannelMembers | ChannelDown):
+            self._members = frozenset(event.members if isinstance(event, ChannelMembers) else ())
+            for serial in list(self._rounds):
+                self._step(serial, partial(changed, members=self._members))
+        elif isinstance(event, Delivered):
+            try:
+                word = grow.parse(event.payload)
+            except BadMessage as error:
+                self._note(log(Event.VIOLATION, "warning", peer=f"nodeid {event.sender.node}", cause=str(error)))
+                return
+            if isinstance(word, grow.RefreshAsked):
+                self._refresh(event.sender, word)
+            elif self._state is not None and (word.node, word.pid) == (self._state.member.node, self._state.member.pid):
+                self._step(word.serial, partial(answered, sender=event.sender, problem=word.problem))
+
+    def _refresh(self, asker: ChannelMember, asked: grow.RefreshAsked) -> None:
+        request, state = asked.refresh, self._state
+
+        def answer(problem: str) -> None:
+            level, peer = "warning" if problem else "info", f"nodeid {asker.node}"
+            self._note(log(Event.REFRESHED, level, volume=request.volume, peer=peer, size=request.size, cause=problem))
+            self._channel.send(grow.text(grow.Refreshed(asker.node, asker.pid, asked.serial, problem)))
+
+        def done(call: asyncio.Future[str]) -> None:
+            self._waiting -= 1
+            answer(repr(call.exception()) if call.exception() else call.result())
+
+        if state is None:
+            answer("its ocfs2_controld is still starting")
+        elif self._waiting >= MOST_WAITING:
+            answer(f"{MOST_WAITING} requests wait there already: look for an lvchange that hangs")
+        else:
+            self._waiting += 1
+            mounted = state.local(request.lockspace).region
+            self._worker.do(partial(lvm.refresh, request, mounted=mounted)).add_done_callback(done)

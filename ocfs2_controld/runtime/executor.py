@@ -1,0 +1,164 @@
+"""The actions of the mind, carried out in their order."""
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from errno import EAGAIN
+from typing import TypeAlias
+
+from libo2cb.daemon.logs import Logger
+from libo2cb.daemon.making_way import MADE_WAY
+from libo2cb.daemon.notify import ServiceManager
+from libo2cb.daemon.threads import Worker
+from libo2cb.events import Event as Logged
+from libo2cb.events import Log, log
+from libo2cb.kernel.locks import Descriptor
+from ocfs2_controld.core import actions as do
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core.state import State
+from ocfs2_controld.drivers.links.process_watch import ProcessWatch
+from ocfs2_controld.runtime.client_server import Clients
+from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.ports import Ports
+from ocfs2_controld.runtime.queries import Questions
+from ocfs2_controld.runtime.tasks import Errands
+from ocfs2_controld.runtime.transport import Voice
+from protocol.frozen import frozen
+
+
+@frozen
+class KernelCalls:
+    """Calls to the kernel's tree that follow each other: one errand of the thread."""
+
+    calls: tuple[do.CallKernel, ...]
+
+
+Deed: TypeAlias = do.Action | KernelCalls
+
+
+def errands(actions: Iterable[do.Action]) -> Iterator[Deed]:
+    """The actions, with calls to the kernel together. Log lines need not wait for them: they say decisions."""
+    calls: list[do.CallKernel] = []
+    for action in actions:
+        if isinstance(action, do.CallKernel):
+            calls.append(action)
+            continue
+        if calls and not isinstance(action, Log):
+            yield KernelCalls(tuple(calls))
+            calls.clear()
+        yield action
+    if calls:
+        yield KernelCalls(tuple(calls))
+
+
+@frozen
+class Parts:
+    """The parts of the shell that do what the mind wants."""
+
+    worker: Worker
+    clients: Clients
+    neighbour: Neighbour
+    holders: ProcessWatch
+    errands: Errands
+    voice: Voice
+    questions: Questions
+    manager: ServiceManager
+
+
+class Doing:
+    """Carries out actions.
+
+    Args:
+        ports: what the daemon works with.
+        parts: the parts of the shell.
+        logger: the log.
+        result: takes what an action has led to, for the next step.
+        exit_with: ends the daemon after this step, with this code.
+    """
+
+    def __init__(
+        self,
+        ports: Ports,
+        parts: Parts,
+        logger: Logger,
+        result: Callable[[told.Event], None],
+        exit_with: Callable[[int], None],
+    ) -> None:
+        self._ports = ports
+        self._parts = parts
+        self._logger = logger
+        self._result = result
+        self._exit_with = exit_with
+        self._service: Descriptor | None = None
+
+    def perform(self, state: State, action: Deed) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one arm an action)
+        """Carry out one action; what is returned has to be waited for before the next."""
+        ports, parts = self._ports, self._parts
+        match action:
+            case Log():
+                parts.questions.heard(action)
+                self._logger.write(action)
+            case KernelCalls(calls):
+                return self._call_kernel(state.engine.cluster, calls)
+            case do.Multicast(envelope):
+                parts.voice.say(envelope)
+            case do.LeaveChannel():
+                return parts.voice.leave()
+            case do.Answer(connection, code, text):
+                parts.clients.status(connection, code, text)
+            case do.SayOrdering(message):
+                parts.neighbour.say(message)
+            case do.KeepLock(key):
+                parts.neighbour.keep(key)
+            case do.DropLock():
+                parts.neighbour.drop()
+            case do.CloseLock(key):
+                parts.neighbour.close_lock(key)
+            case do.HoldService():
+                self._result(told.ServiceAnswer(self._hold_service()))
+            case do.ReleaseService():
+                self.release_service()
+            case do.CheckDevice(fs, path):
+                parts.errands.check_device(fs, path, state.local(fs).device)
+            case do.KeepRefs(fs, count):
+                return parts.errands.keep_refs(parts.worker, ports.refs, fs, count)
+            case do.WatchProcess(pid, started):
+                parts.holders.watch(pid, started)
+            case do.RunFence():
+                parts.errands.fence(action)
+            case do.AnswerShutdown(question, allow, reason):
+                ports.membership.answer_shutdown(question, allow, reason)
+            case do.Evict(node, why):
+                ports.membership.evict(node, why)
+            case do.Reset(why):
+                parts.errands.power_off(ports.hands.kernel, why)
+            case do.Ready(ready):
+                if ready:
+                    parts.manager.ready()
+            case do.Exit(code, why):
+                self._logger.write(log(Logged.EXITING, "info" if code in (0, MADE_WAY) else "error", cause=why))
+                self._exit_with(code)
+            case do.CallKernel():
+                raise AssertionError(action)  # they come as KernelCalls
+        return None
+
+    async def _call_kernel(self, cluster: str, calls: tuple[do.CallKernel, ...]) -> None:
+        try:
+            done = await self._parts.worker.do(lambda: self._ports.hands.carry_out(cluster, calls))
+        except OSError as error:  # no thread: tried again, as after any refusal
+            code = error.errno or EAGAIN
+            done = [told.KernelDone(c.call, c.fs, c.number, code, str(error)) for c in calls]
+        for each in done:
+            self._result(each)
+
+    def _hold_service(self) -> bool:
+        if self._service is None:
+            try:
+                self._service = self._ports.locks.hold_service()
+            except OSError as error:
+                self._logger.write(log(Logged.SURPRISE, "error", state="service lock", cause=str(error)))
+        return self._service is not None
+
+    def release_service(self) -> None:
+        """o2cb_controld may end, as far as this daemon is concerned."""
+        if self._service is not None:
+            self._service.close()
+            self._service = None

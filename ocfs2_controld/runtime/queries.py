@@ -1,0 +1,198 @@
+"""What only asks: lists, REPORT and DUMP, answered beside the mind, from its present state.
+
+So they are answered also while the mind waits for a kernel that does not answer: that is when people ask.
+"""
+
+import os
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable
+from errno import EINVAL, ENOENT
+from typing import Protocol, TypeAlias, TypeGuard, runtime_checkable
+
+from libo2cb.daemon.cli import VERSION
+from libo2cb.daemon.logs import Logger
+from libo2cb.daemon.stream import Violation
+from libo2cb.events import Event, Log
+from libo2cb.status import schema
+from libo2cb.status.process import DaemonRun
+from ocfs2_controld.core.state import Present, State
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.status.report import Facts, build
+from protocol.client import (
+    MAX_ITEM,
+    Dump,
+    ListClusters,
+    ListFs,
+    ListMounts,
+    Report,
+    document,
+    items,
+    status,
+)
+from protocol.framing import cut, to_bytes, to_text
+from protocol.frozen import EMPTY, FrozenMap, frozen
+from protocol.group import GroupTable
+from protocol.identity import Life
+
+FSTYPE = "ocfs2"
+
+Question: TypeAlias = ListFs | ListMounts | ListClusters | Report | Dump
+
+
+def asks(message: object) -> TypeGuard[Question]:
+    """Whether a client's message changes nothing."""
+    return isinstance(message, Question)
+
+
+@frozen
+class NoList:
+    """Why there is no such list."""
+
+    code: int
+    why: str
+
+
+def listing(state: State, question: ListFs | ListMounts | ListClusters) -> tuple[str, ...] | NoList:
+    """The items of a list."""
+    ours = state.engine.cluster
+    match question:
+        case ListClusters():
+            return (ours,) if ours else ()
+        case ListFs(fstype=fstype) | ListMounts(fstype=fstype) if fstype != FSTYPE:
+            return NoList(EINVAL, f"Invalid filesystem type: {fstype}")
+        case ListFs(cluster=cluster) if cluster != ours:
+            return NoList(EINVAL, f"Invalid cluster name: {cluster}")
+        case ListFs():
+            return tuple(sorted(fs for fs, local in state.locals.items() if local.region))
+        case ListMounts(uuid=uuid):
+            local = state.locals.get(uuid.upper())
+            if local is None:
+                return NoList(ENOENT, f"Filesystem {uuid} is unknown or not mounted anywhere")
+            return tuple(sorted({*local.mount_points, *local.services}))
+
+
+class _Counts(Protocol):
+    violations: Counter[Violation]
+
+
+@runtime_checkable
+class Reporter(Protocol):
+    """A side that has something to say in status."""
+
+    def reported(self, report: schema.Ocfs2Report) -> schema.Ocfs2Report:
+        """The report with its facts in it. Called on the loop, up to once a second: no I/O."""
+
+
+class Sightings:
+    """Since when things are seen, on the mind's clock: for status, which the mind decides nothing by.
+
+    Attributes:
+        daemons: node to when the present run of its daemon was first seen in a change.
+        joiners: filesystem and life to when its wish to join was first seen.
+        failures: life to how often its fence has failed: who acts takes back that it has begun.
+        barred: since when joins are barred; None while they are not.
+    """
+
+    def __init__(self) -> None:
+        self.daemons: dict[int, float] = {}
+        self.joiners: dict[tuple[str, Life], float] = {}
+        self.failures: dict[Life, int] = {}
+        self.barred: float | None = None
+        self._present: FrozenMap[int, Present] = EMPTY
+        self._table: GroupTable | None = None
+
+    def look(self, state: State, now: float) -> None:
+        """Take in a state. Costs nothing while neither table nor members change."""
+        if state.barred is None:
+            self.barred = None
+        elif self.barred is None:
+            self.barred = now
+        if state.present is not self._present:
+            old, self._present = self._present, state.present
+            runs = {n: p.incarnation for n, p in old.items()}
+            self.daemons = {
+                n: self.daemons.get(n, now) if runs.get(n) == p.incarnation else now for n, p in state.present.items()
+            }
+        if state.table is not self._table:
+            begun = self._table.begun if self._table is not None else EMPTY
+            if begun or self.failures:
+                asked = needs_fence(state.table) if state.table is not None else ()
+                taken_back = {x for x in begun if state.table is None or x not in state.table.begun}
+                failures = {x: self.failures.get(x, 0) + (x in taken_back) for x in asked}
+                self.failures = {x: count for x, count in failures.items() if count}
+            self._table = state.table
+            groups = state.table.groups if state.table is not None else EMPTY
+            joining = [(fs, g) for fs, g in groups.items() if g.queue or g.joiner]
+            wishes = [(fs, x) for fs, g in joining for x in (*g.queue, g.joiner) if x is not None]
+            self.joiners = {key: self.joiners.get(key, now) for key in wishes}
+
+
+class Questions:
+    """Answers them, with what the mind does not know: facts of this process, and since when things are seen.
+
+    Args:
+        driver: the kernel driver.
+        logger: the log.
+        state: gives the mind's present state.
+        now: the mind's clock.
+
+    Attributes:
+        unserved: errno and sentence while this kernel can serve no MOUNT.
+        sockets: count broken rules of connections.
+        sides: what runs beside the mind; each Reporter among them adds to the report.
+    """
+
+    def __init__(self, driver: str, logger: Logger, state: Callable[[], State], now: Callable[[], float]) -> None:
+        self.unserved: tuple[int, str] | None = None
+        self.sockets: tuple[_Counts, ...] = ()
+        self.sides: Iterable[object] = ()
+        self._driver = driver
+        self._logger = logger
+        self._state = state
+        self._now = now
+        self._signals: Counter[str] = Counter()
+        self._sightings = Sightings()
+        origin = logger.origin
+        self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
+
+    def look(self, now: float) -> None:
+        """The mind has made a step."""
+        self._sightings.look(self._state(), now)
+
+    def heard(self, entry: Log) -> None:
+        """The mind has said a line for the log."""
+        if entry.event is Event.SIGNAL_REFUSED:
+            self._signals[str(dict(entry.fields).get("signal"))] += 1
+
+    def answer(self, question: Question) -> Iterable[bytes]:
+        """The records that answer."""
+        if isinstance(question, Dump):
+            return document(to_text(self._logger.ring.text()))
+        if isinstance(question, Report):
+            return document(schema.dump(self.report()))
+        found = listing(self._state(), question)
+        if isinstance(found, NoList):
+            return [status(found.code, found.why)]
+        return items(to_text(cut(to_bytes(item), MAX_ITEM)) for item in found)
+
+    def report(self) -> schema.Ocfs2Report:
+        """The answer to REPORT, as a model."""
+        broken = sum((socket.violations for socket in self.sockets), Counter[Violation]())
+        facts = Facts(
+            process=self._process,
+            driver=self._driver,
+            made=time.time(),
+            signals=self._signals,
+            violations={v.value: n for v, n in broken.items()},
+            daemons=self._sightings.daemons,
+            joiners=self._sightings.joiners,
+            failures=self._sightings.failures,
+            barred=self._sightings.barred,
+            notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
+        )
+        report = build(self._state(), self._now(), facts)
+        for side in self.sides:
+            if isinstance(side, Reporter):
+                report = side.reported(report)
+        return report

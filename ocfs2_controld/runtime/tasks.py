@@ -1,0 +1,132 @@
+"""What takes its time: looking whether a device is free, fencing, and the reset of this node. Answered by events."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import Any, Final
+
+from libo2cb.config import Fencing
+from libo2cb.daemon.logs import Logger
+from libo2cb.daemon.notify import notify
+from libo2cb.daemon.threads import Worker, in_thread
+from libo2cb.engine.port import ChannelPort
+from libo2cb.errors import O2cbError
+from libo2cb.events import Event, log
+from libo2cb.kernel.port import KernelPort
+from libo2cb.kernel.semaphores import RegionRefs
+from ocfs2_controld.core.actions import RunFence
+from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound
+from ocfs2_controld.drivers.links.kernel import KernelHands
+from ocfs2_controld.drivers.links.process_watch import tools_at_work
+from ocfs2_controld.fence.methods import command
+from ocfs2_controld.runtime.mount_table import Volumes
+from protocol.frozen import FrozenMap
+
+POWER_OFF_SECONDS: Final = 5.0
+"""From one try of a reset to the next."""
+
+
+class Errands:
+    """Slow work, each in a task of its own. From the running loop.
+
+    Args:
+        volumes: the mount table.
+        fencing: the fence command.
+        logger: the log.
+        tell: takes the answers.
+    """
+
+    def __init__(
+        self, volumes: Volumes, fencing: Fencing, logger: Logger, tell: Callable[[DeviceAnswer | FenceDone], None]
+    ) -> None:
+        self._volumes = volumes
+        self._fencing = fencing
+        self._logger = logger
+        self._tell = tell
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def close(self) -> None:
+        """Wait for no answer any more. Threads end with the process, and a fence command goes on."""
+        for task in self._tasks:
+            task.cancel()
+
+    def check_device(self, fs: str, path: str, device: str) -> None:
+        """Find out whether anybody still uses a device; see Volumes.busy."""
+        self._begin(self._check_device(fs, path, device))
+
+    def fence(self, fence: RunFence) -> None:
+        """Run the fence command, or the agents."""
+        self._begin(self._fence(fence))
+
+    def leave(self, channel: ChannelPort) -> None:
+        """Leave the engine's channel."""
+        self._begin(channel.close())
+
+    def power_off(self, kernel: KernelPort, why: str) -> None:
+        """Reset this node, once the log is written."""
+        self._begin(self._power_off(kernel, why))
+
+    async def keep_refs(self, worker: Worker, refs: RegionRefs, fs: str, count: int) -> None:
+        """Have the kernel count who holds a region by hand."""
+        try:
+            await worker.do(lambda: refs.keep(fs, count))
+        except (O2cbError, OSError) as error:
+            cause = f"{error}; a restart of the daemon would not know that {fs} is held by hand"
+            self._logger.write(log(Event.SURPRISE, "warning", fs=fs, state="reference count", cause=cause))
+
+    def _begin(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _check_device(self, fs: str, path: str, device: str) -> None:
+        try:
+            answer = await in_thread(lambda: self._volumes.busy(fs, path, device), "busy")
+        except OSError as error:
+            answer = DeviceAnswer(fs, free=False, why=str(error))
+        self._tell(answer)
+
+    async def _fence(self, fence: RunFence) -> None:
+        try:
+            outcome = await in_thread(lambda: command.as_configured(self._fencing, fence), f"fence {fence.name}")
+        except OSError as error:
+            outcome = command.FenceResult(None, "", 0.0, f"the fence command cannot be run: {error}")
+        self._logger.write(
+            log(
+                Event.FENCE_ANSWERED,
+                "info" if outcome.ok else "error",
+                life=str(fence.life),
+                code=outcome.code,
+                output=outcome.output,
+                seconds=round(outcome.seconds, 3),
+                cause=outcome.problem or None,
+            )
+        )
+        self._tell(FenceDone(fence.life.node, outcome.ok, outcome.text))
+
+    async def _power_off(self, kernel: KernelPort, why: str) -> None:
+        """Until it has worked nothing else will do: others write what this node still believes to be its own."""
+        while True:
+            try:
+                await in_thread(self._logger.flush, "flush")
+                await in_thread(lambda: kernel.power_off(why), "power off")
+            except (O2cbError, OSError) as error:
+                cause = f"this node must be reset, and cannot reset itself: {error}; switch it off"
+                self._logger.write(log(Event.PUT_OUT, "error", cause=cause))
+                notify(f"STATUS={cause}")
+            await asyncio.sleep(POWER_OFF_SECONDS)
+
+
+async def found(worker: Worker, hands: KernelHands, volumes: Volumes, refs: RegionRefs) -> KernelFound:
+    """What an earlier run has left in the kernel, and who uses it.
+
+    Raises:
+        O2cbError, OSError: it cannot be read. It is not to be taken for nothing.
+    """
+    regions = await worker.do(hands.found)
+    if not regions.regions and not regions.lockspaces:
+        return regions
+    sources = await worker.do(volumes.sources)
+    held = await worker.do(lambda: {fs: refs.count(fs) for fs in regions.regions})
+    tools = await worker.do(lambda: tools_at_work(regions.regions))
+    return replace(regions, sources=sources, hands=FrozenMap(held), tools=tools)

@@ -1,0 +1,291 @@
+"""Sentences for people: what a group, a mount or a lock waits for, and what to do. Pure functions of the state.
+
+Law 17: whatever waits longer than five seconds names what it waits for, in status and log.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from libo2cb.wording import shown
+from ocfs2_controld.core.state import FencePhase, FencingKind, State, Usage
+from ocfs2_controld.drivers.dlm import echo, recovery
+from protocol.frozen import frozen
+from protocol.group import NOBODY, Group, Phase
+from protocol.identity import Life
+
+
+@frozen
+class Condition:
+    """One condition of a START.
+
+    Attributes:
+        name: ring, quorum, fencing, stopped, forgotten, locks or kernel.
+        ok: whether it holds.
+        why: why not.
+    """
+
+    name: str
+    ok: bool
+    why: str = ""
+
+
+def title(state: State, fs: str) -> str:
+    """A filesystem's name for people: its label, or the beginning of its UUID; of another lockspace its name."""
+    other = state.settings.dlm and not re.fullmatch("[0-9A-F]{32}", fs)
+    return state.local(fs).label or (shown(fs) if other else fs[:8])
+
+
+def wrong_cluster(volume: str, ours: str) -> str:
+    """The refusal of a volume of another cluster."""
+    return f"Invalid cluster name: the volume is of cluster {volume}, this node of {ours}"
+
+
+def named(state: State, life: Life) -> str:
+    """A node's name for people, by one of its lives."""
+    return called(state, life.node)
+
+
+def called(state: State, number: int) -> str:
+    """A node's name for people: by this node's configuration, also where the node itself says another.
+
+    It is the name that a fence command is given and `--fenced` takes, so it is the one that is shown. Nodes of two
+    versions, or with two files, may call a third one differently; between them a node goes by its number.
+    """
+    here = state.present.get(number)
+    if here is not None and state.engine.known(number) is None:
+        return here.identity.name
+    return state.engine.name(number)
+
+
+def names(state: State, lives: tuple[Life, ...]) -> str:
+    """Names of several nodes, each once."""
+    return ", ".join(dict.fromkeys(named(state, x) for x in lives))
+
+
+def collection_wait(state: State) -> str:
+    """Why no change is complete; empty when one is."""
+    channel = state.channel
+    if not state.engine.up:
+        return f"the cluster engine: {state.engine.why}"
+    if state.member not in channel.members:
+        return f"the channel of the cluster engine: {channel.why or 'not joined yet'}"
+    if channel.ring is None:
+        return "the cluster engine: its ring is not known yet"
+    if channel.refused:
+        return "; ".join(why for _, why in sorted(channel.refused.items()))
+    if channel.change is None:
+        view = state.view
+        owing = [m.node for m in view.members if m not in channel.statements] if view else []
+        if channel.told and state.member.node in owing:
+            return "the cluster engine: it has not delivered what this node said"
+        if owing:
+            return f"an answer of ocfs2_controld on {', '.join(state.engine.name(n) for n in owing)}"
+    return ""
+
+
+def unready(state: State) -> str:
+    """Why this daemon is not ready; empty when it is (law 16)."""
+    if state.table is None:
+        return collection_wait(state) or "the first change is not complete yet"
+    return "" if state.locks.connected else state.locks.why
+
+
+def unheard(state: State, now: float) -> float | None:
+    """For how many seconds the engine has owed this node its own words, once that is too long to be on the way.
+
+    An engine that hangs says nothing at all. A asks to mount, and nothing is the matter with the group as A knows it:
+    what A said has not come back is all that A can see of the hang, and that B and C have lost A long ago.
+    """
+    silent = now - state.said_at
+    return silent if state.said and silent >= state.settings.naming_seconds else None
+
+
+def one_a_node(lives: Iterable[Life]) -> tuple[Life, ...]:
+    """One life of each node: of several the last one. A life that was seen speaks before one that was not.
+
+    B dies beside A, in a cluster where either has quorum alone. A asks for B's known life, and for whatever else B may
+    have been meanwhile. For an operator that is one node to switch off.
+    """
+    return tuple(x for _, x in sorted({x.node: x for x in lives}.items()))
+
+
+def unfenced(state: State, lost: Iterable[Life]) -> tuple[Life, ...]:
+    """Which of these lives' fences are still owed, one a node."""
+    return one_a_node(x for x in lost if state.table is None or x not in state.table.fenced)
+
+
+def who_fences(state: State, life: Life) -> int:
+    """Whose device acts on this life, or will; 0 for nobody's."""
+    by = state.table.begun.get(life, NOBODY) if state.table is not None else NOBODY
+    return state.actor if by == NOBODY else by.node
+
+
+def fence_wait(state: State, life: Life, now: float) -> str:
+    """Why a lost life is not fenced yet."""
+    name = named(state, life)
+    silent = f"ocfs2_controld on {name} does not answer, and {name} may still write"
+    unseen = silent if life.unknown else f"{name} is lost"
+    if not state.good:
+        return f"{unseen}; fencing waits for quorum"
+    if state.settings.fencing is FencingKind.MANUAL:
+        return f"{unseen}; fencing is manual: an operator must say that it is off"
+    actor = who_fences(state, life)
+    if actor != state.engine.local:
+        return f"{unseen}; {state.engine.name(actor)} fences it, and its log says how that goes"
+    fence = state.fences.get(life)
+    if fence is None:
+        return f"{unseen}, and is not fenced yet"
+    match fence.phase:
+        case FencePhase.ANNOUNCED:
+            return f"{unseen}; its fence begins as soon as the others have heard of that"
+        case FencePhase.RUNNING:
+            return f"fence command for {name}: try {fence.attempts} is running"
+        case FencePhase.FAILED:
+            left = max(0.0, fence.due - now)
+            return f'fence command for {name}: try {fence.attempts} failed, "{fence.text}"; next try in {left:.0f} s'
+        case FencePhase.WAITING:
+            back = "ocfs2_controld starts there" if life.unknown else "it comes back"
+            return f"{unseen}; it is fenced in {max(0.0, fence.due - now):.0f} s unless {back} first"
+        case FencePhase.DONE:
+            return f"{name} is off; the others are being told"
+
+
+def away_waits(state: State, g: Group, now: float) -> str:
+    """Why a group waits for members whose daemons are away; empty when none is."""
+    return "; ".join(away_wait(state, x, now) for x in g.away)
+
+
+def away_wait(state: State, life: Life, now: float) -> str:
+    """Why a member whose daemon is away is waited for."""
+    since = state.away.get(life.node, now)
+    left = max(0.0, since + state.settings.grace_seconds - now)
+    return f"ocfs2_controld on {named(state, life)} silent for {now - since:.0f} s; the node is fenced in {left:.0f} s"
+
+
+def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
+    """The conditions of this group's START, in their order."""
+    g = state.group(fs)
+    engine, channel = state.engine, state.channel
+    silent = collection_wait(state)
+    ring_ok = not silent and engine.ring == channel.ring
+    ring = Condition("ring", ring_ok, silent or ("" if ring_ok else "quorum is not known yet for the channel's ring"))
+    votes = f"{len(engine.members)}/{len(engine.nodes)}"
+    quorate = engine.up and engine.quorate
+    lacking = f"no quorum ({votes} nodes)" if engine.up else "without the cluster engine there is no quorum"
+    quorum = Condition("quorum", quorate, "" if quorate else lacking)
+    owed = unfenced(state, g.lost)
+    fencing = Condition("fencing", not owed, fence_wait(state, owed[0], now) if owed else "")
+    why = away_waits(state, g, now)
+    if not why and (g.unstopped or g.phase is Phase.STOP):
+        owing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
+        why = f"STOP of {title(state, fs)} on {names(state, owing)}" if owing else ""
+    return (ring, quorum, fencing, Condition("stopped", not why, why), *_local_conditions(state, fs))
+
+
+def _local_conditions(state: State, fs: str) -> Iterator[Condition]:
+    local = state.local(fs)
+    if state.settings.dlm:
+        why = _forget_wait(state, fs)
+        yield Condition("forgotten", not why, why)
+    missing = [x for x in sorted(local.needs) if x.key not in state.locks.held]
+    if missing:
+        yield Condition("locks", False, "; ".join(dict.fromkeys(lock_wait(state, x.key, x.name) for x in missing[:3])))
+    if local.refusal is not None:
+        call, _errno, why = local.refusal
+        yield Condition("kernel", False, f"{call}: {why}")
+
+
+def _forget_wait(state: State, fs: str) -> str:
+    """Which entry of a lost life keeps a lockspace from starting, or a node from joining it; empty when none does."""
+    for life in recovery.unforgotten(state, fs):
+        what = f"the removal of {named(state, life)} from the kernel"
+        if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:
+            return f"{what}: {pins[0]} still links it"
+        return f"{what}: {state.locks.why or 'o2cb_controld has not answered'}"
+    g = state.group(fs)
+    return _older_wait(state, () if g.joiner is None else (*g.members, g.joiner))
+
+
+def _older_wait(state: State, lives: Iterable[Life]) -> str:
+    for life in lives:
+        if other := recovery.bars(state, life):
+            return f"the recovery of {title(state, other)} from an older life of {named(state, life)}"
+    return ""
+
+
+def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
+    """Why a node's lock is not held yet."""
+    locks = state.locks
+    if not locks.connected:
+        return locks.why
+    if key in locks.queued:
+        return f"the lock of {name}: {locks.queued[key]}"
+    if key in locks.refused:
+        return f"the lock of {name}: {locks.refused[key][1]}"
+    return f"the lock of {name}: o2cb_controld has not answered"
+
+
+def group_wait(state: State, fs: str, now: float) -> str:
+    """What a group's change waits for, or would; empty when it waits for nothing."""
+    g = state.group(fs)
+    if silent := collection_wait(state):
+        return silent
+    if g.phase is Phase.RUN:
+        return away_waits(state, g, now)
+    for condition in conditions(state, fs, now):
+        if not condition.ok:
+            return condition.why
+    return _answers_wait(state, fs, g)
+
+
+def _answers_wait(state: State, fs: str, g: Group) -> str:
+    owing = tuple(x for x in g.members if x not in g.answers)
+    if g.phase is Phase.LOCK and g.joiner is not None:
+        holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
+        ask = "; the status there says what they wait for" if state.settings.dlm else ""
+        return f"the nodes' locks on {names(state, holders)}{ask}"
+    if silent := echo.owing(state, fs):
+        return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
+    return f"START of {title(state, fs)} on {names(state, owing)}" if owing else ""
+
+
+def _cluster_wait(state: State, now: float) -> str:
+    """What every join waits for."""
+    if state.barred is not None:
+        return state.barred.why
+    if silent := collection_wait(state):
+        return silent
+    if (owed := unheard(state, now)) is not None:
+        return f"the cluster engine: for {owed:.0f} s it has not delivered what this node said; it may hang"
+    if not state.good:
+        votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
+        return f"quorum ({votes} nodes are here)"
+    return ""
+
+
+def admission_wait(state: State, fs: str, now: float) -> str:
+    """What a join of this lockspace would wait for inside the kernel; empty when it would go through."""
+    if why := _cluster_wait(state, now) or unready(state):
+        return why
+    g = state.group(fs)
+    if owed := unfenced(state, state.table.unseen if g.idle and state.table else g.lost):
+        return fence_wait(state, owed[0], now)
+    if g.away or g.phase is Phase.RECOVER:
+        return group_wait(state, fs, now)
+    return _older_wait(state, g.members)
+
+
+def why_mount_waits(state: State, fs: str, now: float) -> str:
+    """What a MOUNT of this filesystem waits for."""
+    local, g = state.local(fs), state.group(fs)
+    if local.usage is Usage.RELEASING:
+        return f"the device is still in use after its unmount: {local.busy or 'not known yet by whom'}"
+    if local.usage is Usage.LEAVING:
+        return f"this node's own leave of {title(state, fs)}: {group_wait(state, fs, now) or 'on its way'}"
+    if state.service is not True:
+        return "o2cb_controld: its service lock"
+    if why := _cluster_wait(state, now):
+        return why
+    if g.joiner is not None and g.joiner != state.me:
+        return f"{named(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'on its way'}"
+    return group_wait(state, fs, now) or "its turn to join"

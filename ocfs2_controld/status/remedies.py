@@ -1,0 +1,90 @@
+"""What an operator does about what waits; nothing where it passes by itself. The reasons are in explain.py. Pure."""
+
+from typing import Final
+
+from libo2cb.engine.advice import for_quorum
+from ocfs2_controld.core.state import FencePhase, FencingKind, State
+from ocfs2_controld.drivers.dlm import echo
+from ocfs2_controld.drivers.dlm.recovery import unforgotten
+from ocfs2_controld.status.reasons import named, unfenced, unheard
+from protocol.identity import Life, NodeIdentity
+
+AS_SAID: Final = "what the reason names"
+
+
+def for_engine(state: State) -> str:
+    """While the engine is away, or has no quorum."""
+    engine = state.engine
+    if not engine.up:
+        return engine.do or state.settings.setup.start_engine
+    if engine.quorate or engine.ring is None:
+        return ""
+    return for_quorum(engine.votes, engine.members, (n.number for n in engine.nodes), state.settings.setup.driver)
+
+
+def for_channel(state: State, now: float) -> str:
+    """While no change is complete (explain.collection_wait). Whoever does not answer is expelled in time."""
+    channel = state.channel
+    if not state.engine.up:
+        return for_engine(state)
+    if channel.why or channel.refused:
+        return AS_SAID
+    own = channel.told and channel.change is None and state.member not in channel.statements
+    hangs = own and now - channel.since >= state.settings.naming_seconds
+    return state.settings.setup.revive_engine if hangs else ""
+
+
+def for_fence(state: State, life: Life) -> str:
+    """While a lost life is not fenced."""
+    if not state.good:
+        return for_engine(state)
+    if life.unknown and state.barred is not None:
+        return ""  # it may be well, under another lock manager's daemon
+    fence = state.fences.get(life)
+    failed = fence is not None and fence.phase is FencePhase.FAILED
+    if failed or state.settings.fencing is FencingKind.MANUAL:
+        return state.settings.setup.switch_off(named(state, life), unseen=life.unknown)
+    return ""
+
+
+def for_group(state: State, fs: str, now: float) -> str:
+    """While a group's START, or a join, waits."""
+    if do := for_channel(state, now):
+        return do
+    if unheard(state, now) is not None:
+        return state.settings.setup.revive_engine
+    if owed := unfenced(state, state.group(fs).lost):
+        return for_fence(state, owed[0])
+    if do := for_engine(state):
+        return do
+    local, locks = state.local(fs), state.locks
+    asks = any(state.sessions[connection].fs == fs for connection in state.mounters)
+    if not locks.connected and (local.needs or asks or (state.settings.dlm and unforgotten(state, fs))):
+        return state.settings.setup.start("o2cb_controld")
+    if any(x.key in locks.refused for x in local.needs):
+        return AS_SAID
+    if do := next(filter(None, (_elsewhere(state, x) for x in sorted(local.needs))), ""):
+        return do
+    if echo.owing(state, fs):
+        return "look at the status there, and restart an ocfs2_controld that hangs"
+    return for_refusal(state, fs)
+
+
+def for_refusal(state: State, fs: str) -> str:
+    """While the kernel refuses what is done with a filesystem's region."""
+    refusal = state.local(fs).refusal
+    return "" if refusal is None else state.settings.setup.for_errno(refusal[1])
+
+
+def _elsewhere(state: State, identity: NodeIdentity) -> str:
+    """What to do about a node whose lock waits since it says another address of itself than is configured here.
+
+    A and B read the name db1 in their nodelists, and their resolvers answer differently.
+    """
+    here = state.engine.node(identity.number)
+    if here is None or here.address == identity.address or identity.key in state.locks.held:
+        return ""
+    return (
+        f"{here.name} says that it is at {identity.address}, and the cluster engine's configuration here has "
+        f"{here.address}: make that the same on all nodes; if the address was changed, unmount on {here.name}"
+    )

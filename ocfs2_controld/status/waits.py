@@ -1,0 +1,163 @@
+"""All that waits in ocfs2_controld: what, why, and what an operator does about it (law 17). Pure."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from libo2cb.wording import shown
+from ocfs2_controld.core import votes
+from ocfs2_controld.core.state import Local, State, Usage
+from ocfs2_controld.core.table import lost_lives, needs_fence
+from ocfs2_controld.status import remedies
+from ocfs2_controld.status.reasons import (
+    admission_wait,
+    away_wait,
+    collection_wait,
+    fence_wait,
+    group_wait,
+    named,
+    one_a_node,
+    title,
+    unheard,
+    why_mount_waits,
+)
+from protocol.frozen import frozen
+from protocol.group import Phase
+
+ASKING: Final = "cman"
+"""The cluster stack of the volumes with which the programs of ocfs2-tools always say MOUNT (docs/real-cluster.md)."""
+MOUNT_SECONDS: Final = 60.0
+"""A mount(2) that takes longer does more than to replay a journal."""
+
+
+@frozen
+class Wait:
+    """Something that waits.
+
+    Attributes:
+        what: what waits, or what is not done yet; the same text as long as it is the same wait.
+        since: when it began.
+        why: what it waits for.
+        do: what an operator can do; empty when it goes on by itself.
+        fs: the filesystem, or empty.
+        node: the node waited for, or 0.
+    """
+
+    what: str
+    since: float
+    why: str
+    do: str = ""
+    fs: str = ""
+    node: int = 0
+
+
+def waiting_since(state: State) -> Iterator[float]:
+    """When each thing that waits now began to: what `waits` tells, without the sentences, which take time to make."""
+    if state.channel.change is None or not state.engine.up:
+        yield state.channel.since
+    if state.said:
+        yield state.said_at
+    yield from (fence.since for fence in state.fences.values())
+    if state.table is not None and lost_lives(state.table):
+        yield state.channel.since
+    if state.evictions and state.acts:
+        yield from (out.due for out in state.evictions.values())
+    for local in state.locals.values():
+        if local.usage is not Usage.USED:
+            yield local.since
+        elif local.stopped_at is not None:
+            yield local.stopped_at
+    yield from (state.sessions[connection].since for connection in state.mounters)
+    yield from state.strays.values()
+    yield from state.away.values()
+
+
+def waits(state: State, now: float) -> tuple[Wait, ...]:
+    """Everything that waits now, whatever for."""
+    return (
+        *_of_the_engine(state, now),
+        *_fences(state, now),
+        *_evictions(state, now),
+        *_away(state, now),
+        *(wait for fs, local in sorted(state.locals.items()) for wait in _of_a_filesystem(state, fs, local, now)),
+        *_mounters(state, now),
+        *_strays(state),
+    )
+
+
+def _of_the_engine(state: State, now: float) -> Iterator[Wait]:
+    if silent := collection_wait(state):
+        yield Wait("the change of members", state.channel.since, silent, remedies.for_channel(state, now))
+    if (owed := unheard(state, now)) is not None:
+        why = f"the cluster engine has not delivered it for {owed:.0f} s"
+        do = state.settings.setup.revive_engine
+        yield Wait("what this node said to the others", state.said_at, why, do)
+
+
+def _fences(state: State, now: float) -> Iterator[Wait]:
+    for life in one_a_node(needs_fence(state.table)) if state.table is not None else ():
+        fence = state.fences.get(life)
+        since = fence.since if fence is not None else state.channel.since
+        why, do = fence_wait(state, life, now), remedies.for_fence(state, life)
+        yield Wait(f"fencing of {named(state, life)}", since, why, do, "", life.node)
+
+
+def _evictions(state: State, now: float) -> Iterator[Wait]:
+    for node in votes.due(state, now)[1] if state.evictions and state.acts else ():
+        name, out = state.engine.name(node), state.evictions[node]
+        without = "might" if state.engine.votes.device else "would"
+        why = f"{out.why}, but without its vote the others {without} have no quorum"
+        missing = {n.number for n in state.engine.nodes} - state.engine.members
+        do = f"{'bring the missing nodes up, or ' if missing else ''}reboot {name}"
+        yield Wait(f"{name} is not evicted yet", out.due, why, do, "", node)
+
+
+def _away(state: State, now: float) -> Iterator[Wait]:
+    """Daemons without which groups of this node run on. Nobody feels it yet; after the grace time their nodes go."""
+    groups = (state.group(fs) for fs in state.locals) if state.away else ()
+    for life in sorted({x for g in groups if g.phase is Phase.RUN and state.me in g.members for x in g.away}):
+        what, since = f"ocfs2_controld on {named(state, life)} is not back yet", state.away.get(life.node, now)
+        yield Wait(what, since, away_wait(state, life, now), "", "", life.node)
+
+
+def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterator[Wait]:
+    name, do = title(state, fs), ""
+    if local.usage in (Usage.JOINING, Usage.WITHDRAWING):
+        yield Wait(
+            f"MOUNT of {name}", local.since, why_mount_waits(state, fs, now), remedies.for_group(state, fs, now), fs
+        )
+    elif local.usage is Usage.RELEASING:
+        why = f"the device is still in use after its unmount: {local.busy or 'the kernel has not said by whom'}"
+        do = "end what still uses the device (umount -l, other namespaces); one that is gone has to come back"
+        yield Wait(f"leave of {name}", local.since, why, do, fs)
+    elif local.usage is Usage.LEAVING:
+        why = collection_wait(state) or (local.refusal[2] if local.refusal else "its own leave is on its way")
+        do = remedies.for_channel(state, now) or remedies.for_refusal(state, fs)
+        yield Wait(f"leave of {name}", local.since, why, do, fs)
+    elif local.usage in (Usage.TOLD, Usage.TOLD_AGAIN):
+        why = "the client was told to go on, and has not said how its mount went"
+        if now - local.since >= MOUNT_SECONDS:
+            do = "see what the mount waits for in the kernel (dmesg), or end its client"
+        yield Wait(f"mount of {name}", local.since, why, do, fs)
+    elif local.stopped_at is not None and local.region:
+        why = group_wait(state, fs, now) or local.stop_cause
+        yield Wait(f"START of {name}", local.stopped_at, why, remedies.for_group(state, fs, now), fs)
+
+
+def _mounters(state: State, now: float) -> Iterator[Wait]:
+    """Without `fs`, for this node has no part in the group yet. Of several clients of one filesystem, the first."""
+    first = {state.sessions[connection].fs: connection for connection in sorted(state.mounters, reverse=True)}
+    for fs, connection in sorted(first.items()):
+        what, since = (
+            f"MOUNT of {state.mounters[connection].label or title(state, fs)}",
+            state.sessions[connection].since,
+        )
+        yield Wait(what, since, admission_wait(state, fs, now), remedies.for_group(state, fs, now))
+
+
+def _strays(state: State) -> Iterator[Wait]:
+    """Without `fs`: status would pass over it for what else is the matter with the group that others have of it."""
+    for fs, since in sorted(state.strays.items()):
+        points = ", ".join(shown(point) for point in state.mounts.get(fs, ()))
+        why = f"{fs} is mounted, and no client has asked for it: other nodes do not hear when this node dies"
+        do = f'umount it, and mount it by a client that asks: all do where the volume is labelled "{ASKING}"'
+        yield Wait(f"the group of the mount on {points}", since, why, do)

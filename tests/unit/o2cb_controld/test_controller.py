@@ -1,0 +1,111 @@
+"""Random walks of o2cb_controld's mind: whatever it is told, a state that a step began from stays as it was.
+
+A search goes on from such a state in another direction, and status is made of one while the next step is under way.
+"""
+
+import random
+from collections import deque
+from errno import EBUSY, EEXIST, EIO, ENOTEMPTY
+
+import pytest
+
+from libo2cb.daemon import making_way
+from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
+from libo2cb.kernel.port import StandingNode
+from o2cb_controld import actions as do
+from o2cb_controld import events as told
+from o2cb_controld.controller import step
+from o2cb_controld.drivers import dlm
+from o2cb_controld.state import Ending, LockState, Node, State
+from protocol.frozen import replace
+from protocol.identity import Life, NodeIdentity, Ring
+
+NUMBERS = (1, 2, 3, 4)
+CONNECTIONS = (7, 8)
+STEPS = 400
+
+
+def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -> told.MindEvent | None:
+    """What the shell says to an action: mostly that it is done, and at times that it cannot be."""
+    fails = r.random() < 0.15
+    match action:
+        case do.ReadKernel():
+            return told.KernelUnread(EIO) if fails else told.KernelRead(("prod",), tuple(tree.values()))
+        case do.MakeCluster():
+            return told.ClusterRefused(EEXIST) if fails else told.ClusterMade()
+        case do.RemoveCluster():
+            return told.ClusterRefused(ENOTEMPTY) if fails else told.ClusterRemoved()
+        case do.TryLock(number):
+            return told.LockBusy(number) if fails else told.LockTaken(number)
+        case do.ListLinks(number):
+            return told.LinksListed(number, ("F",) if fails else ())
+        case do.MakeNode(i) | do.RemoveNode(i) if fails:
+            return told.CallFailed(i.number if isinstance(i, NodeIdentity) else i, r.choice((EBUSY, EIO)))
+        case do.MakeNode(i, local):
+            tree[i.name] = StandingNode(i.name, i.number, i.address, i.port, local)
+            return told.Made(i.number, i, local)
+        case do.RemoveNode(number, name):
+            tree.pop(name, None)
+            return told.Removed(number, name)
+        case do.Grant(connection, request):
+            undeliverable = told.GrantUndeliverable(connection, request, EBUSY)
+            return undeliverable if fails else told.GrantSent(connection, request)
+        case do.ClaimService():
+            return told.ServiceLock(ok=not fails)
+        case do.LookForUse():
+            return told.UseFound(("F links n2",) if fails else ())
+        case _:
+            return None
+
+
+def surprise(r: random.Random, driver: str) -> told.MindEvent:
+    """Anything else that the daemon can be told."""
+    number, connection, request = r.choice(NUMBERS), r.choice(CONNECTIONS), r.randrange(6)
+    nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.{r.choice((0, 0, 0, 1))}.{n}") for n in NUMBERS)
+    asked = NodeIdentity(number, f"10.0.0.{number}", 7777, f"n{number}")
+    here = tuple(n for n in NUMBERS if n == 1 or r.random() < 0.7)
+    return r.choice(
+        (
+            EngineUp("prod", 1, nodes),
+            EngineDown("gone"),
+            Configured(nodes),
+            *[Members(Ring(r.randrange(99), 1), True, here, here[1:], tuple({*NUMBERS} - {*here}))] * 4,
+            *[told.Asked(connection, request, asked)] * 4,
+            told.Asked(connection, request, asked, Ring(request * 20, 1)),
+            told.ForgetAsked(connection, Life(number, f"boot{request}"), r.choice("FG")),
+            told.Cancelled(connection, request),
+            told.HintUnlocked(connection, number),
+            told.Closed(connection),
+            told.LockTaken(number),
+            told.Made(number, replace(asked, name=str(number)) if driver == "dlm" else asked, False),
+            r.choice((told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(request))),
+            *[told.Tick()] * 4,
+        )
+    )
+
+
+@pytest.mark.parametrize("driver", ["links", "classic", "dlm"])
+def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
+    seen = set()
+    for seed in range(12):
+        r = random.Random(seed)  # noqa: S311 (a seed is a walk)
+        state, now, tree = State(driver, 7777, lives=dlm.of(driver)), 0.0, dict[str, StandingNode]()
+        told_next: deque[told.MindEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
+        for _ in range(STEPS):
+            event = told_next.popleft() if told_next and r.random() < 0.8 else surprise(r, driver)
+            now += r.choice((0.0, 0.0, 0.5, 3.0))
+            before, text = state, repr(state)
+            state, actions = step(before, now, event)
+            assert repr(before) == text, f"seed {seed}: {event} has changed the state before it"
+            told_next.extend(x for action in actions if (x := answer(r, action, tree)) is not None)
+            seen |= {
+                state.ending,
+                *(x.phase for x in state.slots.values()),
+                *(q.phase for q in state.requests.values()),
+            }
+            if state.ending is Ending.ENDED:
+                state, tree = State(driver, 7777, lives=dlm.of(driver)), {}
+                told_next = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
+    rest = {Node.ABSENT, Node.RIGHT, LockState.ASKED, LockState.GONE}
+    never = {*LockState} if driver == "classic" else set()
+    assert seen >= {*Node, *LockState, *Ending} - rest - never, "the walks were too short"

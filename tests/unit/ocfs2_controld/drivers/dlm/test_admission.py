@@ -1,0 +1,83 @@
+"""Who waits outside of the kernel, and who is refused inside."""
+
+from errno import EAGAIN, EBUSY, ENOTCONN, ETIMEDOUT
+
+from ocfs2_controld.core.events import Acknowledged, Barred
+from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.status.waits import waits
+from tests.cluster.dlm.judged import DlmJudged
+
+
+def cluster(*on, **options):
+    world = DlmJudged(3, **options)
+    for number in on:
+        world.power_on(number)
+    world.settle()
+    return world
+
+
+def client(world, number):
+    connection = world.client(number, "F")
+    found = world.nodes[number].clients[connection]
+    world.settle()
+    return found
+
+
+def refused(world, number):
+    world.join(number, "F")
+    world.settle()
+    return [x.errno for x in world.nodes[number].ocfs2.refused_joins]
+
+
+def test_without_quorum_a_join_is_refused_at_once_and_a_mount_waits_outside():
+    world = cluster(1)
+    assert refused(world, 1) == [ENOTCONN]
+    mounter = client(world, 1)
+    world.wait(299)
+    assert not world.nodes[1].kernel.programs
+    assert [wait.why for wait in waits(world.nodes[1].ocfs2, world.now)] == ["quorum (1/3 nodes are here)"]
+    world.wait(2)
+    assert mounter.answered == [ETIMEDOUT]
+
+
+def test_admission_has_a_node_fenced_that_was_never_seen():
+    world = cluster(1, 2, fencing=FencingKind.MANUAL)
+    mounter = client(world, 1)
+    world.ocfs2(2, Acknowledged(1, 0))
+    world.settle()
+    assert mounter.answered == []
+    world.ocfs2(2, Acknowledged(3, 0))
+    world.settle()
+    assert world.nodes[1].mounts["F"]
+
+
+def test_a_join_does_not_wait_for_an_operator():
+    world = cluster(1, 2, 3, fencing=FencingKind.MANUAL)
+    client(world, 3)
+    world.power_off(3)
+    world.settle()
+    assert refused(world, 1) == [EAGAIN]
+
+
+def test_another_lock_manager_bars_joins_until_it_is_gone():
+    world = cluster(1, 2, 3)
+    world.ocfs2(1, Barred("it is being looked for"))
+    mounter = client(world, 1)
+    assert (refused(world, 1), mounter.answered) == ([], [])
+    world.ocfs2(1, Barred("it runs on n2", sure=True))
+    world.settle()
+    assert (refused(world, 1), mounter.answered) == ([EBUSY], [EBUSY])
+    world.ocfs2(1, Barred(""))
+    assert refused(world, 1) == []
+    assert world.nodes[1].mounts["F"]
+
+
+def test_a_node_that_runs_dlm_controld_is_not_fenced_for_being_unseen():
+    world = cluster(1, 2)
+    world.ocfs2(1, Barred("it runs on n3", sure=True))
+    client(world, 2)  # which has not seen that yet
+    world.wait(100)
+    assert world.nodes[1].ocfs2.table.unseen
+    world.ocfs2(1, Barred(""))
+    world.wait(100)
+    assert not world.nodes[1].ocfs2.table.unseen

@@ -1,0 +1,18 @@
+"""What no story can tell: the engine's model never loses one node and gains another in the same ring."""
+
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.group.reconcile import reconcile
+from protocol.frozen import replace
+from tests.transcripts.cluster_story import Story
+
+
+def test_who_has_answered_knows_better_than_a_node_that_was_apart():
+    story = Story()
+    for line in ("set driver dlm", "running 3", "cut n1 | n2 n3", "hold n2 ocfs2.channel", "join n3 F"):
+        story.command(line)
+    while not story.world.nodes[3].mounts.get("F"):
+        story.command("step n2 ocfs2.channel")
+    apart, answered, mounter = (story.world.nodes[number].ocfs2 for number in (1, 2, 3))
+    statements = [replace(it.channel.statements[it.member], table=it.table) for it in (apart, answered)]
+    view = replace(answered.view, members=(apart.member, answered.member))
+    assert mounter.me in needs_fence(reconcile(view, statements, dlm=True).table)

@@ -1,0 +1,62 @@
+"""The hands on the sandbox's fs/dlm, where it refuses."""
+
+from errno import EBUSY, EMFILE, ENOENT
+
+import pytest
+
+from libo2cb.kernel.dlm.port import Running, Waits
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import Call
+from ocfs2_controld.drivers.dlm.kernel import DlmHands
+from tests.kernel.dlm_lab import CLUSTER, PORT, dlm_lab
+
+
+@pytest.fixture
+def lab(tmp_path):
+    with dlm_lab(tmp_path) as lab:
+        lab.up()
+        yield lab
+
+
+def hands(lab, pause=lambda call, refusal: pytest.fail(f"{call}: {refusal}")):
+    return DlmHands(None, lab.lockspaces, lab.nodes, PORT, pause)
+
+
+def errnos(of, *calls):
+    return [done.errno for done in of.carry_out("", [CallKernel(call, "F") for call in calls])]
+
+
+def test_a_stop_returns_only_when_it_was_made(lab, monkeypatch):
+    def write(*_):
+        raise OSError(EMFILE, "no descriptor is left")
+
+    def pause(_call, refusal):
+        refused.append(refusal.errno)
+        if len(refused) == 3:
+            monkeypatch.undo()
+
+    refused = []
+    lab.joined()
+    monkeypatch.setattr(lab.fs, "write", write)
+    assert errnos(hands(lab, pause), Call.STOP) == []
+    assert refused == [EMFILE] * 3
+    assert lab.lockspaces.lockspaces()[0].running is Running.STOPPED
+
+
+def test_a_lockspace_that_is_gone_is_stopped_and_answered_and_cannot_start(lab):
+    assert errnos(hands(lab), Call.STOP, Call.ANSWER, Call.START) == [ENOENT]
+
+
+def test_a_join_that_cannot_be_let_in_fails_and_does_not_wait(lab):
+    program = lab.join("F")
+    lab.event("F", Waits.JOIN)
+    assert errnos(hands(lab), Call.ANSWER) == [EBUSY]
+    assert program.answer() == "EIO"
+
+
+def test_a_link_whose_maker_was_killed_is_completed(lab):
+    lab.joined()
+    lab.lockspaces.stop("F")
+    lab.fs.mkdir(f"{CLUSTER}/spaces/F/nodes/2")
+    assert hands(lab).found().lockspaces[0].links == (1, 2)
+    assert errnos(hands(lab), Call.START) == [0]

@@ -1,0 +1,42 @@
+"""The table of one file, beside the locks of the kernel that runs this test."""
+
+import fcntl
+import random
+import struct
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from ocfs2_controld.plugins.plocks import held
+from ocfs2_controld.plugins.plocks.held import FileLocks
+from protocol.plocks import LAST_BYTE
+
+
+def kernels(file):
+    lines = [x.split() for x in Path(f"/proc/self/fdinfo/{file.fileno()}").read_text().splitlines() if "OFDLCK" in x]
+    return {(int(x[-2]), LAST_BYTE if x[-1] == "EOF" else int(x[-1]), "WRITE" in x) for x in lines}
+
+
+@pytest.mark.parametrize("few", [0, 2, 99])
+def test_locks_split_merge_and_conflict_as_in_linux(tmp_path, monkeypatch, few):
+    monkeypatch.setattr(held, "FEW", few)
+    chance, locks = random.Random(few), FileLocks()  # noqa: S311 (a seed is a history)
+    with ExitStack() as stack:
+        files = [stack.enter_context((tmp_path / "file").open("w+")) for _ in range(4)]
+        for _ in range(2000):
+            owner, start, length = chance.randrange(4), chance.randrange(20), chance.randrange(7)
+            kind = chance.choice((fcntl.F_RDLCK, fcntl.F_WRLCK, fcntl.F_UNLCK, fcntl.F_UNLCK))
+            what = (owner, start, start + length - 1 if length else LAST_BYTE, kind == fcntl.F_WRLCK)
+            holder = locks.conflict(*what)
+            try:
+                fcntl.fcntl(files[owner], fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", kind, 0, start, length, 0))
+            except BlockingIOError:
+                assert holder[:3] in kernels(files[holder.owner])
+                continue
+            if kind == fcntl.F_UNLCK:
+                locks.unlock(*what[:3])
+            else:
+                assert holder is None
+                locks.lock(*what, pid=1)
+            assert {lock[:3] for lock in locks if lock.owner == owner} == kernels(files[owner])

@@ -1,0 +1,44 @@
+"""What the daemon says of its configuration."""
+
+from pathlib import Path
+
+import pytest
+
+from libo2cb.choose import choose_kernel, choose_tree
+from libo2cb.config import Config, parse
+from libo2cb.daemon.logs import Logger, Origin
+from libo2cb.kernel.dlm.port import Transport
+from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
+from libo2cb.sandbox.kernel.tree import boot
+from ocfs2_controld.runtime.ports import settings
+from protocol.handshake import LOCK_MANAGER, decode
+
+CLUSTER = "kernel/config/dlm/cluster"
+
+
+def configured(home: Path, driver: str) -> Config:
+    """A configuration with this driver, also one that cannot be written yet."""
+    config = parse(
+        f"""
+        cluster.port = 7790
+        engine = {{kind = "sandbox", hub = "{home}/hub", node = "n1"}}
+        kernel = {{driver = "sandbox", root = "{home}/kernel"}}
+        fencing.kind = "none"
+        """
+    )
+    return config.model_copy(update={"kernel": config.kernel.model_copy(update={"driver": driver})})
+
+
+def test_with_the_driver_dlm_the_handshake_says_what_the_kernel_is_set_up_for(tmp_path: Path) -> None:
+    boot(tmp_path)
+    config = configured(tmp_path, "dlm")
+    choose_tree(config, choose_kernel(config)).create_cluster("demo")
+    protocol, port = (int(SandboxDlm(tmp_path).read(f"{CLUSTER}/{name}")) for name in ("protocol", "tcp_port"))
+    said = decode(settings(config, Logger(Origin("ocfs2_controld", "1"))).blocks)[LOCK_MANAGER]
+    assert said.decode() == f"dlm {Transport(protocol).name.lower()} {port}"
+
+
+@pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
+def test_with_another_driver_it_says_nothing_of_locks(tmp_path: Path, driver: str) -> None:
+    said = settings(configured(tmp_path, driver), Logger(Origin("ocfs2_controld", "1"))).blocks
+    assert LOCK_MANAGER not in decode(said)

@@ -1,0 +1,87 @@
+"""What ocfs2_controld waits for says whether somebody is needed, and what to do: in states that its mind comes to."""
+
+from collections.abc import Callable
+
+import pytest
+
+from libo2cb.status.facts import Facts
+from libo2cb.status.finding import Finding, Verdict
+from libo2cb.status.screens import status
+from libo2cb.status.verdict import findings
+from ocfs2_controld.runtime.queries import Sightings
+from tests.cluster.world import World
+from tests.unit.group_scenes import (
+    daemon_away,
+    engine_away,
+    engine_hangs,
+    fence_fails,
+    fence_runs,
+    lost_by_hand,
+    no_o2cb,
+    no_quorum,
+    no_seat,
+    used_after_its_unmount,
+)
+from tests.unit.ocfs2_controld.status.test_report import report
+
+
+def told_to(found: tuple[Finding, ...]) -> list[str]:
+    return [text for finding in found for key, text in finding.lines if key == "do"]
+
+
+@pytest.mark.parametrize(
+    ("scene", "node", "words"),
+    [
+        (lost_by_hand, 1, "ocfs2_hb_ctl --fenced n2"),
+        (lost_by_hand, 3, "ocfs2_hb_ctl --fenced n2"),
+        (fence_fails, 1, "ocfs2_hb_ctl --fenced n2"),
+        (engine_away, 1, "start the cluster engine"),
+        (no_quorum, 1, "bring the missing nodes up"),
+        (engine_hangs, 1, "hang"),
+        (no_seat, 1, "what the reason names"),
+        (used_after_its_unmount, 1, "end what still uses the device"),
+        (no_o2cb, 3, "start"),
+    ],
+    ids=lambda value: value.__name__ if callable(value) else "",
+)
+def test_a_state_that_needs_a_person_says_so_and_what_to_do(scene: Callable[[], World], node: int, words: str) -> None:
+    facts = Facts(ocfs2=report(scene(), node))
+    found = findings(facts)
+    assert found[0].verdict in {Verdict.ACTION, Verdict.STOPPED}, status(facts)
+    assert any(words in text for text in told_to(found)), status(facts)
+
+
+@pytest.mark.parametrize("scene", [fence_runs, daemon_away], ids=lambda s: s.__name__)
+def test_what_goes_on_by_itself_asks_for_nobody(scene: Callable[[], World]) -> None:
+    facts = Facts(ocfs2=report(scene(), 1))
+    waits = facts.ocfs2.waits if facts.ocfs2 else ()
+    assert waits
+    assert not [wait.do for wait in waits if wait.do], status(facts)
+
+
+def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
+    """n1 acts; n3 hears that it has begun, and that it could not."""
+    world, seen = fence_runs(), Sightings()
+
+    def found() -> tuple[Finding, ...]:
+        mind = world.nodes[3].ocfs2
+        assert mind is not None
+        seen.look(mind, world.now)
+        return findings(Facts(ocfs2=report(world, 3, failures=seen.failures)))
+
+    assert found()[0].lines[:2] == (
+        ("why", "fence command for n2 on n1: try 1 is under way"),
+        ("do", "nothing yet: fencing is under way"),
+    )
+    world.fence_done(0, ok=False)
+    world.settle()
+    assert found()[0].lines[:2] == (
+        ("why", 'fence command for n2 on n1: try 1 failed, "the log of n1 says why"'),
+        ("do", "switch n2 off, be sure that it is off, then:  ocfs2_hb_ctl --fenced n2"),
+    )
+    world.wait(6)
+    assert found()[0].lines[0] == ("why", "fence command for n2 on n1: try 2 is under way")
+    world.fence_done(0, ok=True)
+    world.settle()
+    assert not found()
+    assert seen.failures == {}
