@@ -243,19 +243,75 @@ class ServiceAnswer:
     held: bool
 
 
+class Proof(Enum):
+    """What a fence attempt has established."""
+
+    NOTHING = auto()  # the attempt failed, and is retried
+    OFF = auto()  # the target is off, or was reset
+    STORAGE_LOST = auto()  # the target may still run, but a fresh read shows that it can write to no shared disk
+    SELF_FENCED = auto()  # the caller is fenced itself, as in SelfFenced; the target was not touched
+
+
 @frozen
 class FenceDone:
-    """A fencing device has answered.
+    """A fence method has answered a RunFence. Exactly one comes for each.
 
     Attributes:
-        number: the node's.
-        ok: verified off.
-        text: what it said.
+        number: the target's nodeid.
+        proof: what the attempt has established.
+        text: what the method reported, for people.
     """
 
     number: int
-    ok: bool
+    proof: Proof
     text: str
+
+
+@frozen
+class SelfFenced:
+    """This node is fenced: the key that it registered in this boot is gone, and another node holds the reservation.
+
+    Only a successful read of the disk may lead to this event. It is final for this boot.
+
+    Attributes:
+        why: what the disk shows, for people.
+    """
+
+    why: str
+
+
+@frozen
+class FencingReadiness:
+    """Whether a fence method is ready on this node. While one is not, the node joins no mount group.
+
+    Mount groups that already run go on.
+
+    Attributes:
+        method: who reports, such as "scsi" or "sbd". A report replaces the previous one of the same method.
+        why: what is missing, for people; empty when the method is ready.
+        do: what an operator can do about it; empty when waiting is enough.
+        may_fence: this node may fence others meanwhile.
+    """
+
+    method: str
+    why: str = ""
+    do: str = ""
+    may_fence: bool = False
+
+
+@frozen
+class KeysRead:
+    """The reservation keys on the shared disks, after a successful read of all of them.
+
+    A node whose key is on some disks only is in neither set.
+
+    Attributes:
+        registered: nodeids whose key is on every disk.
+        removed: nodeids whose key is on no disk, while every disk is reserved.
+    """
+
+    registered: frozenset[int]
+    removed: frozenset[int]
 
 
 @frozen
@@ -317,6 +373,9 @@ Event: TypeAlias = (
     | OrderingSaid
     | ServiceAnswer
     | FenceDone
+    | SelfFenced
+    | FencingReadiness
+    | KeysRead
     | Acknowledged
     | Barred
     | SignalCame

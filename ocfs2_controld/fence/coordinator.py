@@ -16,7 +16,7 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from libo2cb.fence.two_nodes import survivor
 from ocfs2_controld.core.actions import RunFence
-from ocfs2_controld.core.events import FenceDone
+from ocfs2_controld.core.events import FenceDone, Proof
 from ocfs2_controld.core.state import Fence, FencePhase, FencingKind, State, Step
 from ocfs2_controld.core.table import needs_fence
 from protocol.group import NOBODY, FenceBegun, Fenced, FenceFailed
@@ -112,7 +112,7 @@ def answered(s: Step, event: FenceDone) -> None:
     """The device's answer. It acted on the node, so it speaks for each life that was being fenced there."""
     for life, fence in s.state.fences.items():
         if life.node == event.number and fence.phase is FencePhase.RUNNING:
-            _prod(s, life, Prod.OFF if event.ok else Prod.FAILURE, event.text)
+            _prod(s, life, Prod.OFF if event.proof in (Proof.OFF, Proof.STORAGE_LOST) else Prod.FAILURE, event.text)
     settle(s)
 
 

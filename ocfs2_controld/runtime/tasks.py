@@ -15,7 +15,7 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.port import KernelPort
 from libo2cb.kernel.semaphores import RegionRefs
 from ocfs2_controld.core.actions import RunFence
-from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound
+from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound, Proof
 from ocfs2_controld.drivers.links.kernel import KernelHands
 from ocfs2_controld.drivers.links.process_watch import tools_at_work
 from ocfs2_controld.fence.methods import command
@@ -102,7 +102,7 @@ class Errands:
                 cause=outcome.problem or None,
             )
         )
-        self._tell(FenceDone(fence.life.node, outcome.ok, outcome.text))
+        self._tell(FenceDone(fence.life.node, Proof.OFF if outcome.ok else Proof.NOTHING, outcome.text))
 
     async def _power_off(self, kernel: KernelPort, why: str) -> None:
         """Until it has worked nothing else will do: others write what this node still believes to be its own."""

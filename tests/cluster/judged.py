@@ -70,7 +70,7 @@ class Judged(Lawful):
         """An operator says that a node is off, and it is not."""
         actor, target = self.fences.pop(index)
         self.lied.add(self.life(target))
-        self.ocfs2(actor, told.FenceDone(target, True, "an operator says so"))
+        self.ocfs2(actor, told.FenceDone(target, told.Proof.OFF, "an operator says so"))
 
     def readdress(self, number: int, address: str) -> None:
         """The configuration gives a node another address, on all nodes at once; it may be running."""

@@ -109,7 +109,9 @@ class World(Shells):
                 self.tell(f"n{target} is switched off")
                 self.power_off(target)
             text = text or "verified off"
-        self.ocfs2(actor, ocev.FenceDone(target, ok, text or "connection timed out"))
+        self.ocfs2(
+            actor, ocev.FenceDone(target, ocev.Proof.OFF if ok else ocev.Proof.NOTHING, text or "connection timed out")
+        )
 
     def _o2cb_reads(self, node: SimNode) -> None:
         message = node.to_o2cb.popleft()

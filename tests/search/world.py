@@ -323,7 +323,7 @@ class SearchWorld(Machines):
         """Somebody says that a node is off, who has not looked."""
         actor, target = self.fences.pop(index)
         self.lied.add(self.life(target))
-        self.ocfs2(actor, ocev.FenceDone(target, True, "an operator says so"))
+        self.ocfs2(actor, ocev.FenceDone(target, ocev.Proof.OFF, "an operator says so"))
 
     def _late(self, number: int) -> None:
         """Who has to go has had its time."""

@@ -3,7 +3,7 @@
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members
 from ocfs2_controld import controller
 from ocfs2_controld.controller import has_left
-from ocfs2_controld.core.events import FenceDone, KernelFound, MountsRead
+from ocfs2_controld.core.events import FenceDone, KernelFound, MountsRead, Proof
 from ocfs2_controld.core.state import Fence, FencePhase, Settings, State
 from protocol.frozen import FrozenMap
 from protocol.identity import Life, NodeIdentity, Ring
@@ -71,7 +71,7 @@ def test_a_fence_that_fails_for_days_is_tried_again() -> None:
     # At a try a minute a power switch that is away for a weekend has refused thousands.
     state = controller.begin(Settings("boot", "run", 100, fence_retry_seconds=5.0, fence_retry_most=60.0))
     state.fences = FrozenMap({Life(1, "b1"): Fence(FencePhase.RUNNING, attempts=5000)})
-    state, _ = controller.step(state, 300_000.0, (FenceDone(1, False, "no route to the power switch"),))
+    state, _ = controller.step(state, 300_000.0, (FenceDone(1, Proof.NOTHING, "no route to the power switch"),))
     fence = state.fences[Life(1, "b1")]
     assert (fence.phase, fence.due) == (FencePhase.FAILED, 300_060.0)
 
