@@ -4,7 +4,10 @@ Both are made from what the command itself reads its arguments with, and shows f
 """
 
 import argparse
+import re
 import sys
+import textwrap
+from collections.abc import Iterator
 from importlib import import_module
 from importlib.metadata import EntryPoint, distribution
 from pathlib import Path
@@ -14,17 +17,24 @@ from unittest.mock import patch
 import shtab
 from argparse_manpage.manpage import Manpage
 
+from libo2cb.ctl import parser as ctl
+from libo2cb.tools import hb_ctl
+
 PROJECT: Final = distribution("ocfs2-controld")
+MANUAL: Final = "OCFS2 on corosync"
 COMMANDS: Final = {
     "o2cb_controld": ("sbin/o2cb_controld", "keep the kernel's nodes as corosync says"),
     "ocfs2_controld": ("sbin/ocfs2_controld", "keep the groups of nodes that mount a volume"),
-    "ocfs2_hb_ctl": ("sbin/ocfs2_ctl", "show, check and control a node of an OCFS2 cluster"),
+    "ocfs2_ctl": ("sbin/ocfs2_ctl", "show, check and control a node of an OCFS2 cluster"),
     "mount.ocfs2": ("sbin/ocfs2_mount", "mount an OCFS2 volume, and say what the mount waits for"),
     "umount.ocfs2": ("sbin/ocfs2_umount", "unmount an OCFS2 volume"),
     "ocfs2_grow": ("sbin/ocfs2_grow", "grow a shared logical volume and the OCFS2 volume on it"),
     "o2cb_sandbox": ("bin/o2cb_sandbox", "run a whole cluster on this machine, without root"),
 }
-"""By its name in the wheel: a command's place in /usr, which is none of ocfs2-tools', and its line for apropos(1)."""
+"""For each command of the wheel: its path below /usr, and its line for apropos(1).
+
+No path may clash with ocfs2-tools. That is why ocfs2_hb_ctl is left out; ocfs2_ctl accepts its flags.
+"""
 PROGRAM: Final = """#!/usr/lib/ocfs2-controld/bin/python3 -I
 import sys
 
@@ -37,7 +47,7 @@ FILES: Final = r""".TP
 The configuration.
 .TP
 .I /usr/share/doc/ocfs2\-controld/docs
-The manual; begin with real\-cluster.md."""
+The manual; begin with install.md."""
 
 
 class Parsing(BaseException):
@@ -46,6 +56,8 @@ class Parsing(BaseException):
 
 def parser_of(entry: EntryPoint) -> argparse.ArgumentParser:
     """Run a command as far as its parser."""
+    if entry.name == ctl.COMMAND:
+        return ctl.build()
 
     def stop(parser: argparse.ArgumentParser, *_: object) -> NoReturn:
         raise Parsing(parser)
@@ -69,20 +81,55 @@ def page(entry: EntryPoint) -> str:
     # The tools have their help as one text, and parsers without any.
     usage = getattr(import_module(entry.module), "USAGE", None)
     made = Manpage(argparse.ArgumentParser(Path(place).name, add_help=False) if usage else parser_of(entry))
-    made.source, made.manual = f"{PROJECT.name} {PROJECT.version}", "OCFS2 on corosync"
-    made.section, made.description = section_of(place), purpose
     if usage:
         made.add_section("synopsis", "=", forms(usage))
+    return finished(made, place, purpose)
+
+
+def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[str, str]]:
+    """The name and man page of ocfs2_ctl and of each subcommand, such as ocfs2_ctl-fence-test."""
+    subcommands = next((a for a in parser._actions if isinstance(a, argparse._SubParsersAction)), None)  # noqa: SLF001
+    listed = []
+    for subparser in subcommands.choices.values() if subcommands else ():
+        summary = ctl.SUBCOMMANDS[subparser.prog.partition(" ")[2]]
+        listed += [".TP", f".BR {roff(subparser.prog.replace(' ', '-'))} (8)", roff(summary)]
+        yield from ctl_pages(subparser, summary)
+    usage = " ".join(parser.format_usage().removeprefix(f"usage: {parser.prog}").split())
+    if subcommands:
+        subcommands.container._group_actions.remove(subcommands)  # noqa: SLF001 (each has a page of its own)
+    description, examples = parser.description, parser.epilog.removeprefix("examples:\n").partition("\n\n")[0]
+    parser.description = parser.epilog = None
+    made = Manpage(parser)
+    made.prog = parser.prog.replace(" ", "-")
+    made.add_section("synopsis", "=", f".B {parser.prog}\n{roff(usage)}")
+    made.add_section("description", "=", roff(description.strip()).replace("\n\n", "\n.PP\n"))
+    if listed:
+        made.add_section("subcommands", "=", "\n".join(listed))
+    made.add_section("examples", "=", f".nf\n{roff(textwrap.dedent(examples))}\n.fi")
+    if parser.prog == ctl.COMMAND:
+        made.add_section("flags of ocfs2_hb_ctl", "=", forms(hb_ctl.usage(ctl.COMMAND)))
+    yield made.prog, finished(made, f"sbin/{made.prog}", purpose)
+
+
+def finished(made: Manpage, place: str, purpose: str) -> str:
+    """A man page as roff, with the parts that all pages share."""
+    made.source, made.manual = f"{PROJECT.name} {PROJECT.version}", MANUAL
+    made.section, made.description = section_of(place), purpose
     made.add_section("files", ">", FILES)
     others = [f".BR {Path(other).name} ({section_of(other)})," for other, _ in COMMANDS.values() if other != place]
     made.add_section("see also", ">", "\n".join((*others, ".BR ocfs2 (7)")))
     return str(made).replace("\n.SH NAME", "\n.ad l\n.nh\n.SH NAME", 1)
 
 
+def roff(text: str) -> str:
+    """Plain text, escaped so that roff prints it as it is."""
+    return re.sub(r"(?m)^(?=[.'])", r"\\&", text.replace("\\", r"\e").replace("-", r"\-"))
+
+
 def forms(usage: str) -> str:
     """A text of --help as roff. In a line, two blanks or more part a form from what it does."""
     lines = []
-    for line in usage.removeprefix("usage:").replace("\\", r"\e").replace("-", r"\-").splitlines():
+    for line in roff(usage.removeprefix("usage:")).splitlines():
         form, _, meaning = line.strip().partition("  ")
         lines += [".TP", rf"\fB{form}\fR", rf"\&{meaning.strip()}"] if meaning else [".PP", rf"\&{form}"]
     return "\n".join(lines)
@@ -91,20 +138,28 @@ def forms(usage: str) -> str:
 def completion(entry: EntryPoint) -> str:
     """A command's completion for bash."""
     parser = parser_of(entry)
-    for action in parser._actions:  # noqa: SLF001 (argparse shows them in no other way)
-        if action.dest in {"config", "convert", "device", "directory", "home", "place", "target"}:
-            action.complete = shtab.FILE
+    complete_files(parser)
     return shtab.complete(parser, "bash")
+
+
+def complete_files(parser: argparse.ArgumentParser) -> None:
+    """Mark the arguments that name files, in subcommands too."""
+    for action in parser._actions:  # noqa: SLF001 (argparse shows them in no other way)
+        if action.metavar == "FILE" or action.dest in {"config", "device", "directory", "home", "place", "target"}:
+            action.complete = shtab.FILE
+        for subparser in action.choices.values() if isinstance(action.choices, dict) else ():
+            complete_files(subparser)
 
 
 def main(root: Path) -> None:
     """Write them below this directory."""
-    for entry in PROJECT.entry_points.select(group="console_scripts"):
-        place, _ = COMMANDS[entry.name]
+    for command, (place, purpose) in COMMANDS.items():
+        entry = PROJECT.entry_points[command]
         name, section = Path(place).name, section_of(place)
+        pages = ctl_pages(parser_of(entry), purpose) if command == ctl.COMMAND else [(name, page(entry))]
         for path, text in (
             (place, PROGRAM.format(entry)),
-            (f"share/man/man{section}/{name}.{section}", page(entry)),
+            *((f"share/man/man{section}/{title}.{section}", text) for title, text in pages),
             (f"share/bash-completion/completions/{name}", completion(entry)),
         ):
             file = root / "usr" / path

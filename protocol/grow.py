@@ -20,7 +20,8 @@ CHANNEL: Final = "ocfs2_controld.grow"
 SECONDS: Final = 120
 """For all nodes to answer."""
 VOLUME: Final = re.compile(r"LVM-[0-9A-Za-z!#]{64}")
-_VERSION: Final = b"1 "
+VERSION: Final = 1
+_VERSION: Final = b"%d " % VERSION
 _TOP: Final = 2**64 - 1
 
 

@@ -14,7 +14,7 @@ from typing import Final, NoReturn
 from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, load
 from protocol.frozen import frozen
 
-VERSION: Final = "0.1.0"
+VERSION: Final = "0.2.0"
 PROTOCOL: Final = "1.0"
 _MAX_PORT: Final = 65534
 FAILURE: Final = 1

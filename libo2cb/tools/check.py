@@ -1,16 +1,15 @@
 """`ocfs2_hb_ctl --check`: gathers the lines of libo2cb.check, and prints each as soon as it is known."""
 
 import asyncio
-import json
 import os
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 
 from libo2cb.check import cluster, fencing, volumes
 from libo2cb.check.kernel import of_kernel
-from libo2cb.check.line import EXIT_WRONG, CheckLine, Grade, fine, skipped, wrong
+from libo2cb.check.line import CheckLine, fine, skipped, wrong
 from libo2cb.check.peers import of_peers
 from libo2cb.check.stacks import in_the_way
 from libo2cb.choose import in_sandbox
@@ -19,6 +18,7 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.status.facts import Facts
 from libo2cb.tools import common, fence_devices
+from libo2cb.tools.check_output import print_lines
 from libo2cb.tools.salvage import without_mistakes
 
 
@@ -29,15 +29,7 @@ def check(option: str | None, *, as_json: bool) -> int:
         option: --config.
         as_json: one JSON object in place of the lines.
     """
-    lines = []
-    for line in _lines(option):
-        lines.append(line)
-        if not as_json:
-            common.answer(str(line))
-    code = EXIT_WRONG if any(line.grade is Grade.WRONG for line in lines) else 0
-    if as_json:
-        common.answer(json.dumps({"schema": 1, "exit": code, "lines": [asdict(line) for line in lines]}))
-    return code
+    return print_lines(_lines(option), as_json=as_json)
 
 
 def _lines(option: str | None) -> Iterator[CheckLine]:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.fencing import of_test
-from libo2cb.check.line import EXIT_WRONG, CheckLine, Grade, note
+from libo2cb.check.line import CheckLine, note
 from libo2cb.config import Config
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.agent import FenceAgent
@@ -15,18 +15,15 @@ from libo2cb.fence.secret_file import DeviceTrouble
 from libo2cb.fence.trial import SOCKET, FenceTester
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
+from libo2cb.tools.check_output import print_lines
 from libo2cb.tools.common import Failure
 
 
-def try_devices(config: Config, node: str) -> int:
+def try_devices(config: Config, node: str, *, as_json: bool = False) -> int:
     """Test the devices of a node, or with "" of all other nodes; the exit code."""
     _needs_agents(config)
     asked = asyncio.run(ask_engine(config))
-    code = 0
-    for line in device_lines(config, None if isinstance(asked, CheckLine) else asked, node):
-        common.answer(str(line))
-        code = EXIT_WRONG if line.grade is Grade.WRONG else code
-    return code
+    return print_lines(device_lines(config, None if isinstance(asked, CheckLine) else asked, node), as_json=as_json)
 
 
 def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only: str = "") -> Iterator[CheckLine]:

@@ -18,6 +18,7 @@ from typing import Final
 from libo2cb.choose import in_sandbox
 from libo2cb.client.connection import Connection
 from libo2cb.config import Config
+from libo2cb.ctl.parser import nonempty
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
@@ -37,25 +38,32 @@ usage: ocfs2_grow [-L SIZE | -l EXTENTS] [--config FILE] (MOUNTPOINT | DEVICE)
 _GROWERS: Final = {"ocfs2": ("tunefs.ocfs2", "ocfs2-tools"), "gfs2": ("gfs2_grow", "gfs2-utils")}
 _LOCKSPACE_BYTES: Final = 64
 _FINISH: Final = f"{COMMAND} without a size finishes the job"
+INTERRUPTED: Final = f"interrupted; {_FINISH}"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments that ocfs2_grow and `ocfs2_ctl grow` share."""
+    size = parser.add_mutually_exclusive_group()
+    size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
+    size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
+    parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, a device or VG/LV")
 
 
 def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
     parser = common.Arguments(COMMAND)
-    size = parser.add_mutually_exclusive_group()
-    size.add_argument("-L", "--size", dest="extend", type=lambda text: f"--size={common.given(text, 'SIZE')}")
-    size.add_argument("-l", "--extents", dest="extend", type=lambda text: f"--extents={common.given(text, 'EXTENTS')}")
+    add_arguments(parser)
     parser.add_argument("-v", dest="verbose", action="store_true")
     parser.add_argument("--config")
-    parser.add_argument("target", metavar="MOUNTPOINT", type=lambda text: common.given(text, "MOUNTPOINT"))
     return parser.parse_args(arguments)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; its exit code."""
-    return helper.main(COMMAND, USAGE, _parsed, _run, argv, failed=1, interrupted=(f"interrupted; {_FINISH}", 1))
+    return helper.main(COMMAND, USAGE, _parsed, run, argv, failed=1, interrupted=(INTERRUPTED, 1))
 
 
-def _run(options: argparse.Namespace) -> int:
+def run(options: argparse.Namespace) -> int:
+    """Grow the volume and return the exit code."""
     config = common.configuration(options.config)
     if in_sandbox(config):
         raise Failure("the sandbox has no logical volumes")
@@ -72,8 +80,8 @@ def _run(options: argparse.Namespace) -> int:
     try:
         # Also before lvextend, which cannot be taken back under a mount: who cannot refresh says so now.
         nodes = _refresh(config, request)
-        if options.extend:
-            _call(lvm, "lvextend", options.extend, name)
+        if options.size or options.extents:
+            _call(lvm, "lvextend", f"--size={options.size}" if options.size else f"--extents={options.extents}", name)
             state = f"the logical volume is extended, the filesystem is not and can be used as before; {_FINISH}"
             size = _describe(lvm, device)[2]
             common.answer(f"{name}: extended from {_mib(request.size)} to {_mib(size)}")

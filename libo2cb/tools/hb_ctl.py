@@ -154,20 +154,29 @@ def _check_forms(options: argparse.Namespace) -> None:
         raise UsageError("-n belongs to -P")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; its exit code."""
-    return helper.main(COMMAND, USAGE, _parsed, _run, argv, failed=1, interrupted=("interrupted", 1))
+def usage(command: str) -> str:
+    """The text of --help under this command name."""
+    return USAGE.replace(COMMAND, command)
 
 
-def _run(options: argparse.Namespace) -> int:
+def main(argv: Sequence[str] | None = None, command: str = COMMAND) -> int:
+    """Run the command, under its own name or as ocfs2_ctl, and return its exit code."""
+    arguments = sys.argv[1:] if argv is None else argv
+    if {"-h", "--help"} & set(arguments):
+        arguments = ["--help"]
+    run = partial(_run, command)
+    return helper.main(command, usage(command), _parsed, run, arguments, failed=1, interrupted=("interrupted", 1))
+
+
+def _run(command: str, options: argparse.Namespace) -> int:
     if options.action == "info":
-        return info.show(COMMAND, options)
+        return info.show(command, options)
     if options.action in _OF_THE_SETUP:
         return _setup(options)
-    return _act(common.configuration(options.config), options)
+    return _act(command, common.configuration(options.config), options)
 
 
-def _act(config: Config, options: argparse.Namespace) -> int:
+def _act(command: str, config: Config, options: argparse.Namespace) -> int:
     if options.action in {*_OF_A_REGION, "priority"}:
         common.check_driver(config, COMMAND)
     if options.action == "priority":
@@ -176,13 +185,13 @@ def _act(config: Config, options: argparse.Namespace) -> int:
         common.enter_home(config, COMMAND)
     match options.action:
         case "start":
-            return _start(config, options)
+            return _start(command, config, options)
         case "kill":
             return _kill(config, options)
         case "fenced":
-            return fenced.acknowledge(COMMAND, config, options.fenced, sure=options.sure)
+            return fenced.acknowledge(command, config, options.fenced, sure=options.sure)
         case "replace":
-            return _replace(config, options.replace)
+            return replace(config, options.replace)
         case "node_up" | "node_down":
             return _manage(config, options)
     raise AssertionError(options.action)
@@ -202,7 +211,7 @@ def _setup(options: argparse.Namespace) -> int:
     return fence_devices.try_devices(config, options.fence_test)
 
 
-def _start(config: Config, options: argparse.Namespace) -> int:
+def _start(command: str, config: Config, options: argparse.Namespace) -> int:
     """Join a group under a service of one's own and say that it is in use: a region started by hand is a holder."""
     device = options.device or _device_of(config, common.uuid(options.uuid))
     volume = read_superblock(device)
@@ -211,7 +220,7 @@ def _start(config: Config, options: argparse.Namespace) -> int:
     clients, uids = config.sockets.clients, server_uids(config)
     # No deadline here: the daemon has one, and a Ctrl-C closes the connection, which withdraws the join.
     title = f"{volume.label or volume.uuid[:8]} in cluster {volume.cluster}"
-    waiting = WaitDisplay(COMMAND, title, volume.uuid, partial(common.group_facts, config))
+    waiting = WaitDisplay(command, title, volume.uuid, partial(common.group_facts, config))
     try:
         join = begin_group_join(
             volume.uuid,
@@ -261,7 +270,7 @@ def _device_of(config: Config, fs: str) -> str:
     raise Failure(f"no device here holds a volume with UUID {fs}: name the device with -d")
 
 
-def _replace(config: Config, named: str) -> int:
+def replace(config: Config, named: str) -> int:
     """Have daemons exit and leave everything standing; ocfs2_controld first, since it needs the other."""
     needed = (O2CB,) if config.kernel.driver == "classic" else (OCFS2, O2CB)
     if named not in {"both", *needed}:

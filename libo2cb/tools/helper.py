@@ -50,15 +50,28 @@ def main(
     Returns:
         The exit code.
     """
-    _open_streams()
     arguments = sys.argv[1:] if argv is None else list(argv)
-    try:
+
+    def action() -> int:
         if arguments in (["-h"], ["--help"]):
             common.answer(usage.rstrip("\n"))
             return 0
-        options = parse(arguments)
-        with everything_told(sys.stderr if options.verbose else None):
-            return run(options)
+        return traced(run, parse(arguments))
+
+    return guarded(command, usage, action, failed=failed, interrupted=interrupted)
+
+
+def traced(run: Callable[[argparse.Namespace], int], options: argparse.Namespace) -> int:
+    """Call `run`; with -v, the library traces what it does on stderr."""
+    with everything_told(sys.stderr if options.verbose else None):
+        return run(options)
+
+
+def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int, interrupted: tuple[str, int]) -> int:
+    """Call `action`, and turn every expected error into a message and an exit code. The arguments are as for `main`."""
+    _open_streams()
+    try:
+        return action()
     except common.UsageError as error:
         common.say(command, str(error))
         with suppress(OSError, ValueError):

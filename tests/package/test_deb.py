@@ -43,7 +43,7 @@ def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
             assert shown.startswith(f"usage: {command} ")
             page = debian.run(f"zcat /usr/share/man/man?/{command}.?.gz").worked().replace(r"\-", "-")
             assert [option for option in OPTION.findall(shown) if option not in f"{page} --help"] == [], command
-        for command, typed, whole in (("ocfs2_ctl", "--rep", "--replace"), ("o2cb_sandbox", "readd", "readdress")):
+        for command, typed, whole in (("ocfs2_ctl", "sta", "status"), ("o2cb_sandbox", "readd", "readdress")):
             tab = f"set +e; . /usr/share/bash-completion/completions/{command}; COMP_WORDS=({command} {typed})"
             tab += f"; COMP_CWORD=1; $(complete -p {command} | grep -o ' _[^ ]*') 2>/dev/null; echo ${{COMPREPLY[*]}}"
             assert debian.run(tab).worked().split() == [whole]

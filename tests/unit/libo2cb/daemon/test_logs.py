@@ -308,7 +308,7 @@ def test_a_wrong_port_is_refused(port: str, capsys: pytest.CaptureFixture[str]) 
 
 
 def test_version_help_and_failure(capsys: pytest.CaptureFixture[str]) -> None:
-    for option, words in [("-V", "o2cb_controld 0.1.0 (protocol 1.0)"), ("-h", "stays in the foreground")]:
+    for option, words in [("-V", "o2cb_controld 0.2.0 (protocol 1.0)"), ("-h", "stays in the foreground")]:
         with pytest.raises(SystemExit) as caught:
             cli.parse("o2cb_controld", "It serves.", [option])
         assert caught.value.code == 0

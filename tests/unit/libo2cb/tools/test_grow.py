@@ -9,7 +9,7 @@ from libo2cb.tools import grow
     ("driver", "arguments", "said"),
     [
         ("dlm", [], "MOUNTPOINT"),
-        ("dlm", ["-L", "", "."], "the SIZE is empty"),
+        ("dlm", ["-L", "", "."], "--size: must not be empty"),
         ("dlm", ["-L", "+1G", "-l", "+1", "."], "not allowed with"),
         ("dlm", ["."], "is no mounted OCFS2 or GFS2 filesystem"),
         ("dlm", ["no-vg/no-lv"], "no-vg/no-lv: ENOENT"),

@@ -1,0 +1,126 @@
+"""The command line of `ocfs2_ctl`. Its --help, man pages and completion all come from this parser.
+
+A subcommand is one line in SUBCOMMANDS and one module of this package, named by its words joined with "_"
+(`fence test` is `fence_test`). The module provides:
+
+    its docstring            the description in --help and in the man page
+    EXAMPLES                 command lines, one per line
+    add_arguments(parser)    optional: its own arguments. --config and -v are added for it
+    run(options) -> int      the exit code; raises libo2cb.tools.common.Failure to report an error
+    INTERRUPTED              optional: the message after Ctrl-C
+
+Only the module of the subcommand being run is imported, so one subcommand never pays for another's libraries.
+"""
+
+import argparse
+import sys
+import textwrap
+from collections.abc import Sequence
+from importlib import import_module
+from typing import Any, Final, NoReturn
+
+from libo2cb.status.human import clean
+
+COMMAND: Final = "ocfs2_ctl"
+SUBCOMMANDS: Final = {
+    "status": "show whether I/O can proceed; if not, why, and what to do",
+    "check": "check that this node can mount, and can recover from a failure",
+    "fence": "set up, test and run fencing",
+    "fence test": "test the fence devices without fencing a node",
+    "fence ack": "confirm that a failed node is powered off",
+    "fence unfence": "restore this node's access to the storage after a reboot",
+    "grow": "grow a shared logical volume and its filesystem",
+    "convert": "translate the configuration of another cluster stack",
+    "replace": "make the daemons exit for an update, keeping all mounts",
+}
+"""The summary of each subcommand. A name that begins other names is a group: it comes first and has no module."""
+
+_DESCRIPTION: Final = "Inspect and control a node of an OCFS2, GFS2 or shared LVM cluster."
+_EPILOG: Final = f"""\
+examples:
+  {COMMAND} status
+  {COMMAND} fence test --help
+
+The flags of ocfs2_hb_ctl, such as -I, -S and -K, also work: see `{COMMAND} -I --help`."""
+
+
+class Parser(argparse.ArgumentParser):
+    """Accepts no abbreviated options, and exits with 1 on a usage error: for status and check, 2 means a fault."""
+
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(allow_abbrev=False, formatter_class=argparse.RawDescriptionHelpFormatter, **settings)
+
+    def error(self, message: str) -> NoReturn:
+        """Report a usage error and exit."""
+        self.exit(1, f"{self.prog}: {clean(message)}\n{self.format_usage()}")
+
+
+class _Version(argparse.Action):
+    def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> NoReturn:
+        from libo2cb.version import describe  # noqa: PLC0415 (imports every protocol)
+
+        sys.stdout.write(f"{describe(COMMAND)}\n")
+        parser.exit()
+
+
+def nonempty(text: str) -> str:
+    """An argument type that refuses the empty string, which a script's unset variable expands to."""
+    if not text:
+        raise argparse.ArgumentTypeError("must not be empty")
+    return text
+
+
+def add_json(parser: "argparse._ActionsContainer") -> None:
+    """Add --json."""
+    parser.add_argument("--json", action="store_true", help="print one JSON object instead of text")
+
+
+def build(arguments: Sequence[str] | None = None) -> Parser:
+    """The parser: complete, or with only the options of the subcommand that these arguments name."""
+    top = Parser(prog=COMMAND, description=_DESCRIPTION, epilog=_EPILOG)
+    top.add_argument("-V", "--version", action=_Version, nargs=0, help="show the release and the protocol versions")
+    _add_common(top)
+    top.set_defaults(config=None, verbose=False)
+    groups = {"": _subparsers(top)}
+    for name, summary in SUBCOMMANDS.items():
+        group, _, word = name.rpartition(" ")
+        parser = groups[group].add_parser(word, help=summary)
+        if members := [other for other in SUBCOMMANDS if other.startswith(f"{name} ")]:
+            parser.description = f"{summary[0].upper()}{summary[1:]}."
+            parser.epilog = f"examples:\n  {COMMAND} {members[0]} --help"
+            groups[name] = _subparsers(parser)
+        elif arguments is None or set(name.split()) <= set(arguments):
+            _load(parser, name)
+    return top
+
+
+def _subparsers(parser: Parser) -> "argparse._SubParsersAction[Parser]":
+    return parser.add_subparsers(title="subcommands", metavar="SUBCOMMAND", required=True)
+
+
+def _load(parser: Parser, name: str) -> None:
+    module = import_module(f"{__package__}.{name.replace(' ', '_').replace('-', '_')}")
+    parser.description = module.__doc__
+    parser.epilog = f"examples:\n{textwrap.indent(module.EXAMPLES, '  ')}"
+    if hasattr(module, "add_arguments"):
+        module.add_arguments(parser)
+    _add_common(parser)
+    parser.set_defaults(module=module.__name__, usage=parser.format_usage)
+
+
+def _add_common(parser: Parser) -> None:
+    # Without a default, a subcommand does not overwrite what was given before its name.
+    parser.add_argument(
+        "--config",
+        metavar="FILE",
+        type=nonempty,
+        default=argparse.SUPPRESS,
+        help="configuration file (default: $OCFS2_CONTROLD_CONFIG, or /etc/ocfs2/controld.toml)",
+    )
+    parser.add_argument(
+        "-v",
+        dest="verbose",
+        action="store_true",
+        default=argparse.SUPPRESS,
+        help="trace messages to the daemons and calls to the kernel on stderr",
+    )

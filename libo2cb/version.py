@@ -1,0 +1,24 @@
+"""The release and the versions of its protocols, for --version and bug reports."""
+
+from libo2cb.check import words
+from libo2cb.daemon.cli import VERSION
+from libo2cb.status.schema import SCHEMA
+from protocol import dlm_tool, group, grow, handshake, plocks
+
+
+def protocols() -> dict[str, str]:
+    """The version of each protocol that this release speaks."""
+    return {
+        "handshake": str(handshake.PROTOCOL_VERSION),
+        "group": f"{group.MAJOR}.{group.MINOR}",
+        "POSIX locks": f"{plocks.MAJOR}.{plocks.MINOR}",
+        "grow": str(grow.VERSION),
+        "peer check": str(words.VERSION),
+        "dlm_tool": f"{dlm_tool.VERSION >> 16}.{dlm_tool.VERSION & 0xFFFF}",
+    }
+
+
+def describe(command: str) -> str:
+    """The output of --version."""
+    spoken = (f"{name} protocol {number}" for name, number in protocols().items())
+    return "\n".join([f"{command} {VERSION}", *spoken, f"status schema {SCHEMA}"])

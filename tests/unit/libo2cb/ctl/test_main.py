@@ -1,0 +1,119 @@
+"""ocfs2_ctl: its subcommands, their help, and the flags of ocfs2_hb_ctl."""
+
+import io
+import shlex
+import subprocess
+import sys
+import tomllib
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.parser import SUBCOMMANDS, build
+from libo2cb.tools import hb_ctl
+from protocol import client, group
+from tests.unit import samples
+from tests.unit.tool_daemons import UUID, node
+
+__all__ = ["node"]
+
+ROOT = Path(__file__).parents[4]
+LEAVES = [name for name in SUBCOMMANDS if not any(other.startswith(f"{name} ") for other in SUBCOMMANDS)]
+
+
+@pytest.mark.parametrize(
+    ("subcommand", "flags"),
+    [
+        ("status", "-I"),
+        ("status --json", "-I --json"),
+        ("status --count", "-I --count"),
+        (f"status -u {samples.VM}", f"-I -u {samples.VM}"),
+        ("fence test n2", "--fence-test n2"),
+        ("fence unfence", "--unfence"),
+        ("fence ack n3 --yes-i-am-sure", "--fenced n3 --yes-i-am-sure"),
+        ("fence ack n3", "--fenced n3"),
+        ("convert /dev/null", "--convert /dev/null"),
+        ("replace ocfs2_controld", "--replace ocfs2_controld"),
+    ],
+)
+def test_a_subcommand_does_what_its_flag_does_under_both_names(node, capsys, monkeypatch, subcommand, flags):
+    monkeypatch.setattr(sys, "stdin", io.StringIO())
+    node.tells(samples.dead()).start()
+    results = []
+    for program, words in ((main, subcommand), (main, flags), (hb_ctl.main, flags)):
+        node.seen.clear()
+        code = program([*words.split(), "--config", str(node.config)])
+        printed = [text.replace("ocfs2_hb_ctl", "ocfs2_ctl") for text in capsys.readouterr()]
+        assert "usage:" not in printed[1]
+        results.append((code, printed, node.words()))
+    assert results[0] == results[1] == results[2]
+
+
+def test_common_options_may_come_before_the_subcommand(node, capsys):
+    node.tells(samples.healthy()).start()
+    assert main(["--config", str(node.config), "-v", "status", "--count"]) == 0
+    printed = capsys.readouterr()
+    assert printed.out == "2\n"
+    assert "REPORT" in printed.err
+
+
+@pytest.mark.parametrize("words", [f"-K -u {UUID} status", f"status -K -u {UUID}", f"-Ku {UUID} status"])
+def test_a_service_may_have_the_name_of_a_subcommand(node, words):
+    node.start()
+    assert main([*words.split(), "--config", str(node.config)]) == 0
+    assert node.seen == [client.Unmount("ocfs2", UUID, "status")]
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        [],
+        ["stat"],
+        ["fence"],
+        ["fence", "ack"],
+        ["fence", "ack", ""],
+        ["fence", "ack", "n3", "--y"],
+        ["check", "\x1b[2J"],
+    ],
+)
+def test_a_usage_error_exits_with_1_and_shows_the_usage(capsys, arguments):
+    assert main(arguments) == 1
+    printed = capsys.readouterr()
+    assert printed.out == ""
+    assert "\nusage: ocfs2_ctl" in printed.err
+    assert "\x1b" not in printed.err
+
+
+@pytest.mark.parametrize("name", ["", *SUBCOMMANDS])
+def test_every_help_has_an_example(capsys, name):
+    assert main([*name.split(), "--help"]) == 0
+    assert f"ocfs2_ctl {name}" in capsys.readouterr().out.partition("\nexamples:\n")[2]
+
+
+@pytest.mark.parametrize("name", LEAVES)
+def test_every_example_is_accepted(name):
+    parser = build()
+    module = f"libo2cb.ctl.{name.replace(' ', '_').replace('-', '_')}"
+    for example in import_module(module).EXAMPLES.splitlines():
+        words = shlex.split(example.partition("ocfs2_ctl ")[2].partition(" >")[0].partition(" |")[0], comments=True)
+        assert parser.parse_args(words).module.startswith("libo2cb.ctl."), example
+
+
+def test_version_names_the_release_and_the_protocols(capsys):
+    release = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    assert main(["--version"]) == 0
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[0] == f"ocfs2_ctl {release}"
+    assert {"handshake protocol 1.0", f"group protocol {group.MAJOR}.{group.MINOR}"} < set(lines)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "unneeded"),
+    [(["--help"], {"pydantic", "asyncio"}), (["status", "--help"], {"prometheus_client", "libo2cb.tools.check"})],
+)
+def test_only_what_the_subcommand_needs_is_imported(arguments, unneeded):
+    code = f"import sys; from libo2cb.ctl.__main__ import main; main({arguments}); print(*sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
+    assert unneeded.isdisjoint(done.stdout.splitlines()[-1].split())
