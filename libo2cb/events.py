@@ -33,6 +33,7 @@ class Event(StrEnum):
     WAITING = "waiting"  # what, seconds, cause: anything stuck for longer than five seconds
     VIOLATION = "violation"  # peer, cause: a client, peer or message broke the rules
     LOGS_DROPPED = "logs_dropped"  # count, cause
+    PLUGIN_FAILED = "plugin_failed"  # plugin, cause
     SURPRISE = "surprise"  # state, cause: a (state, event) pair that should not come
 
     # o2cb_controld

@@ -7,13 +7,11 @@ with lean():
     import os
     import sys
     import uuid
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Sequence
     from dataclasses import replace
-    from functools import partial
     from typing import Final
 
     from libo2cb import choose
-    from libo2cb.check.words import has_witness
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
     from libo2cb.daemon import cli, dlm_claim, memory
@@ -25,11 +23,10 @@ with lean():
     from libo2cb.kernel.links import LinksProbe
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.processes import set_program_name
-    from ocfs2_controld.core.events import Event
-    from ocfs2_controld.core.plugin import Side
     from ocfs2_controld.drivers.dlm.kernel import DlmHands
     from ocfs2_controld.drivers.dlm.monitor import Presence
     from ocfs2_controld.drivers.links.kernel import Hands
+    from ocfs2_controld.plugins.registry import PLUGINS
     from ocfs2_controld.runtime.daemon import Daemon
     from ocfs2_controld.runtime.mount_table import volumes_of
     from ocfs2_controld.runtime.ports import Ports
@@ -90,8 +87,7 @@ def _serve(config: Config, end: LastEnd, claim: int | None) -> int:
     try:
         if claim is not None:
             ports = _with_dlm(config, ports, logger, claim)
-        sides = partial(_sides, config, ports, logger)
-        return asyncio.run(memory.level(Daemon(config, ports, logger, sides).run()))
+        return asyncio.run(memory.level(Daemon(config, ports, logger, PLUGINS).run()))
     finally:
         logger.close()
 
@@ -105,27 +101,6 @@ def _with_dlm(config: Config, ports: Ports, logger: Logger, claim: int) -> Ports
     presence = Presence(lockspaces, ports.locks, logger.write, claim)
     hands = DlmHands(ports.hands.kernel, lockspaces, DlmNodes(fs), config.cluster.port, presence.pause)
     return replace(ports, hands=hands, dlm=presence)
-
-
-def _sides(config: Config, ports: Ports, logger: Logger, tell: Callable[[Event], None]) -> Iterator[Side]:
-    """Each is imported only where the configuration has a use for it."""
-    if config.kernel.driver == "dlm":
-        from ocfs2_controld.plugins.plocks.plugin import CHANNEL, PlockSide  # noqa: PLC0415
-        from ocfs2_controld.plugins.registry import for_dlm_users  # noqa: PLC0415
-
-        plocks = None
-        if not choose.in_sandbox(config):  # which has no files to lock
-            plocks = PlockSide(choose.channel(config, CHANNEL), config.sockets.run, logger.origin.boot, logger.write)
-            yield plocks
-        yield from for_dlm_users(config, logger, tell=tell, evict=ports.membership.evict, plocks=plocks)
-    if config.fencing.kind == "agents":
-        from ocfs2_controld.fence.monitor import FenceWatch  # noqa: PLC0415
-
-        yield FenceWatch(config, logger.write)
-    if has_witness(config):
-        from ocfs2_controld.plugins.peer_check import Witness  # noqa: PLC0415
-
-        yield Witness(config)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,7 @@ __all__ = [
     "Condition",
     "CutLink",
     "EngineState",
+    "FailedPlugin",
     "FenceTest",
     "Fencing",
     "ForgottenCondition",
@@ -264,6 +265,26 @@ class O2cbReport(_Report):
     cut_links: tuple[CutLink, ...] = ()
 
 
+class FailedPlugin(Part):
+    """A part of ocfs2_controld that has stopped working. Membership, fencing and recovery go on.
+
+    Attributes:
+        name: the plugin.
+        seconds: since it failed.
+        why: the cause.
+        impact: what no longer works.
+        blocks_joins: whether this node joins no lockspace because of it.
+        do: what the operator can do.
+    """
+
+    name: Text
+    seconds: Seconds
+    why: Text
+    impact: Text
+    blocks_joins: bool = False
+    do: Text
+
+
 class Ocfs2Report(_Report):
     """What ocfs2_controld knows: the groups.
 
@@ -282,6 +303,7 @@ class Ocfs2Report(_Report):
         admissions: with the driver dlm, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: of each lockspace that has any.
+        failed_plugins: the plugins that have failed.
     """
 
     daemon: Literal["ocfs2_controld"] = "ocfs2_controld"
@@ -298,6 +320,7 @@ class Ocfs2Report(_Report):
     admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()
+    failed_plugins: tuple[FailedPlugin, ...] = ()
 
 
 R = TypeVar("R", bound=_Report)

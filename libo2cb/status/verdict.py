@@ -36,6 +36,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
             found.append(finding)
     found += of_unseen(facts)
     found += _failed_tests(facts)
+    found += _failed_plugins(facts)
     groups = {finding.group for finding in found if finding.group} | explained
     nodes = {finding.node for finding in found if finding.node}
     nodes |= {life.number for group in facts.groups if group.fs in groups for life in group.lost}
@@ -72,6 +73,12 @@ def _failed_tests(facts: Facts) -> Iterator[Finding]:
         if not test.ok:
             lines = (("why", test.text), ("do", test.do or ""))
             yield Finding(Verdict.ACTION, f"fencing of {test.node} has failed its test", lines=lines)
+
+
+def _failed_plugins(facts: Facts) -> Iterator[Finding]:
+    for plugin in facts.ocfs2.failed_plugins if facts.ocfs2 else ():
+        lines = (("why", plugin.why), ("now", plugin.impact), ("do", plugin.do))
+        yield Finding(Verdict.ACTION, f"the plugin {plugin.name} of ocfs2_controld has failed", plugin.seconds, lines)
 
 
 def _wait(wait: Wait) -> Finding:

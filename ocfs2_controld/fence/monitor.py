@@ -4,16 +4,15 @@ A node's own devices are tested by the others, who would use them: many machines
 """
 
 import asyncio
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from libo2cb.config import Config
 from libo2cb.daemon.threads import in_thread
-from libo2cb.events import Event, Log, log
+from libo2cb.events import Event, log
 from libo2cb.fence.trial import SOCKET, FenceTester
 from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
+from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import Engine, FencePhase, State
 
 FIRST_RETRY: Final = 10.0
@@ -22,19 +21,16 @@ LONGEST_RETRY: Final = 3600.0
 """The pause doubles up to this: a device locks the account of who tries a wrong password often."""
 
 
-class FenceWatch:
-    """A Side, for fencing.kind "agents".
+class FenceMonitor(Plugin):
+    """Tests the fence devices of the other nodes."""
 
-    Args:
-        config: the configuration.
-        note: takes lines for the log.
-    """
-
-    def __init__(self, config: Config, note: Callable[[Log], None]) -> None:
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        config = context.config
         self._every = config.fencing.test_every
         self._path = config.sockets.run / SOCKET
         self._tester = FenceTester(config.fencing)
-        self._note = note
+        self._note = context.logger.write
         self._engine = Engine()
         self._fences = False
         self._peers: dict[str, bool] = {}  # whether each is a member
@@ -44,15 +40,14 @@ class FenceWatch:
         self._askers: list[asyncio.StreamWriter] = []
         self._stirred = asyncio.Event()
         self._server: asyncio.Server | None = None
-        self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Test as soon as the engine has named the nodes."""
         self._server = await asyncio.start_unix_server(self._asked, self._path)
         self._path.chmod(0o600)
-        self._task = asyncio.create_task(self._watch(), name="fence tests")
+        self.context.spawn(self._watch())
 
-    def look(self, state: State) -> None:
+    def update(self, state: State) -> None:
         """Follow the nodes. One that comes is tested anew: only now can its device be seen to be right about it."""
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
         if state.engine is self._engine and fences == self._fences:
@@ -68,13 +63,11 @@ class FenceWatch:
 
     async def close(self) -> None:
         """Test no more."""
-        if self._task is not None:
-            self._task.cancel()
         if self._server is not None:
             self._server.close()
         self._answer()
 
-    def reported(self, report: Ocfs2Report) -> Ocfs2Report:
+    def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """The report with the last tests."""
         tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
         sentence = "a lost node is switched off by fence agents"

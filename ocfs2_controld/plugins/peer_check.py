@@ -4,38 +4,34 @@ import asyncio
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
-from libo2cb import choose
 from libo2cb.check import words
 from libo2cb.check.knock import Knocker
 from libo2cb.check.words import CheckWord
-from libo2cb.config import Config
 from libo2cb.engine.port import ChannelEvent, Delivered
 from libo2cb.wording import os_words
+from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import Engine, State
 
 MOST_CHECKS: Final = 256
 """At a time: two from each node. Further ones get no answer, and say so."""
 
 
-class Witness:
-    """A Side, where `words.has_witness`. It knocks only at the asker's address as it is configured here.
+class PeerCheck(Plugin):
+    """Answers the cluster check. It probes only the address that the local nodelist has for the asking node."""
 
-    Args:
-        config: the configuration.
-    """
-
-    def __init__(self, config: Config) -> None:
-        self._config = config
-        self._channel = choose.channel(config, words.CHANNEL)
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._config = context.config
+        self._channel = context.channel(words.CHANNEL)
         self._engine = Engine()
         self._knows = asyncio.Event()
         self._checks: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
 
     async def start(self) -> None:
         """Join the check's channel."""
-        await self._channel.start(self._hear)
+        await self._channel.start(self.context.guard(self._hear))
 
-    def look(self, state: State) -> None:
+    def update(self, state: State) -> None:
         """Keep the nodes."""
         if state.engine.up:
             self._engine = state.engine
@@ -43,8 +39,6 @@ class Witness:
 
     async def close(self) -> None:
         """Leave it."""
-        for task, _ in self._checks.values():
-            task.cancel()
         await self._channel.close()
 
     def _hear(self, event: ChannelEvent) -> None:
@@ -55,7 +49,7 @@ class Witness:
             self._checks[asker][1].set()
         elif said.word == "look" and asker not in self._checks and len(self._checks) < MOST_CHECKS:
             knocked = asyncio.Event()
-            task = asyncio.create_task(self._serve(event.sender.node, asker, knocked), name="check")
+            task = self.context.spawn(self._serve(event.sender.node, asker, knocked))
             task.add_done_callback(lambda _: self._checks.pop(asker))
             self._checks[asker] = task, knocked
 

@@ -1,39 +1,41 @@
-"""The sides for those who know the DLM from dlm_controld, as the configuration has them."""
+"""All plugins, in the order in which they start."""
 
-from collections.abc import Callable
-from functools import partial
+from typing import Final
 
 from libo2cb import choose
+from libo2cb.check.words import has_witness
 from libo2cb.config import Config
-from libo2cb.daemon.logs import Logger
-from ocfs2_controld.core.events import Acknowledged, Barred, Event
-from ocfs2_controld.core.plugin import Side
-from ocfs2_controld.plugins.dlm_guard.plugin import RivalWatch
-from ocfs2_controld.plugins.dlm_tool.server import DlmTool
-from ocfs2_controld.plugins.grow.plugin import Refresher
-from ocfs2_controld.plugins.plocks.plugin import PlockSide
-from protocol import dlm_controld, grow
+from ocfs2_controld.core.plugin import PluginSpec
 
 
-def for_dlm_users(
-    config: Config,
-    logger: Logger,
-    *,
-    tell: Callable[[Event], None],
-    evict: Callable[[int, str], None],
-    plocks: PlockSide | None,
-) -> list[Side]:
-    """The answers to dlm_tool, the refresh for ocfs2_grow, and the look-out for dlm_controld."""
-    sides: list[Side] = []
-    real = not choose.in_sandbox(config)
-    if real if config.sockets.dlm_tool is None else config.sockets.dlm_tool:
-        sides.append(DlmTool(config, logger, lambda node, uid: tell(Acknowledged(node, uid)), plocks))
-    if real:
-        sides.append(Refresher(config.sockets.run, choose.channel(config, grow.CHANNEL), logger.write))
-    if config.engine.kind == "corosync":
-        from libo2cb.engine.corosync.handles import group_members  # noqa: PLC0415 (the sandbox does without corosync)
+def _real_dlm(config: Config) -> bool:
+    return config.kernel.driver == "dlm" and not choose.in_sandbox(config)
 
-        channel = partial(choose.channel, config, dlm_controld.GROUP)
-        members = partial(group_members, dlm_controld.GROUP.encode())
-        sides.append(RivalWatch(channel, members, lambda why, sure: tell(Barred(why, sure)), evict, logger.write))
-    return sides
+
+def _dlm_on_corosync(config: Config) -> bool:
+    return config.kernel.driver == "dlm" and config.engine.kind == "corosync"
+
+
+def _serves_dlm_tool(config: Config) -> bool:
+    wanted = config.sockets.dlm_tool
+    return _real_dlm(config) if wanted is None else wanted and config.kernel.driver == "dlm"
+
+
+def _has_fence_agents(config: Config) -> bool:
+    return config.fencing.kind == "agents"
+
+
+PLUGINS: Final = (
+    PluginSpec("plocks", "plugins.plocks.plugin:PlockPlugin", _real_dlm, "new POSIX locks fail with ENOLCK"),
+    PluginSpec("dlm_tool", "plugins.dlm_tool.server:DlmToolServer", _serves_dlm_tool, "dlm_tool gets no answer"),
+    PluginSpec("grow", "plugins.grow.plugin:VolumeRefresh", _real_dlm, "ocfs2_grow cannot refresh logical volumes"),
+    PluginSpec(
+        "dlm_guard",
+        "plugins.dlm_guard.plugin:DlmGuard",
+        _dlm_on_corosync,
+        "a dlm_controld on another node would go unnoticed",
+        blocks_joins=True,
+    ),
+    PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _has_fence_agents, "fence devices are not tested"),
+    PluginSpec("peer_check", "plugins.peer_check:PeerCheck", has_witness, "the cluster check gets no answer from here"),
+)

@@ -21,13 +21,14 @@ from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
 from ocfs2_controld.controller import begin, next_wake, step
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.plugin import MakeSides
+from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.mount.clients import REPLACED
 from ocfs2_controld.runtime.client_server import Clients
 from ocfs2_controld.runtime.executor import Deed, Doing, Parts, errands
 from ocfs2_controld.runtime.mount_table import Mounted
 from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.plugin_host import PluginHost
 from ocfs2_controld.runtime.ports import Ports, settings
 from ocfs2_controld.runtime.queries import Questions
 from ocfs2_controld.runtime.tasks import Errands, found
@@ -41,10 +42,10 @@ class Daemon(Shell[told.Event, Deed]):
         config: the configuration.
         ports: what it works with.
         logger: its log; its origin names boot and incarnation.
-        sides: makes what runs beside the mind, given the way to tell the mind something.
+        plugins: the plugin registry.
     """
 
-    def __init__(self, config: Config, ports: Ports, logger: Logger, sides: MakeSides = lambda _: ()) -> None:
+    def __init__(self, config: Config, ports: Ports, logger: Logger, plugins: Iterable[PluginSpec] = ()) -> None:
         super().__init__(config.kernel.driver, logger, told.Tick())
         self._ports = ports
         self._state = begin(settings(config, logger))
@@ -79,8 +80,8 @@ class Daemon(Shell[told.Event, Deed]):
             self._manager,
         )
         self._doing = Doing(ports, parts, logger, self._result, self.end)
-        self._sides = tuple(sides(self.tell))
-        self._questions.sides = self._sides
+        self._plugins = PluginHost(plugins, config, logger, self.tell, ports.membership.evict)
+        self._questions.extend_report = self._plugins.extend_report
 
     # Its life.
 
@@ -97,8 +98,7 @@ class Daemon(Shell[told.Event, Deed]):
         self._ports.volumes.watch(asyncio.get_running_loop(), self._mounts_stirred)
         if refused is not None:
             self.logger.write(log(Logged.LINKS_REFUSED, "error", errno=refused[0], cause=refused[1]))
-        for side in self._sides:
-            await side.start()
+        await self._plugins.start()
         self._result(mounts)
         self._result(stands)
 
@@ -113,8 +113,7 @@ class Daemon(Shell[told.Event, Deed]):
         self._manager.close()
         self._errands.close()
         await self._clients.finish()
-        for side in self._sides:
-            await side.close()
+        await self._plugins.close()
         if self._ports.dlm is not None:
             await self._ports.dlm.close(for_good=self._code not in (None, MADE_WAY) and self._state.ending != REPLACED)
         await self._voice.leave()
@@ -176,8 +175,7 @@ class Daemon(Shell[told.Event, Deed]):
         """One step of the mind."""
         self._state, actions = step(self._state, now, events)
         self._questions.look(now)
-        for side in self._sides:
-            side.look(self._state)
+        self._plugins.update(self._state)
         yield from errands(actions)
         self._clients.taken(events)
         self._manager.stir()

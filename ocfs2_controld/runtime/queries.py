@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from errno import EINVAL, ENOENT
-from typing import Protocol, TypeAlias, TypeGuard, runtime_checkable
+from typing import Protocol, TypeAlias, TypeGuard
 
 from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
@@ -76,14 +76,6 @@ class _Counts(Protocol):
     violations: Counter[Violation]
 
 
-@runtime_checkable
-class Reporter(Protocol):
-    """A side that has something to say in status."""
-
-    def reported(self, report: schema.Ocfs2Report) -> schema.Ocfs2Report:
-        """The report with its facts in it. Called on the loop, up to once a second: no I/O."""
-
-
 class Sightings:
     """Since when things are seen, on the mind's clock: for status, which the mind decides nothing by.
 
@@ -140,13 +132,13 @@ class Questions:
     Attributes:
         unserved: errno and sentence while this kernel can serve no MOUNT.
         sockets: count broken rules of connections.
-        sides: what runs beside the mind; each Reporter among them adds to the report.
+        extend_report: adds the plugins' facts to a report.
     """
 
     def __init__(self, driver: str, logger: Logger, state: Callable[[], State], now: Callable[[], float]) -> None:
         self.unserved: tuple[int, str] | None = None
         self.sockets: tuple[_Counts, ...] = ()
-        self.sides: Iterable[object] = ()
+        self.extend_report: Callable[[schema.Ocfs2Report], schema.Ocfs2Report] = lambda report: report
         self._driver = driver
         self._logger = logger
         self._state = state
@@ -191,8 +183,4 @@ class Questions:
             barred=self._sightings.barred,
             notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
         )
-        report = build(self._state(), self._now(), facts)
-        for side in self.sides:
-            if isinstance(side, Reporter):
-                report = side.reported(report)
-        return report
+        return self.extend_report(build(self._state(), self._now(), facts))

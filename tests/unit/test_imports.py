@@ -36,6 +36,8 @@ SHELLS = {
     "ocfs2_controld.status.report",
     "ocfs2_controld.plugins.dlm_tool.server",
     "ocfs2_controld.plugins.registry",
+    "ocfs2_controld.core.plugin",
+    "ocfs2_controld.runtime.plugin_host",
     "ocfs2_controld.fence.monitor",
     "ocfs2_controld.plugins.grow.lvm",
     "ocfs2_controld.plugins.grow.plugin",

@@ -1,80 +1,65 @@
-"""The shell: in dlm_controld's group, or looking at it from outside."""
+"""Runs the guard: as a member of dlm_controld's CPG group, or by polling that group from outside."""
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from libo2cb.daemon.threads import in_thread
-from libo2cb.engine.port import ChannelEvent, ChannelMember, ChannelMembers, ChannelPort
+from libo2cb.engine.corosync.handles import group_members
+from libo2cb.engine.port import ChannelEvent, ChannelMembers
 from libo2cb.errors import O2cbError
-from libo2cb.events import Event, Log, log
+from libo2cb.events import Event, log
+from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.dlm_guard.guard import NOT_LOOKED, Rivals, TurnAway, bar, decide, heard
-from protocol.dlm_controld import handshake
+from protocol.dlm_controld import GROUP, handshake
 
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 
 
-class RivalWatch:
-    """The side that looks out for dlm_controld.
+class DlmGuard(Plugin):
+    """Blocks joins while dlm_controld may be running anywhere in the cluster."""
 
-    Args:
-        channel: makes a channel on dlm_controld's group.
-        members: who is in that group, without joining it: each join puts off dlm_controld's fences. For a thread.
-        barred: tells the mind why it may join no lockspace, and whether that is sure.
-        evict: has the engine evict a node.
-        note: takes lines for the log.
-    """
-
-    def __init__(
-        self,
-        channel: Callable[[], ChannelPort],
-        members: Callable[[], tuple[ChannelMember, ...]],
-        barred: Callable[[str, bool], None],
-        evict: Callable[[int, str], None],
-        note: Callable[[Log], None],
-    ) -> None:
-        self._make = channel
-        self._members = members
-        self._barred = barred
-        self._evict = evict
-        self._note = note
-        self._channel = channel()
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._channel = context.channel(GROUP)
         self._known = Rivals()
         self._state: State | None = None
-        self._told = (NOT_LOOKED, False)
-        self._outside: asyncio.Task[None] | None = None
+        self._block = (NOT_LOOKED, False)
+        self._polling = False
 
     async def start(self) -> None:
-        """Join the group."""
-        self._barred(*self._told)
-        await self._channel.start(self._hear)
+        """Block joins until the group's members are known, and join the group."""
+        self.context.block_joins(NOT_LOOKED)
+        await self._channel.start(self.context.guard(self._on_channel_event))
 
-    def look(self, state: State) -> None:
-        """The mind has made a step."""
+    def update(self, state: State) -> None:
+        """A block may end with a change of state; only an event of the group can begin one."""
         self._state = state
-        if self._told[0]:
+        if self._block[0]:
             self._act()
+
+    async def on_failure(self) -> None:
+        """Stay in the group: a dlm_controld that starts then waits for our handshake, and serves no mount."""
 
     async def close(self) -> None:
         """Leave the group."""
         self._state = None
-        if self._outside is not None:
-            self._outside.cancel()
         await self._channel.close()
 
-    def _hear(self, event: ChannelEvent) -> None:
-        if self._outside is None:  # else it comes from the channel that is being closed
-            self._take(event)
+    def _on_channel_event(self, event: ChannelEvent) -> None:
+        if not self._polling:  # otherwise it comes from the channel that is being closed
+            self._handle(event)
 
-    def _take(self, event: ChannelEvent) -> None:
+    def _handle(self, event: ChannelEvent) -> None:
         self._known = heard(self._known, event)
         self._act()
 
     def _act(self) -> None:
         if (state := self._state) is None:
             return
+        context = self.context
         self._known, actions = decide(self._known, state)
         for action in actions:
             if isinstance(action, TurnAway):
@@ -82,20 +67,22 @@ class RivalWatch:
                 self._channel.send(handshake(state.engine.local))
             else:
                 why = "dlm_controld runs there beside our lockspaces, so the node is evicted: disable it, and reboot"
-                self._evict(action.node, "dlm_controld runs here, and ocfs2_controld on other nodes")
-            self._note(log(Event.RIVAL, "error", peer=state.engine.name(action.node), cause=why))
-        if (now := bar(self._known, state)) != self._told:
-            self._told = now
-            self._barred(*now)
-        if not self._known.inside and self._outside is None:
-            self._note(log(Event.NOTE, "warning", cause=now[0]))
-            self._outside = asyncio.create_task(self._stay_outside())
+                context.evict(action.node, "dlm_controld runs here, and ocfs2_controld on other nodes")
+            context.logger.write(log(Event.RIVAL, "error", peer=state.engine.name(action.node), cause=why))
+        reason, certain = self._block = bar(self._known, state)
+        context.block_joins(reason, refuse=certain)
+        if not self._known.inside and not self._polling:
+            context.logger.write(log(Event.NOTE, "warning", cause=reason))
+            self._polling = True
+            context.spawn(self._poll())
 
-    async def _stay_outside(self) -> None:
+    async def _poll(self) -> None:
+        """Watch the group without joining it, because each join delays dlm_controld's fencing."""
         await self._channel.close()
         while not self._known.inside:
-            await asyncio.sleep(LOOK_SECONDS)
-            with contextlib.suppress(O2cbError, OSError):  # corosync is away: the bar stays
-                self._take(ChannelMembers(await in_thread(self._members, "dlm_controld"), (), ()))
-        self._channel, self._outside = self._make(), None
-        await self._channel.start(self._hear)
+            await asyncio.sleep(POLL_SECONDS)
+            with contextlib.suppress(O2cbError, OSError):  # corosync is down: the block stays
+                members = await in_thread(partial(group_members, GROUP.encode()), "dlm_controld")
+                self._handle(ChannelMembers(members, (), ()))
+        self._channel, self._polling = self.context.channel(GROUP), False
+        await self._channel.start(self.context.guard(self._on_channel_event))

@@ -6,20 +6,21 @@ import os
 import socket
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from errno import EADDRINUSE, ENOENT, EOPNOTSUPP, EPERM
 from typing import Final
 
 from libo2cb.config import Config
-from libo2cb.daemon.logs import Logger
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.processes import peer_credentials, socket_address
+from ocfs2_controld.core.events import Acknowledged
+from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.dlm_tool import listing
 from ocfs2_controld.plugins.dlm_tool.status import NodeTimes
 from ocfs2_controld.plugins.plocks.listing import ListedLock
-from ocfs2_controld.plugins.plocks.plugin import PlockSide
+from ocfs2_controld.plugins.plocks.plugin import PlockPlugin
 from protocol import dlm_tool as wire
 from protocol.dlm_tool import ToolCommand, ToolRequest
 from protocol.framing import BadMessage, number, to_bytes
@@ -34,49 +35,29 @@ RETRY_SECONDS: Final = 5.0
 _CUT: Final = b"(more locks than dlm_tool has room for)\n"
 
 
-class DlmTool:
-    """The side that answers dlm_tool.
+class DlmToolServer(Plugin):
+    """Answers dlm_tool."""
 
-    Args:
-        config: the configuration.
-        logger: the log.
-        acknowledge: takes an operator's word that a node is off: its number, and the operator's uid.
-        plocks: keeps the POSIX locks; None in the sandbox, which has none.
-    """
-
-    def __init__(
-        self,
-        config: Config,
-        logger: Logger,
-        acknowledge: Callable[[int, int], None],
-        plocks: PlockSide | None,
-    ) -> None:
-        self._config = config
-        self._logger = logger
-        self._acknowledge = acknowledge
-        self._plocks = plocks
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._config = context.config
+        self._logger = context.logger
         self._trusted = {0, os.geteuid()}
         self._state: State
         self._known = asyncio.Event()
         self._times = NodeTimes()
         self._open: Counter[int] = Counter()
-        self._tasks: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
         """Begin to listen."""
-        self._tasks = {asyncio.create_task(self._listen(name)) for name in wire.SOCKETS}
+        for name in wire.SOCKETS:
+            self.context.spawn(self._listen(name))
 
-    def look(self, state: State) -> None:
+    def update(self, state: State) -> None:
         """The mind has made a step."""
         self._state = state
         self._known.set()
         self._times.look(state, int(time.monotonic()))
-
-    async def close(self) -> None:
-        """Give up the names and the connections."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _listen(self, name: str) -> None:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as listener:
@@ -115,15 +96,12 @@ class DlmTool:
             client.close()
             return
 
-        def ended(task: asyncio.Task[None]) -> None:
+        def ended(_: asyncio.Task[None]) -> None:
             client.close()
             self._open -= Counter([uid])
-            self._tasks.discard(task)
 
         self._open[uid] += 1
-        task = asyncio.create_task(self._serve(client, pid, uid))
-        self._tasks.add(task)
-        task.add_done_callback(ended)
+        self.context.spawn(self._serve(client, pid, uid)).add_done_callback(ended)
 
     async def _serve(self, client: socket.socket, pid: int, uid: int) -> None:
         request = ToolRequest(0)
@@ -155,12 +133,13 @@ class DlmTool:
             case ToolCommand.PLOCKS if not listing.stands(self._state, request.name):
                 return wire.reply(request, -ENOENT)
             case ToolCommand.PLOCKS:
-                locks, silent = await self._plocks.everywhere(request.name) if self._plocks else ([], ())
+                plocks = self.context.plugin("plocks")
+                locks, silent = await plocks.everywhere(request.name) if isinstance(plocks, PlockPlugin) else ([], ())
                 return wire.reply(request, 0, _first(_lock_lines(locks, silent)))
             case ToolCommand.FENCE_ACK if uid not in self._trusted:
                 raise BadMessage("only root may say fence_ack", EPERM)
             case ToolCommand.FENCE_ACK:
-                self._acknowledge(number(request.name, "the node of fence_ack", 2**31 - 1), uid)
+                self.context.post(Acknowledged(number(request.name, "the node of fence_ack", 2**31 - 1), uid))
                 return b""
             case other:
                 served = "ls, status, dump, dump_config, plocks and fence_ack"

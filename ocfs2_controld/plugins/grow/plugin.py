@@ -5,14 +5,14 @@ import os
 from collections.abc import Callable
 from errno import EAGAIN, EPERM
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.threads import Worker
-from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, ChannelPort, Delivered
-from libo2cb.events import Event, Log, log
+from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
+from libo2cb.events import Event, log
 from libo2cb.kernel.locks import Descriptor
+from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.grow import lvm
 from ocfs2_controld.plugins.grow.round import RefreshEnd, RefreshRound, answered, begin, changed, overdue
@@ -23,19 +23,14 @@ MOST_WAITING: Final = 16
 """Requests that wait for lvchange here, and connections of ocfs2_grow."""
 
 
-class Refresher:
-    """The side that has logical volumes refreshed. A connection carries one request, whose serial is its id.
+class VolumeRefresh(Plugin):
+    """Refreshes a logical volume on all nodes. A connection carries one request, whose serial is the connection id."""
 
-    Args:
-        run: the run directory.
-        channel: its own channel, not started.
-        note: takes lines for the log.
-    """
-
-    def __init__(self, run: Path, channel: ChannelPort, note: Callable[[Log], None]) -> None:
-        self._channel = channel
-        self._note = note
-        self._server = RecordServer(self, str(run / grow.SOCKET), max_per_uid=MOST_WAITING)
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._channel = context.channel(grow.CHANNEL)
+        self._note = context.logger.write
+        self._server = RecordServer(self, str(context.config.sockets.run / grow.SOCKET), max_per_uid=MOST_WAITING)
         self._worker = Worker("lvchange")
         self._waiting = 0
         self._state: State | None = None
@@ -45,9 +40,9 @@ class Refresher:
     async def start(self) -> None:
         """Listen, and join the channel."""
         self._server.listen()
-        await self._channel.start(self._hear)
+        await self._channel.start(self.context.guard(self._hear))
 
-    def look(self, state: State) -> None:
+    def update(self, state: State) -> None:
         """The mind has made a step."""
         self._state = state
 
@@ -83,7 +78,7 @@ class Refresher:
         self._go_on(serial, begin(self._state, request, self._members))
         if serial in self._rounds:
             self._channel.send(grow.text(grow.RefreshAsked(serial, request)))
-            asyncio.get_running_loop().call_later(grow.SECONDS, self._step, serial, overdue)
+            asyncio.get_running_loop().call_later(grow.SECONDS, self.context.guard(self._step), serial, overdue)
 
     def _step(self, serial: int, rule: Callable[[State, RefreshRound], RefreshRound | RefreshEnd]) -> None:
         if serial in self._rounds and self._state is not None:
@@ -131,4 +126,4 @@ class Refresher:
         else:
             self._waiting += 1
             mounted = state.local(request.lockspace).region
-            self._worker.do(partial(lvm.refresh, request, mounted=mounted)).add_done_callback(done)
+            self._worker.do(partial(lvm.refresh, request, mounted=mounted)).add_done_callback(self.context.guard(done))

@@ -6,14 +6,14 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered
-from libo2cb.events import Event, Log, log
+from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelRing, Delivered
+from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.status.schema import Ocfs2Report, Wait
+from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.plocks import listing
 from ocfs2_controld.plugins.plocks.device import LockDevice, open_device
@@ -50,32 +50,18 @@ class _Survey:
     done: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class PlockSide:
-    """A Side that answers fcntl(2) locks. It serves from when the engine has told this node's number.
-
-    Args:
-        channel: the channel named CHANNEL, not started.
-        run: the run directory.
-        boot: this node's boot id.
-        note: writes the log.
-        device: opens the device.
-    """
+class PlockPlugin(Plugin):
+    """Answers fcntl(2) locks. It serves from when the engine has told this node's number."""
 
     _loop: asyncio.AbstractEventLoop
     _device: LockDevice
     _mind: LockMind
     _state: State
 
-    def __init__(
-        self,
-        channel: ChannelPort,
-        run: Path,
-        boot: str,
-        note: Callable[[Log], None],
-        device: Callable[[], int] = open_device,
-    ) -> None:
-        self._channel, self._note, self._open = channel, note, device
-        self._journal = LockJournal(run / JOURNAL, boot)
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._channel, self._note, self._open = context.channel(CHANNEL), context.logger.write, open_device
+        self._journal = LockJournal(context.config.sockets.run / JOURNAL, context.logger.origin.boot)
         self._opened = self._serving = self._reading = False
         self._joining: asyncio.Task[None] | None = None
         self._turn: asyncio.TimerHandle | None = None
@@ -95,7 +81,7 @@ class PlockSide:
         self._opened = True
         self._device.take_over()
 
-    def look(self, state: State) -> None:
+    def update(self, state: State) -> None:
         """Follow the groups."""
         if not self._opened or not state.engine.local:
             return
@@ -136,7 +122,7 @@ class PlockSide:
 
     # For status and dlm_tool.
 
-    def reported(self, report: Ocfs2Report) -> Ocfs2Report:
+    def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """The report with this node's locks counted, and what they have long waited for."""
         if not self._serving:
             return report

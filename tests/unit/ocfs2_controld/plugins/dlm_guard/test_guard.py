@@ -7,7 +7,7 @@ import pytest
 from libo2cb.engine.port import ChannelDown, ChannelMembers, Delivered
 from ocfs2_controld.plugins.dlm_guard.guard import NOT_LOOKED, EvictRival, Rivals, TurnAway, bar, decide, heard
 from protocol.dlm_controld import handshake
-from tests.unit.ocfs2_controld.side_scenes import A, B, C, state_of
+from tests.unit.ocfs2_controld.plugin_support import A, B, C, state_of
 
 IDLE, MOUNTED = state_of(A, B), state_of(A, B, vm=(1, 2))
 STARTS, RUNS = Delivered(C, handshake(3, 0)), Delivered(C, handshake(3, 3))

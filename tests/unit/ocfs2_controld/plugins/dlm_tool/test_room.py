@@ -6,7 +6,7 @@ from libo2cb.engine.port import ChannelMember
 from ocfs2_controld.plugins.dlm_tool import listing, server
 from ocfs2_controld.plugins.dlm_tool.status import NodeTimes
 from protocol.dlm_tool import HEADER, ToolCommand, ToolRequest
-from tests.unit.ocfs2_controld.side_scenes import A, state_of
+from tests.unit.ocfs2_controld.plugin_support import A, state_of
 
 
 def test_no_more_lockspaces_than_were_asked_for():

@@ -9,12 +9,11 @@ import pytest
 
 from libo2cb.client.connection import Connection
 from libo2cb.engine.port import ChannelMember
-from libo2cb.sandbox.engine.ports import SandboxChannel
-from ocfs2_controld.plugins.grow.plugin import Refresher
+from ocfs2_controld.plugins.grow.plugin import VolumeRefresh
 from protocol import framing, grow
 from tests.engine.hubs import PATIENCE, running_hub
 from tests.process.node import until
-from tests.unit.ocfs2_controld.side_scenes import state_of
+from tests.unit.ocfs2_controld.plugin_support import context_on, state_of
 
 
 @pytest.mark.slow
@@ -24,10 +23,10 @@ def test_the_answer_of_another_node_reaches_the_command():
             sides = []
             for node in (1, 2):
                 (run := hub.home / f"run{node}").mkdir()
-                sides.append(side := Refresher(run, SandboxChannel(hub.path, f"n{node}", grow.CHANNEL), print))
+                sides.append(side := VolumeRefresh(context_on(hub, node, run)))
                 stack.push_async_callback(side.close)
                 await side.start()
-                side.look(state_of(ChannelMember(node, os.getpid()), vm=(2,)))
+                side.update(state_of(ChannelMember(node, os.getpid()), vm=(2,)))
 
             def ask(volume, lockspace):
                 until("both are on the channel", lambda: len(sides[0]._members) == 2)

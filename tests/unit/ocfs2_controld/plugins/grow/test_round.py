@@ -8,7 +8,7 @@ from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable
 from protocol.grow import Refresh
 from protocol.identity import Life
-from tests.unit.ocfs2_controld.side_scenes import A, B, C, state_of
+from tests.unit.ocfs2_controld.plugin_support import A, B, C, state_of
 
 REQUEST = Refresh("LVM-" + "a" * 64, 1 << 30, "vm", "lvm_vg")
 STATE = state_of(A, B, C, vm=(1, 2), lvm_vg=(1, 2, 3))

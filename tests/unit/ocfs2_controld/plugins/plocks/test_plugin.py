@@ -10,7 +10,6 @@ import pytest
 
 from libo2cb.events import Event
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
-from libo2cb.sandbox.engine.ports import SandboxChannel
 from libo2cb.status.schema import Ocfs2Report
 from ocfs2_controld.core.state import Engine, Local, Settings, State
 from ocfs2_controld.plugins.plocks import journal, plugin
@@ -20,6 +19,7 @@ from protocol.group import Group, GroupTable
 from protocol.identity import Life
 from tests.engine.hubs import running_hub
 from tests.plocks.kernel import record
+from tests.unit.ocfs2_controld.plugin_support import context_on
 
 FS = "A1" * 16
 A, B = Life(1, "boot"), Life(2, "boot")
@@ -33,16 +33,17 @@ class SideNode:
         self.run.mkdir()
 
     async def start(self):
-        self.channel = SandboxChannel(self.hub.path, f"n{self.number}", plugin.CHANNEL)
-        self.side = plugin.PlockSide(
-            self.channel, self.run, "boot", self.log.append, lambda: os.dup(self.device.fileno())
-        )
+        context = context_on(self.hub, self.number, self.run)
+        context.logger.write = self.log.append
+        self.side = plugin.PlockPlugin(context)
+        self.side._open = lambda: os.dup(self.device.fileno())
+        self.channel = self.side._channel
         await self.side.start()
         self.look(Group((A, B)))
 
     def look(self, group, fenced=()):
         settings, table = Settings("boot", "x", 1, naming_seconds=0), GroupTable(FrozenMap({FS: group}), fenced)
-        self.side.look(State(settings, Engine(local=self.number), table=table, locals=FrozenMap({FS: Local()})))
+        self.side.update(State(settings, Engine(local=self.number), table=table, locals=FrozenMap({FS: Local()})))
 
     def ask(self, *what, fs=FS):
         self.kernel.send(record(*what, fsid=lockspace_id(fs)))
@@ -56,7 +57,7 @@ class SideNode:
         return (await self.answer())[2]
 
     def report(self):
-        return self.side.reported(Ocfs2Report.model_construct(waits=()))
+        return self.side.extend_report(Ocfs2Report.model_construct(waits=()))
 
     def logged(self, event):
         return " ".join(dict(line.fields)["cause"] for line in self.log if line.event is event)

@@ -1,12 +1,35 @@
-"""States of the mind, for the sides that read it."""
+"""Contexts and controller states for tests of plugins."""
 
+from libo2cb.config import parse
+from libo2cb.daemon.logs import Logger, Origin
 from libo2cb.engine.port import ChannelMember, ConfiguredNode
+from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.core.state import Channel, Engine, Local, Settings, State
+from ocfs2_controld.runtime.plugin_host import PluginHost, PluginSlot
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable, ViewMember
 from protocol.identity import Life, Ring
 
 A, B, C = (ChannelMember(node, 100 + node) for node in (1, 2, 3))
+
+
+def host_of(specs, run, hub="/nowhere", node=1, post=print):
+    """A plugin host on a sandbox node. Its log is in `host.logged`."""
+    config = parse(
+        f'[engine]\nkind="sandbox"\nhub="{hub}"\nnode="n{node}"\n[kernel]\ndriver="dlm"\nroot="{run}/kernel"\n'
+        f'[sockets]\nordering="{run}/o"\nclients="{run}/c"\nrun="{run}"\n[fencing]\ncommand=["/bin/true"]\n'
+    )
+    logged = []
+    logger = Logger(Origin("ocfs2_controld", "run", "boot"), hear=logged.append)
+    logger.close()  # no thread is left behind; `hear` and the log buffer still work
+    host = PluginHost(specs, config, logger, post, print)
+    host.logged = logged
+    return host
+
+
+def context_on(hub, node, run):
+    """The context for a plugin that a test constructs itself."""
+    return PluginSlot(host_of((), run, hub.path, node), PluginSpec("test", "", bool, ""))
 
 
 def state_of(*daemons: ChannelMember, **lockspaces: tuple[int, ...]) -> State:
