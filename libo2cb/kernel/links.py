@@ -20,7 +20,7 @@ NOBODY: Final = "n" * 65
 
 WHY_NOT: Final = (
     "this kernel refuses heartbeat links (EPERM), and kernel.driver is links: use a kernel whose regions take them, or"
-    ' say kernel.driver = "dlm" on all nodes, which works on stock kernels (docs/real-cluster.md)'
+    ' say kernel.driver = "dlm" on all nodes, which works on stock kernels (docs/other-drivers.md)'
 )
 """For an operator: what a kernel without links means."""
 

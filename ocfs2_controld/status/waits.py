@@ -24,7 +24,7 @@ from protocol.frozen import frozen
 from protocol.group import Phase
 
 ASKING: Final = "cman"
-"""The cluster stack of the volumes with which the programs of ocfs2-tools always say MOUNT (docs/real-cluster.md)."""
+"""The cluster stack of the volumes with which the programs of ocfs2-tools always say MOUNT (docs/other-drivers.md)."""
 MOUNT_SECONDS: Final = 60.0
 """A mount(2) that takes longer does more than to replay a journal."""
 

@@ -49,7 +49,7 @@ from tests.unit.o2cb_controld.test_lock_requests import settled
 from tests.unit.ocfs2_controld.runtime.test_daemon import DEADLINE, US, Granter
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs" / "design.md"
+PAGE = ROOT / "docs" / "invariants.md"
 B = "ocfs2_controld"
 
 
@@ -66,12 +66,12 @@ def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
 @pytest.mark.parametrize(
     ("page", "words", "constant"),
     [
-        ("README.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MOST_FILESYSTEMS"),
-        ("README.md", "a cluster {},", "ocfs2_controld.core.table.MOST_GROUPS"),
-        ("README.md", "have {} holders", "ocfs2_controld.mount.requests.MOST_SERVICES"),
-        ("docs/configuration.md", "last {} bytes of output", "ocfs2_controld.fence.methods.command.KEPT_BYTES"),
+        ("docs/operations.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MOST_FILESYSTEMS"),
+        ("docs/operations.md", "a cluster {},", "ocfs2_controld.core.table.MOST_GROUPS"),
+        ("docs/operations.md", "have {} references", "ocfs2_controld.mount.requests.MOST_SERVICES"),
+        ("docs/fencing.md", "last {} bytes of output", "ocfs2_controld.fence.methods.command.KEPT_BYTES"),
         ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MOST_NODES"),
-        ("docs/dlm-users.md", "does not answer in {} s", "protocol.grow.SECONDS"),
+        ("docs/operations.md", "does not answer in {} s", "protocol.grow.SECONDS"),
     ],
 )
 def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, constant: str) -> None:

@@ -73,7 +73,7 @@ def documented(table: str) -> dict[str, list[str]]:
 def shown_default(field: FieldInfo) -> str:
     value: Any = field.default
     if field.is_required():
-        return "needed"
+        return "required"
     if value is None:
         return "none"
     if isinstance(value, tuple):
@@ -109,7 +109,7 @@ def test_each_choice_is_documented() -> None:
 
 
 def test_the_examples_of_the_configuration_load() -> None:
-    examples = [parse(body) for info, body in blocks(DOCS / "configuration.md") if info == "toml"]
+    examples = [parse(body) for page in PAGES for info, body in blocks(page) if info == "toml"]
     assert {(e.engine.kind, e.kernel.driver) for e in examples} == {("corosync", "dlm")}
 
 
@@ -142,7 +142,7 @@ def logged() -> dict[str, set[str]]:
 
 
 def listed() -> list[list[str]]:
-    text = section((DOCS / "status.md").read_text(), "## The log")
+    text = section((DOCS / "troubleshooting.md").read_text(), "## The log")
     return [cells for cells in rows(text) if len(cells) == 4 and cells[0].startswith("`")]
 
 
@@ -163,7 +163,7 @@ def test_the_fields_of_an_event_are_those_that_the_code_logs():
 def test_every_status_code_of_the_code_is_documented() -> None:
     used: set[str] = set()
     daemon = (ROOT / "ocfs2_controld").rglob("*.py")
-    answering = [path for path in daemon if path.name != "kernel.py" and "plugins" not in path.parts]
+    answering = [path for path in daemon if path.name != "kernel.py" and not {"plugins", "dlm"} & set(path.parts)]
     for path in (*answering, ROOT / "o2cb_controld" / "lock_requests.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             match node:
@@ -171,7 +171,7 @@ def test_every_status_code_of_the_code_is_documented() -> None:
                     used |= {name.name for name in names if name.name.isupper()}
                 case ast.Attribute(ast.Name("errno"), name) if name.isupper():
                     used.add(name)
-    text = section((DOCS / "status.md").read_text(), "## Answers to clients")
+    text = section((DOCS / "troubleshooting.md").read_text(), "## Answers to clients")
     table = {cells[1]: cells[0] for cells in rows(text) if len(cells) == 4}
     assert used
     assert used - set(table) == set()
@@ -182,17 +182,17 @@ def test_every_status_code_of_the_code_is_documented() -> None:
 
 
 def test_the_screens_are_the_expected_ones() -> None:
-    shown = {info.removeprefix("text "): body for info, body in blocks(DOCS / "status.md") if info.startswith("text ")}
+    shown = [(info.split()[1], body) for page in PAGES for info, body in blocks(page) if info.endswith(".txt")]
     assert len(shown) > 3
     expected = ROOT / "tests" / "unit" / "expected"
-    for name, body in shown.items():
+    for name, body in shown:
         whole = (expected / name).read_text()
         parts = body.split("...\n")
         assert body == whole or (len(parts) > 1 and re.match(".*".join(map(re.escape, parts)), whole, re.DOTALL)), name
 
 
 def test_the_exit_codes_are_those_of_the_code() -> None:
-    text = section((DOCS / "status.md").read_text(), "## Exit codes of `ocfs2_hb_ctl -I`")
+    text = section((DOCS / "status.md").read_text(), "## Exit codes of `ocfs2_ctl status`")
     found = {word: int(cells[0]) for cells in rows(text) for word in re.findall(r"`(\w+)`", " ".join(cells[1:]))}
     assert found == {verdict.value: code for verdict, code in EXITS.items()}
 
@@ -201,7 +201,7 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 
 
 def test_every_law_is_listed_with_its_judge():
-    text = section((DOCS / "design.md").read_text(), "## Laws")
+    text = section((DOCS / "invariants.md").read_text(), "## Invariants")
     table = {int(cells[0]): cells for cells in rows(text) if cells[0].isdigit()}
     assert set(table) == set(range(1, NUMBER_OF_LAWS + 1))
     for rule in RULES:
@@ -228,6 +228,20 @@ def test_every_module_and_target_that_is_named_is_there(page: Path) -> None:
     assert [m for m in modules if importlib.util.find_spec(m) is None] == []
     made = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     assert set(re.findall(r"(?:`|^)make ([a-z]+)", text, re.MULTILINE)) <= made
+
+
+def test_every_page_that_a_message_or_a_unit_names_is_there() -> None:
+    files = [path for top in (*PACKAGES, "debian") for path in (ROOT / top).rglob("*") if path.is_file()]
+    texts = (path.read_text(errors="replace").replace("\\-", "-") for path in files if path.suffix != ".pyc")
+    named = {name for text in texts for name in re.findall(r"\b[a-z][a-z-]+\.md\b", text)}
+    assert named
+    assert named <= {page.name for page in PAGES}
+
+
+@pytest.mark.parametrize("page", sorted(DOCS.glob("*.md")), ids=lambda page: page.name)
+def test_every_page_is_short_and_listed_in_the_readme(page: Path) -> None:
+    assert len(page.read_text().splitlines()) <= 250
+    assert f"(docs/{page.name})" in (ROOT / "README.md").read_text()
 
 
 def test_the_readme_shows_what_the_demo_plays() -> None:

@@ -1,10 +1,12 @@
-"""docs/real-cluster.md against the code and the programs: what it tells operators to write and to type is accepted."""
+"""The setup pages against the code and the programs: what they tell operators to write and to type is accepted."""
 
 import re
 import shutil
 import subprocess
+import tempfile
 import tomllib
 from errno import ENOENT
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -25,12 +27,14 @@ from o2cb_controld.topology import unfit
 from tests.unit import samples
 from tests.unit.test_docs import DOCS, ROOT, blocks, rows, section
 
-PAGE = DOCS / "real-cluster.md"
+PAGES = [DOCS / f"{name}.md" for name in ("install", "operations", "migration", "dlm-users", "other-drivers")]
+BLOCKS = [block for page in PAGES for block in blocks(page)]
+TEXT = "".join(page.read_text() for page in PAGES)
 COROSYNC = shutil.which("corosync")
 
 
 def snippets(info: str) -> list[str]:
-    found = [body for i, body in blocks(PAGE) if i == info]
+    found = [body for i, body in BLOCKS if i == info]
     assert found, info
     return found
 
@@ -39,6 +43,14 @@ def typed(name: str) -> list[str]:
     """The commands of one block."""
     [body] = snippets(f"sh {name}")
     return body.splitlines()
+
+
+@cache
+def corosync_key() -> bytes:
+    """A key for corosync, made as the manual says."""
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run(("bash", "-ec", *typed("key")), cwd=directory, check=True)
+        return Path(directory, "authkey").read_bytes()
 
 
 @pytest.mark.parametrize(("number", "driver"), [(0, "classic"), (1, "links")])
@@ -52,6 +64,8 @@ def test_each_configuration_is_accepted(number: int, driver: str) -> None:
 def test_corosync_accepts_its_configuration(tmp_path: Path) -> None:
     [conf] = snippets("text corosync.conf")
     conf = conf.replace("10.0.0.", "127.0.0.")  # it looks for itself among the nodes
+    (tmp_path / "authkey").write_bytes(corosync_key())
+    conf = conf.replace("totem {", f"totem {{\n    keyfile: {tmp_path}/authkey")
     file = tmp_path / "corosync.conf"
     file.write_text(conf)
     command = [str(COROSYNC), "-t", "-c", str(file)]
@@ -72,7 +86,7 @@ def test_the_nodes_of_the_example_can_be_held_and_have_the_name_of_the_volume() 
     assert not unfit(nodes, 7777)
     cluster = re.findall(r"cluster_name: (\S+)", conf)
     assert cluster == re.findall(r'name = "(\S+)"', snippets("toml controld.toml")[0])
-    assert set(re.findall(r"--cluster-name=([a-z]+)", PAGE.read_text())) == set(cluster)
+    assert set(re.findall(r"--cluster-name=([a-z]+)", TEXT)) == set(cluster)
 
 
 def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_and_the_words_name() -> None:
@@ -80,7 +94,7 @@ def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_an
     options = line.split()[3].split(",")
     # requires= would do, too; but with the daemon's restart, also after a crash, systemd restarts the mount.
     assert [option for option in options if option.startswith("x-systemd.")] == [f"x-systemd.after={UNITS[0]}"]
-    assert f"`x-systemd.after={UNITS[1]}`" in section(PAGE.read_text(), "## The links driver")
+    assert f"`x-systemd.after={UNITS[1]}`" in section(TEXT, "## The links driver")
     assert UNITS[0] in text(UNITS[1], Path("/")).partition("\nAfter=")[2].partition("\n")[0]
     modules = [m for m in snippets("text modules-load.d")[0].splitlines() if not m.startswith("#")]
     assert modules[0] == "ocfs2_nodemanager"
@@ -90,7 +104,8 @@ def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_an
 def test_each_block_of_commands_is_typed_by_a_test() -> None:
     tests = ("real/vm/test_package.py", "real/vm/pair.py", "real/vm/test_system.py", "package/chroot.py")
     code = "".join((ROOT / "tests" / test).read_text() for test in tests)
-    names = [info.removeprefix("sh ") for info, _ in blocks(PAGE) if info.startswith("sh")]
+    names = [info.removeprefix("sh ") for info, _ in BLOCKS if info.startswith("sh") and "pacemaker" not in info]
+    names.remove("key")  # by corosync_key
     assert sorted(names) == sorted(set(re.findall(r'(?:typed|types)\((?:\w+, )?"([\w ]+)"', code)))
 
 
@@ -101,7 +116,7 @@ def test_the_first_volume_takes_eight_commands_and_the_configuration_of_the_pack
 
 
 def test_the_units_that_it_names_are_those_of_the_package() -> None:
-    named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"ocfs2-[\w@]+\.service", PAGE.read_text())}
+    named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"ocfs2-[\w@]+\.service", TEXT)}
     assert named == {unit.name for unit in (ROOT / "debian" / "system").glob("*.service")}
 
 
@@ -111,7 +126,7 @@ def test_the_package_has_a_place_for_each_command() -> None:
 
 
 def sentences() -> list[str]:
-    """What the daemons say in the cases of the page's last table, each made by the code that says it."""
+    """What the daemons say in the cases of the table of startup problems, each made by the code that says it."""
     up = EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))
     state, _ = step(State("classic", 7777), 0.0, up)
     absent, _ = step(state, 0.0, told.KernelUnread(ENOENT))
@@ -132,7 +147,9 @@ def sentences() -> list[str]:
 def test_each_trouble_is_named_in_the_words_that_are_said() -> None:
     said = sentences()
     table = [
-        cells[0].strip("`") for cells in rows(section(PAGE.read_text(), "## What goes wrong")) if cells[0] != "Said"
+        cells[0].strip("`")
+        for cells in rows(section((DOCS / "troubleshooting.md").read_text(), "## A daemon does not become ready"))
+        if cells[0] != "Message"
     ]
     assert len(table) == 8
     for words in table:

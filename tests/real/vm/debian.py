@@ -1,6 +1,6 @@
 """Disks for whole machines, made once and kept in the cache: a small Debian, and our programs for it.
 
-The programs are installed by the words of docs/real-cluster.md, in that Debian. Only the packages come from elsewhere:
+The programs are installed by the words of docs/install.md, in that Debian. Only the packages come from elsewhere:
 they are fetched here, for the Python that is there.
 """
 
@@ -24,7 +24,7 @@ PACKAGES: Final = (
     *("systemd-sysv", "udev", "dbus", "libpam-systemd", "kmod", "procps", "ifupdown", "iproute2"),
     *("corosync", "dlm-controld", "ocfs2-tools", "python3-venv"),
 )
-"""As a server has them that an operator logs in to, with what docs/real-cluster.md installs, and a user stack's DLM."""
+"""As a server has them that an operator logs in to, with what docs/install.md installs, and a user stack's DLM."""
 NO_SUCH_HARDWARE: Final = frozenset(
     {"gpu", "media", "infiniband", "iio", "staging", "scsi", "usb", "hwmon", "platform", "hid", "ethernet", "wireless"}
 )

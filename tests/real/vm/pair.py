@@ -1,8 +1,9 @@
-"""The two machines of docs/real-cluster.md, before its first command: n1 with Debian 12, n2 with Debian 13.
+"""The two machines of docs/install.md, before its first command: n1 with Debian 12, n2 with Debian 13.
 
 They reach no mirror, so they have what the package depends on. tests/package installs it in Debians that have nothing.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Callable, Iterator
@@ -15,7 +16,7 @@ from tests.package.chroot import built, fresh, next_version
 from tests.real.vm import cache, debian
 from tests.real.vm.lab import VmLab
 from tests.real.vm.system import PATIENCE, System
-from tests.unit.test_real_cluster import snippets, typed
+from tests.unit.test_real_cluster import corosync_key, snippets, typed
 
 _BOTH: Final = (*(name for name in debian.PACKAGES if name != "dlm-controld"), "lvm2-lockd", "libdlmcontrol3")
 PACKAGES: Final = {
@@ -23,6 +24,8 @@ PACKAGES: Final = {
     "trixie": (*_BOTH, "python3-cffi-backend", "python3-psutil", "python3-pydantic", "python3-structlog"),
 }
 DISK: Final = "/dev/disk/by-id/wwn-0x5000"
+DISK_BYTES: Final = 2100 << 20
+"""`mkfs.ocfs2 -T vmstore` needs 2 GiB."""
 _WRITER: Final = """[Unit]
 RequiresMountsFor=/srv/vm
 [Service]
@@ -37,6 +40,7 @@ WantedBy=srv-vm.mount
 def machines(lab: VmLab) -> Iterator[tuple[System, System]]:
     """Both, booted."""
     lab.empty_disk()
+    os.truncate(lab.disk, DISK_BYTES)
     n1, n2 = (System(lab, number, *each) for number, each in enumerate(PACKAGES.items(), 1))
     with n1, n2:
         for machine, given in zip((n1, n2), [files(suite) for suite in PACKAGES], strict=True):
@@ -62,6 +66,7 @@ def files(suite: str) -> dict[str, str | bytes]:
         "/root/dlm-controld.deb": dlm.read_bytes(),
         # A busy host leaves a guest without time for seconds.
         "/root/corosync.conf": snippets("text corosync.conf")[0].replace("totem {", "totem {\n    token: 10000"),
+        "/root/authkey": corosync_key(),
         "/root/writer.py": Path(__file__).with_name("writer.py").read_text(),
         "/etc/systemd/system/writer.service": _WRITER,
         "/etc/udev/rules.d/70-shared.rules": f'KERNEL=="vdb", SYMLINK+="{DISK.removeprefix("/dev/")}"\n',
@@ -82,4 +87,6 @@ def both(pair: tuple[System, System], do: Callable[[System], str]) -> list[str]:
 def types(machine: System, block: str, where: str = ".") -> str:
     """Type a block of the manual."""
     lines = [re.sub(r"install dlm-controld$", "install ./dlm-controld.deb", line) for line in typed(block)]
+    # An emulated machine takes minutes to zero journals of the default size.
+    lines = [line.replace("mkfs.ocfs2 ", "mkfs.ocfs2 -J size=8M ") for line in lines]
     return "".join(run(machine, f"cd {where}; {line}") for line in lines)

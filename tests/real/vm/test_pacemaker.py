@@ -1,4 +1,4 @@
-"""From Pacemaker's DLM resource to our daemons, by the words of docs/dlm-users.md. Pacemaker goes on mounting."""
+"""From Pacemaker's DLM resource to our daemons, by the words of docs/migration.md. Pacemaker goes on mounting."""
 
 import sys
 
@@ -48,7 +48,7 @@ IN_THE_WAY = f"{sys.executable} -m libo2cb.check.stacks"
 
 
 def test_the_change_over_from_pacemakers_resource():
-    manual = dict(blocks(DOCS / "dlm-users.md"))
+    manual = dict(blocks(DOCS / "migration.md"))
     packages = cache.lacking("pacemaker", "pacemaker-cli-utils", "resource-agents", "psmisc")
     with stock(Rig(control="nobody", packages=(*packages, *THEIRS))) as cluster:
         everywhere(cluster, SET_UP)

@@ -1,4 +1,4 @@
-"""The life of two machines with the package, by the words of docs/real-cluster.md: `make test-deb`.
+"""The life of two machines with the package, by the words of docs/install.md: `make test-deb`.
 
 It is one story, for a boot is dear. After the first test, each one up to that of LVM finds the volume mounted and
 written to on both machines, and leaves it so.

@@ -1,4 +1,4 @@
-"""Our services under a real systemd, with the files and the commands of docs/real-cluster.md.
+"""Our services under a real systemd, with the files and the commands of docs/install.md.
 
 The volume is in fstab and mounted by systemd. It has to stay as it was mounted at first, whatever becomes of a daemon.
 """
@@ -18,7 +18,7 @@ from tests.real.vm.cache import Unavailable
 from tests.real.vm.debian import PROGRAMS, WHEELS
 from tests.real.vm.lab import VmLab
 from tests.real.vm.system import SHARED, System
-from tests.unit.test_real_cluster import snippets, typed
+from tests.unit.test_real_cluster import corosync_key, snippets, typed
 
 O2CB, OCFS2 = UNITS
 POINT = "/srv/vm"
@@ -28,11 +28,12 @@ QUICKLY = 30.0
 UPDATE_SECONDS = 600.0
 
 
-def written() -> dict[str, str]:
+def written() -> dict[str, str | bytes]:
     """The files of the manual's classic cluster, whose second node is off."""
     return {
         "/etc/modules-load.d/ocfs2.conf": snippets("text modules-load.d")[0],
         "/etc/corosync/corosync.conf": snippets("text corosync.conf")[0],
+        "/etc/corosync/authkey": corosync_key(),
         "/etc/ocfs2/controld.toml": snippets("toml controld.toml")[0],
         "/etc/fstab": snippets("text fstab")[0],
         f"{POINT}/.keep": "",
