@@ -1,0 +1,333 @@
+"""The decisions of fencing by SCSI reservations. Pure: readings of the disks and a view of the cluster go in.
+
+Each node registers a key with every shared disk, and one of them reserves it. From then on only registered nodes can
+write, and to fence a node is to remove its key (PREEMPT AND ABORT). The disk serializes these commands and refuses them
+from a node without a key, so of two nodes that fence each other exactly one wins. The victim keeps running, though, and
+the disk would let it register again. Hence the rules:
+
+1. A fence counts only if a fresh reading shows every disk reserved, with keys of surviving nodes alone.
+2. A fence never registers, and takes the disks in the same order on all nodes. The loser stops at the first disk.
+3. A node is fenced if the key that it registered in this boot is gone and the disk is reserved. A key that is missing
+   for any other reason calls for the operator, and the node fences nobody.
+4. A node registers only with quorum, and never by itself in a boot that has lost its key.
+5. A disk is reserved only after every node with a mount has registered.
+
+The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
+reads again.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final, TypeAlias
+
+from protocol.frozen import frozen, replace
+
+UNFENCE: Final = "ocfs2_ctl fence unfence"
+STABLE_KEYS: Final = 'set key_value = "hash" on all nodes, as docs/fencing.md describes under "Migrating keys"'
+
+
+@frozen
+class Reading:
+    """What one disk has answered.
+
+    Attributes:
+        disk: its path.
+        keys: the registered keys.
+        reserved: whether there is a reservation. Every type of it keeps unregistered nodes from writing.
+        error: why it could not be read; the other fields then mean nothing.
+    """
+
+    disk: str
+    keys: frozenset[int] = frozenset()
+    reserved: bool = False
+    error: str = ""
+
+
+@frozen
+class Registration:
+    """What this node has done with its key in this boot. It outlives the daemon.
+
+    Attributes:
+        key: the key.
+        disks: those on which it has been seen registered.
+        lost: those of them on which it has been missing since.
+        fenced: the disk that has shown this node to be fenced; empty if none has. Final.
+    """
+
+    key: int
+    disks: frozenset[str] = frozenset()
+    lost: frozenset[str] = frozenset()
+    fenced: str = ""
+
+
+@frozen
+class Node:
+    """A node of the cluster, this one included.
+
+    Attributes:
+        number: its node id.
+        name: its name.
+        key: its key; 0 if it has none.
+        announced: its daemon has told us the key. Otherwise we have derived it from our own configuration.
+        registering: its daemon has announced that its registration is not complete.
+        member: it is in our partition.
+        mounted: it has a lockspace, or had one and is not fenced yet.
+    """
+
+    number: int
+    name: str
+    key: int
+    announced: bool = True
+    registering: bool = False
+    member: bool = True
+    mounted: bool = False
+
+
+@frozen
+class Cluster:
+    """The cluster as this node sees it.
+
+    Attributes:
+        local: this node's id.
+        nodes: all nodes.
+        quorate: our partition has quorum, and its daemons have exchanged their state and their keys.
+        contested: another partition may have quorum too, by two_node or by lowered expected votes.
+        being_fenced: a fence of this node is under way, perhaps of its previous boot.
+        shifted: keys come from positions in the nodelist, and some node has registered by an earlier position.
+    """
+
+    local: int
+    nodes: tuple[Node, ...]
+    quorate: bool = True
+    contested: bool = False
+    being_fenced: bool = False
+    shifted: bool = False
+
+    @property
+    def mounted(self) -> bool:
+        """Whether this node has a lockspace."""
+        return any(node.mounted for node in self.nodes if node.number == self.local)
+
+    def owners(self, keys: Iterable[int]) -> str:
+        """Whose keys these are, for a message."""
+        names = {node.key: node.name for node in self.nodes}
+        return ", ".join(names.get(key, f"the unknown owner of key {key:#x}") for key in sorted(keys))
+
+
+@frozen
+class Done:
+    """Of unfencing: this node is registered and every disk is reserved. Of a fence: it is proved."""
+
+
+@frozen
+class Register:
+    """Register our key with these disks, without reserving them. Then call `registered`."""
+
+    disks: tuple[str, ...]
+
+
+@frozen
+class Reserve:
+    """Reserve these disks."""
+
+    disks: tuple[str, ...]
+
+
+@frozen
+class Preempt:
+    """Remove a key from a disk."""
+
+    disk: str
+    key: int
+
+
+@frozen
+class Fenced:
+    """This node has been fenced."""
+
+    why: str
+
+
+@frozen
+class Blocked:
+    """Nothing may be done now.
+
+    Attributes:
+        why: the reason.
+        do: what the operator can do; empty if the reason passes by itself.
+        may_fence: nothing suggests that our key is gone, so this node may still try to fence, by another device too.
+    """
+
+    why: str
+    do: str = ""
+    may_fence: bool = False
+
+
+UnfenceStep: TypeAlias = Done | Register | Reserve | Fenced | Blocked
+FenceStep: TypeAlias = Done | Preempt | Fenced | Blocked
+
+
+def observe(own: Registration, readings: Sequence[Reading]) -> Registration:
+    """Note a lost key. The readings must have begun after `own` was registered."""
+    gone = [each for each in readings if not each.error and each.disk in own.disks and own.key not in each.keys]
+    fenced = own.fenced or next((each.disk for each in gone if each.reserved), "")
+    return replace(own, lost=own.lost | {each.disk for each in gone}, fenced=fenced)
+
+
+def registered(own: Registration, readings: Sequence[Reading]) -> Registration:
+    """Note our key on the disks that show it, after a Register of these disks."""
+    disks = {each.disk for each in readings if not each.error and own.key in each.keys}
+    return replace(own, disks=own.disks | disks, lost=own.lost - disks)
+
+
+def adoptable(own: Registration, readings: Sequence[Reading], cluster: Cluster) -> tuple[Reading, ...]:
+    """The disks on which our key counts as registered in this boot, although we have no record of that.
+
+    An earlier release keeps no record, and is updated under live mounts. Without a mount the key may be that of the
+    previous boot, which the disk has tied to another connection, so it is registered anew.
+    """
+    unknown = (each for each in readings if not each.error and each.disk not in own.disks)
+    return tuple(each for each in unknown if cluster.mounted and own.key in each.keys)
+
+
+def unfence_step(
+    own: Registration, readings: Sequence[Reading], cluster: Cluster, *, operator: bool = False
+) -> UnfenceStep:
+    """The next step towards this node being registered and every disk reserved.
+
+    Args:
+        own: after `observe`.
+        readings: of all disks.
+        cluster: the cluster.
+        operator: an operator has asked for the registration.
+    """
+    if trouble := _trouble(own, readings):
+        return trouble
+    if missing := [each for each in readings if each.disk not in own.disks or each.disk in own.lost]:
+        refusal = _unsafe(own, missing, cluster) or (None if operator else _needs_operator(own, readings, cluster))
+        return refusal or Register(tuple(each.disk for each in missing))
+    if unreserved := [each for each in readings if not each.reserved]:
+        return _too_early(unreserved, cluster) or Reserve(tuple(each.disk for each in unreserved))
+    return Done()
+
+
+def _trouble(own: Registration, readings: Sequence[Reading]) -> Fenced | Blocked | None:
+    if own.fenced:
+        return Fenced(f"another node has removed this node's key {own.key:#x} from {own.fenced}")
+    if not readings:
+        return Blocked("no shared disk is known", "name the disks in the option devices in controld.toml")
+    for each in readings:
+        if each.error:
+            why = f"cannot read the reservation of {each.disk}: {each.error}"
+            return Blocked(why, "check this node's connection to the disk", bool(own.disks) and not own.lost)
+    return None
+
+
+def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Blocked | None:
+    """Why not even an operator may have the key registered."""
+    for each in missing:
+        # We may have been fenced before we kept a record, and our cache would overwrite what was recovered since.
+        if cluster.mounted and each.reserved:
+            return Blocked(f"{each.disk} is reserved, and this node has a mount but no key there", "reboot this node")
+    if not cluster.quorate:
+        return Blocked("this node registers with the shared disks once it has quorum")
+    if cluster.being_fenced:
+        return Blocked("this node registers with the shared disks once the fence of its previous boot has ended")
+    for node in cluster.nodes:
+        if node.number != cluster.local and node.key == own.key:
+            do = STABLE_KEYS if cluster.shifted else "give each node its own option key in controld.toml"
+            return Blocked(f"this node and {node.name} would have the same key {own.key:#x}", do)
+    if cluster.shifted and any(own.key in each.keys for each in missing):
+        return Blocked(f"the nodelist has changed, and key {own.key:#x} may be that of another node", STABLE_KEYS)
+    return None
+
+
+def _needs_operator(own: Registration, readings: Sequence[Reading], cluster: Cluster) -> Blocked | None:
+    if lost := [each.disk for each in readings if each.disk in own.lost]:
+        why = f"{lost[0]} has lost this node's key and its reservation, as after a restart of the storage"
+        return Blocked(why, f"run on every node: {UNFENCE}")
+    # A has fenced B. B reboots behind the same broken link, has quorum by itself, and would now fence A.
+    absent = _all_keys(readings) - {own.key} - {node.key for node in cluster.nodes if node.member}
+    if cluster.contested and absent:
+        who = cluster.owners(absent)
+        do = f"restore the link to {who}; or, if that node is powered off: {UNFENCE}"
+        return Blocked(f"{who} is absent but still registered, and may be using the disks", do)
+    return None
+
+
+def _too_early(unreserved: Sequence[Reading], cluster: Cluster) -> Blocked | None:
+    """A reservation would make the writes of an unregistered node fail."""
+    if not cluster.quorate:
+        return Blocked(f"{unreserved[0].disk} is reserved once this node has quorum")
+    for each in unreserved:
+        others = (node for node in cluster.nodes if node.mounted and node.number != cluster.local)
+        # A registration that is still under way could repeat its command after that node has been fenced.
+        if late := [node.name for node in others if node.registering or node.key not in each.keys]:
+            why = f"{each.disk} is not reserved, because a node with a mount has no key there: {', '.join(late)}"
+            return Blocked(why, f"run on {', '.join(late)}: {UNFENCE}")
+    return None
+
+
+def fence_step(victim: int, own: Registration, readings: Sequence[Reading], cluster: Cluster) -> FenceStep:
+    """The next step in fencing a node. Done counts only if all the readings were made after the last Preempt.
+
+    Every key that is not a survivor's is removed, because the victim may have registered one that we do not expect.
+
+    Args:
+        victim: its node id.
+        own: after `observe`.
+        readings: of all disks, in the order that all nodes share.
+        cluster: the cluster.
+    """
+    if trouble := _trouble(own, readings):
+        return trouble
+    if victim == cluster.local:
+        return Blocked("a node cannot remove its own key")
+    for each in readings:
+        if each.disk not in own.disks or each.disk in own.lost:
+            return Blocked(f"this node has no key on {each.disk}")
+        if not each.reserved:
+            return Blocked(f"{each.disk} is not reserved, so a node can write to it without a key")
+    kept = _surviving_keys(victim, own, readings, cluster)
+    if isinstance(kept, Blocked):
+        return kept
+    victims = {node.key for node in cluster.nodes if node.number == victim}
+    for each in readings:
+        if extra := each.keys - kept:
+            return Preempt(each.disk, min(extra & victims or extra))
+    return Done()
+
+
+def _surviving_keys(
+    victim: int, own: Registration, readings: Sequence[Reading], cluster: Cluster
+) -> frozenset[int] | Blocked:
+    survivors = [node for node in cluster.nodes if node.member and node.number not in {victim, cluster.local}]
+    # A key that we have only derived may really be the victim's: n1 has left the nodelist, and n4 now has the position
+    # by which n3 registered. Such a key is trusted only while every key has exactly one owner.
+    owners = Counter(node.key for node in cluster.nodes if node.key)
+    if cluster.shifted or _all_keys(readings) - owners.keys() or any(count > 1 for count in owners.values()):
+        if silent := [node.name for node in survivors if node.mounted and not node.announced]:
+            return Blocked(f"the keys do not match the nodelist, and {', '.join(silent)} has not announced its own")
+        survivors = [node for node in survivors if node.announced]
+    kept = frozenset({own.key, *(node.key for node in survivors)})
+    for node in cluster.nodes:
+        if node.number == victim and node.key in kept and (node.announced or not cluster.shifted):
+            return Blocked(f"{node.name} shares its key {node.key:#x} with a surviving node")
+    return kept
+
+
+def presence(readings: Sequence[Reading], cluster: Cluster) -> tuple[frozenset[int], frozenset[int]]:
+    """The ids of the nodes whose key is on every disk, and of those that no disk lets write."""
+    if not readings or any(each.error for each in readings):
+        return frozenset(), frozenset()
+    nodes = [node for node in cluster.nodes if node.key and (node.announced or not cluster.shifted)]
+    return (
+        frozenset(node.number for node in nodes if all(node.key in each.keys for each in readings)),
+        frozenset(
+            node.number for node in nodes if all(each.reserved and node.key not in each.keys for each in readings)
+        ),
+    )
+
+
+def _all_keys(readings: Sequence[Reading]) -> frozenset[int]:
+    return frozenset(key for each in readings for key in each.keys)

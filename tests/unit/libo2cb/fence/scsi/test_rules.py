@@ -1,0 +1,186 @@
+"""The rules of SCSI reservations, one at a time. Node n has the key n."""
+
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.fence.scsi.rules import (
+    Blocked,
+    Cluster,
+    Done,
+    Fenced,
+    Node,
+    Preempt,
+    Reading,
+    Register,
+    Registration,
+    Reserve,
+    adoptable,
+    fence_step,
+    observe,
+    presence,
+    registered,
+    unfence_step,
+)
+
+NEW = Registration(1)
+OWN = Registration(1, frozenset("ab"))
+LOST = {"member": False, "mounted": True}
+
+
+def disks(a, b=None, *, reserved=True):
+    return [Reading("a", frozenset(a), reserved), Reading("b", frozenset(a if b is None else b), reserved)]
+
+
+def cluster(n1=None, n2=None, n3=None, **more):
+    nodes = (replace(Node(n, f"n{n}", n), **(it or {})) for n, it in enumerate((n1, n2, n3), 1))
+    return Cluster(1, tuple(nodes), **more)
+
+
+def unfence(own, readings, view, **more):
+    return unfence_step(observe(own, readings), readings, view, **more)
+
+
+def fence(readings, view, own=OWN):
+    return fence_step(2, observe(own, readings), readings, view)
+
+
+def test_a_fence_is_proved_by_reserved_disks_with_keys_of_survivors_alone():
+    view = cluster(n2=LOST)
+    assert fence(disks({1, 2, 3}), view) == Preempt("a", 2)
+    assert fence(disks({1, 3}, {1, 2, 3}), view) == Preempt("b", 2)
+    assert fence(disks({1, 3}), view) == Done()
+
+
+def test_the_victim_is_no_survivor_although_it_is_a_member():
+    assert fence(disks({1, 2, 3}), cluster()) == Preempt("a", 2)
+
+
+def test_keys_of_absent_and_unknown_nodes_go_after_that_of_the_victim():
+    view = cluster(n2={**LOST, "key": 8}, n3={"member": False})
+    assert fence(disks({1, 3, 7, 8}), view) == Preempt("a", 8)
+    assert fence(disks({1, 3, 7}), view) == Preempt("a", 3)
+    assert fence(disks({1, 7}), view) == Preempt("a", 7)
+
+
+@pytest.mark.parametrize(
+    ("own", "readings", "why"),
+    [
+        (NEW, disks((), reserved=False), "no key"),
+        (NEW, disks({1}), "no key"),
+        (OWN, disks((), reserved=False), "no key"),
+        (OWN, [Reading("a", frozenset({1}), reserved=True), Reading("b", frozenset({1}))], "b is not reserved"),
+        (OWN, [Reading("a", frozenset({1}), reserved=True), Reading("b", error="timed out")], "timed out"),
+        (OWN, [], "no shared disk"),
+    ],
+)
+def test_a_missing_key_of_the_victim_is_not_enough(own, readings, why):
+    assert why in fence(readings, cluster(n2=LOST), own).why
+
+
+def test_the_loser_of_the_first_disk_leaves_the_second_alone():
+    assert isinstance(fence(disks({2}, {1, 2}), cluster(n2=LOST)), Fenced)
+
+
+def test_a_key_that_the_victim_shares_with_a_survivor_proves_nothing():
+    assert "shares its key" in fence(disks({1, 3}), cluster(n2={**LOST, "key": 3})).why
+
+
+@pytest.mark.parametrize(("keys", "shifted"), [({1, 3, 4}, False), ({1, 3}, True)])
+def test_a_derived_key_is_not_trusted_once_keys_and_nodelist_disagree(keys, shifted):
+    silent = {"announced": False}
+    view = cluster(n2=LOST | silent, n3=silent | {"mounted": True}, shifted=shifted)
+    assert "n3 has not announced" in fence(disks(keys), view).why
+    assert fence(disks(keys), cluster(n2=LOST | silent, n3=silent, shifted=shifted)) == Preempt("a", 3)
+
+
+def test_a_derived_key_is_trusted_while_every_key_has_its_owner():
+    assert fence(disks({1, 3}), cluster(n2=LOST, n3={"announced": False, "mounted": True})) == Done()
+
+
+def test_only_a_reserved_disk_without_our_key_of_this_boot_says_that_we_are_fenced():
+    assert observe(OWN, disks({1, 2}, {2})).fenced == "b"
+    assert not observe(NEW, disks({2})).fenced
+    assert not observe(OWN, disks({2}, reserved=False)).fenced
+    assert observe(OWN, [Reading("a", reserved=True, error="no answer")]) == OWN
+
+
+def test_being_fenced_is_final_even_for_an_operator():
+    own = observe(OWN, disks({2}))
+    assert isinstance(unfence(own, disks({1, 2}), cluster(), operator=True), Fenced)
+    assert isinstance(unfence(own, disks((), reserved=False), cluster(), operator=True), Fenced)
+
+
+def test_a_new_cluster_registers_and_then_reserves():
+    assert unfence(NEW, disks((), reserved=False), cluster()) == Register(("a", "b"))
+    half = disks({1}, (), reserved=False)
+    assert unfence(registered(NEW, half), half, cluster()) == Register(("b",))
+    assert unfence(OWN, disks({1}, reserved=False), cluster()) == Reserve(("a", "b"))
+    assert unfence(OWN, disks({1}), cluster()) == Done()
+
+
+@pytest.mark.parametrize(
+    ("view", "why"),
+    [
+        (cluster(quorate=False), "quorum"),
+        (cluster(being_fenced=True), "previous boot"),
+        (cluster(n3={"key": 1}), "same key"),
+        (cluster(shifted=True), "nodelist has changed"),
+    ],
+)
+def test_reasons_not_to_register_that_an_operator_cannot_override(view, why):
+    step = unfence(NEW, disks({1, 2}), view, operator=True)
+    assert why in step.why
+    assert not step.may_fence
+
+
+def test_a_mounted_node_registers_only_with_disks_that_cannot_have_fenced_it():
+    view = cluster(n1={"mounted": True})
+    assert unfence(NEW, disks({2}, reserved=False), view) == Register(("a", "b"))
+    assert unfence(NEW, disks({2}), view, operator=True).do == "reboot this node"
+
+
+def test_after_a_restart_of_the_target_only_an_operator_registers():
+    view, empty = cluster(n1={"mounted": True}), disks((), reserved=False)
+    step = unfence(OWN, empty, view)
+    assert ("fence unfence" in step.do, step.may_fence) == (True, False)
+    assert unfence(OWN, empty, view, operator=True) == Register(("a", "b"))
+    assert registered(observe(OWN, empty), disks({1})) == OWN
+
+
+@pytest.mark.parametrize("key", [2, 9])
+def test_contested_quorum_needs_an_operator_while_an_absent_key_is_registered(key):
+    view = cluster(n2={"member": False}, contested=True)
+    assert "absent but still registered" in unfence(NEW, disks((), {key}), view).why
+    assert isinstance(unfence(NEW, disks({key}), view, operator=True), Register)
+    assert isinstance(unfence(NEW, disks({key}), replace(view, contested=False)), Register)
+    assert isinstance(unfence(NEW, disks({1, 3}), view), Register)
+
+
+@pytest.mark.parametrize(
+    ("n2", "keys"), [({"mounted": True}, {1}), (LOST, {1}), (LOST | {"registering": True}, {1, 2})]
+)
+def test_no_reservation_before_every_node_with_a_mount_has_registered(n2, keys):
+    assert unfence(OWN, disks(keys, reserved=False), cluster(n2=n2)).do.startswith("run on n2:")
+
+
+def test_no_reservation_without_quorum():
+    assert isinstance(unfence(OWN, disks({1}, reserved=False), cluster(quorate=False)), Blocked)
+
+
+def test_an_unreadable_disk_does_not_keep_a_registered_node_from_other_devices():
+    dead = [Reading("a", error="no answer")]
+    assert unfence(OWN, dead, cluster()).may_fence
+    assert not unfence(NEW, dead, cluster()).may_fence
+
+
+def test_a_key_without_a_record_is_adopted_only_under_a_mount():
+    readings = disks({1, 2}, {2})
+    assert adoptable(NEW, readings, cluster(n1={"mounted": True})) == (readings[0],)
+    assert adoptable(NEW, readings, cluster()) == ()
+
+
+def test_presence_needs_all_disks():
+    assert presence(disks({1, 2}, {1}), cluster()) == ({1}, {3})
+    assert presence(disks({1}, reserved=False), cluster()) == ({1}, set())
+    assert presence([*disks({1}), Reading("c", error="no answer")], cluster()) == (set(), set())
