@@ -1,13 +1,17 @@
-"""Modules that have moved, by the names that programs, documents and stored sandboxes know.
+"""Old names of modules, functions, classes and constants, so that programs written against a release keep working.
 
-An old name gives the same module as the new one, also to `python -m`. A module that moves gets a line in MOVED.
+This is the only place where an old name may appear. When you rename something:
+
+- a module that moves gets a line in MOVED. The old name gives the same module as the new one, also to `python -m`;
+- a module that is split gets a line in SPLIT;
+- a public name of `libo2cb` or `protocol` gets a line in RENAMED.
 """
 
 import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.abc import InspectLoader, Loader
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import CodeType, ModuleType
 from typing import Final
 
@@ -67,7 +71,6 @@ MOVED: Final = {
     "ocfs2_controld.actions": "ocfs2_controld.core.actions",
     "ocfs2_controld.calls": "ocfs2_controld.group.kernel_calls",
     "ocfs2_controld.change": "ocfs2_controld.group.reconcile",
-    "ocfs2_controld.channel": "ocfs2_controld.group.channel",
     "ocfs2_controld.clients": "ocfs2_controld.runtime.client_server",
     "ocfs2_controld.daemon": "ocfs2_controld.runtime.daemon",
     "ocfs2_controld.devices": "ocfs2_controld.runtime.mount_table",
@@ -100,7 +103,6 @@ MOVED: Final = {
     "ocfs2_controld.hands": "ocfs2_controld.drivers.links.kernel",
     "ocfs2_controld.holders": "ocfs2_controld.drivers.links.process_watch",
     "ocfs2_controld.locks": "ocfs2_controld.group.node_locks",
-    "ocfs2_controld.mind": "ocfs2_controld.controller",
     "ocfs2_controld.neighbour": "ocfs2_controld.runtime.ordering_client",
     "ocfs2_controld.plocks": "ocfs2_controld.plugins.plocks",
     "ocfs2_controld.plocks.book": "ocfs2_controld.plugins.plocks.table",
@@ -126,55 +128,93 @@ MOVED: Final = {
     "ocfs2_controld.services": "ocfs2_controld.drivers.links.holders",
     "ocfs2_controld.sessions": "ocfs2_controld.mount.clients",
     "ocfs2_controld.sides": "ocfs2_controld.core.plugin",
-    "ocfs2_controld.state": "ocfs2_controld.core.state",
     "ocfs2_controld.table": "ocfs2_controld.core.table",
-    "ocfs2_controld.usage": "ocfs2_controld.mount.requests",
     "ocfs2_controld.voice": "ocfs2_controld.runtime.transport",
     "ocfs2_controld.waits": "ocfs2_controld.status.waits",
     "ocfs2_controld.witness": "ocfs2_controld.plugins.peer_check",
 }
-"""Old name to new name."""
+"""Old module to new module."""
+
+SPLIT: Final = {
+    f"ocfs2_controld.{old}": tuple(f"ocfs2_controld.{name}" for name in new.split())
+    for old, new in {
+        "channel": "group.delivery group.eviction group.log group.stop group.views",
+        "mind": "controller group.membership timers",
+        "state": "core.cluster core.filesystem core.settings core.state core.step",
+        "usage": "drivers.links.mounts mount.requests",
+    }.items()
+}
+"""Old module to the modules that share its contents now."""
+
+RENAMED: Final[dict[str, dict[str, str]]] = {}
+"""Present module to {old name: new name}. A new name that is in another module is written "module:name"."""
 
 
 class Moved:
-    """Finds modules by their old names. It is asked last, when no file has the name."""
+    """An import finder that knows the old names."""
 
     @staticmethod
-    def find_spec(
-        name: str, _path: Sequence[str] | None = None, _target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        """What the import system asks of a finder."""
-        new = MOVED.get(name)
-        if new is None:
+    def find_spec(name: str, path: Sequence[str] | None = None, _target: ModuleType | None = None) -> ModuleSpec | None:
+        """Return a spec for an old module, or for a present one that has old names; None for any other."""
+        if name in RENAMED:
+            spec = PathFinder.find_spec(name, path)
+            if spec is not None and spec.origin is not None:
+                spec.loader = _RenamingLoader(name, spec.origin)
+            return spec
+        if name in SPLIT:
+            return ModuleSpec(name, _MergingLoader(SPLIT[name]))
+        if name not in MOVED:
             return None
-        folder = any(old.startswith(f"{name}.") for old in MOVED)
-        return ModuleSpec(name, _Loader(new, folder=folder), is_package=folder)
+        if any(old.startswith(f"{name}.") for old in MOVED):
+            # An old package stays a module of its own, since its submodules went to several new packages.
+            return ModuleSpec(name, _MergingLoader((MOVED[name],)), is_package=True)
+        return ModuleSpec(name, _AliasLoader(MOVED[name]))
 
 
-class _Loader(Loader):
-    """Hands out the module of the new name.
+class _RenamingLoader(SourceFileLoader):
+    """Loads a module as usual, and adds its old names."""
 
-    An old folder is a module of its own: its modules went to several rooms, so no new folder has them all.
-    """
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        renamed = RENAMED[self.name]
 
-    def __init__(self, new: str, *, folder: bool) -> None:
+        def from_elsewhere(old: str) -> object:
+            # Imported on first use: the other module may well import this one.
+            if old not in renamed:
+                raise AttributeError(f"module {self.name!r} has no attribute {old!r}")
+            other, _, new = renamed[old].partition(":")
+            return getattr(import_module(other), new)
+
+        vars(module).update({old: getattr(module, new) for old, new in renamed.items() if ":" not in new})
+        vars(module)["__getattr__"] = from_elsewhere
+
+
+class _MergingLoader(Loader):
+    """Fills a module of its own with the contents of several others."""
+
+    def __init__(self, parts: Sequence[str]) -> None:
+        self._parts = parts
+
+    def exec_module(self, module: ModuleType) -> None:
+        for part in self._parts:
+            contents = vars(import_module(part))
+            vars(module).update({name: value for name, value in contents.items() if not name.startswith("__")})
+
+
+class _AliasLoader(Loader):
+    """Returns the module of the new name itself."""
+
+    def __init__(self, new: str) -> None:
         self._new = new
-        self._folder = folder
         self._spec: ModuleSpec | None = None
 
-    def create_module(self, _spec: ModuleSpec) -> ModuleType | None:
-        if self._folder:
-            return None
+    def create_module(self, _spec: ModuleSpec) -> ModuleType:
         module = import_module(self._new)
         self._spec = module.__spec__
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        if self._folder:
-            new = import_module(self._new)
-            vars(module).update({name: value for name, value in vars(new).items() if not name.startswith("__")})
-        else:
-            module.__spec__ = self._spec  # the import system has just put the old name's there
+        module.__spec__ = self._spec  # the import system has just put the old name's there
 
     def get_code(self, _name: str) -> CodeType | None:
         """What `python -m` runs."""
@@ -184,4 +224,4 @@ class _Loader(Loader):
         return spec.loader.get_code(self._new) if spec and isinstance(spec.loader, InspectLoader) else None
 
 
-sys.meta_path.append(Moved)
+sys.meta_path.insert(0, Moved)

@@ -10,11 +10,12 @@ from libo2cb.daemon.machine import Table
 from o2cb_controld.changes import NODE
 from o2cb_controld.lock_requests import REQUEST
 from o2cb_controld.shutdown import ENDING
-from ocfs2_controld.core.state import FencePhase, Role, Usage
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.filesystem import Role, Usage
 from ocfs2_controld.core.table import PHASES
+from ocfs2_controld.drivers.links.mounts import USAGE
 from ocfs2_controld.fence.coordinator import FENCING
 from ocfs2_controld.mount.clients import SESSIONS
-from ocfs2_controld.mount.requests import USAGE
 from protocol.group import Phase
 
 PREFACE = """\
@@ -100,7 +101,7 @@ CHAPTERS = (
         " does to a group. After each word, and after each change of the membership, the group goes on by itself"
         " (`advance`) for as long as nobody owes an answer; a change of the membership (`reconcile`) comes before all.",
     ),
-    Chapter("ocfs2_controld", "ocfs2_controld/mount/requests.py", USAGE, Usage.IDLE),
+    Chapter("ocfs2_controld", "ocfs2_controld/drivers/links/mounts.py", USAGE, Usage.IDLE),
     Chapter(
         "ocfs2_controld",
         "ocfs2_controld/mount/clients.py",

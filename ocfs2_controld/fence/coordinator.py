@@ -16,8 +16,11 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from libo2cb.fence.two_nodes import survivor
 from ocfs2_controld.core.actions import RunFence
+from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import FenceDone, Proof
-from ocfs2_controld.core.state import Fence, FencePhase, FencingKind, State, Step
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
 from protocol.group import NOBODY, FenceBegun, Fenced, FenceFailed
 from protocol.identity import Life

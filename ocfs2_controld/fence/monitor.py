@@ -12,8 +12,9 @@ from libo2cb.daemon.threads import in_thread
 from libo2cb.events import Event, log
 from libo2cb.fence.trial import SOCKET, FenceTester
 from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
+from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext
-from ocfs2_controld.core.state import Engine, FencePhase, State
+from ocfs2_controld.core.state import State
 
 FIRST_RETRY: Final = 10.0
 """Seconds from a failed test to the next. The device may have one session, which another node's test had."""

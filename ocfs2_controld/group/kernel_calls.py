@@ -4,7 +4,8 @@ from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call as KernelCall
 from ocfs2_controld.core.events import KernelDone
-from ocfs2_controld.core.state import State, Step
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.group import node_locks
 from protocol.frozen import FrozenMap
 from protocol.group import NO_START, Group

@@ -11,8 +11,9 @@ from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE, check_identity
 from ocfs2_controld.core.actions import CloseLock, DropLock, KeepLock, SayOrdering
+from ocfs2_controld.core.cluster import LockKey, Locks
 from ocfs2_controld.core.events import OrderingSaid
-from ocfs2_controld.core.state import LockKey, Locks, Step
+from ocfs2_controld.core.step import Step
 from protocol.framing import BadMessage, TextTooLong
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.identity import Life, NodeIdentity

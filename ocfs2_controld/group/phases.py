@@ -10,11 +10,15 @@ from libo2cb.events import Event, log
 from libo2cb.wording import shown
 from ocfs2_controld.core.actions import CheckDevice, HoldService, ReleaseService
 from ocfs2_controld.core.events import Call as KernelCall
-from ocfs2_controld.core.state import Local, State, Step, Usage
+from ocfs2_controld.core.filesystem import Local, Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import lockspaces, recovery
-from ocfs2_controld.group.channel import expel, halt
+from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.group.eviction import expel
 from ocfs2_controld.group.kernel_calls import RETRY_FIRST, ask_kernel, run, take_down
-from ocfs2_controld.mount.requests import Details, Happening, happen
+from ocfs2_controld.group.stop import stop_group
+from ocfs2_controld.mount.requests import Details, MountEvent
 from ocfs2_controld.status.reasons import named, title
 from protocol.frozen import FrozenMap
 from protocol.group import (
@@ -76,7 +80,7 @@ def _run_on(s: Step, fs: str, local: Local, g: Group) -> None:
         local.links = FrozenMap({n: wanted.get(n) for n in local.links})
         s.do(log(Event.GROUP_RAN_ON, fs=fs, start=str(g.start), members=[str(x) for x in g.members]))
     else:
-        halt(s, fs, "its links are not those of its last START")
+        stop_group(s, fs, "its links are not those of its last START")
 
 
 def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -87,7 +91,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
     inside = me in g.members and g.joiner != me
     # Rule `own`: A's START of C's join was overtaken by one that C has not made; C must not hear 0 for its elder.
     if inside and g.phase not in (Phase.START, Phase.RECOVER) and local.running and local.started == g.start:
-        happen(s, Happening.JOINED, fs)
+        dispatch(s, MountEvent.JOINED, fs)
     elif (
         local.usage is Usage.WITHDRAWING
         and me not in g.members
@@ -95,7 +99,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
         and g.joiner != me
         and not {Join(fs), Withdraw(fs)} & state.said
     ):
-        happen(s, Happening.WITHDRAWN, fs)
+        dispatch(s, MountEvent.WITHDRAWN, fs)
 
 
 def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -104,12 +108,12 @@ def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
     if local.usage not in _MEMBERLESS or me in g.members:
         return
     if local.links or local.region:
-        halt(s, fs, "this node is not a member")
+        stop_group(s, fs, "this node is not a member")
         take_down(s, fs)
         return
     if local.usage is Usage.LEAVING and not local.calls:
         s.do(log(Event.LEFT, fs=fs, life=str(me)))
-        happen(s, Happening.LEFT, fs)
+        dispatch(s, MountEvent.LEFT, fs)
     _forget_idle(s, fs)
 
 
@@ -147,11 +151,11 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
         case Phase.LOCK:
             _lock_answer(s, fs, g)
         case Phase.STOP if me in g.members:
-            halt(s, fs, f"{named(state, g.joiner)} joins" if g.joiner is not None else "the members change")
+            stop_group(s, fs, f"{named(state, g.joiner)} joins" if g.joiner is not None else "the members change")
             s.say(Stopped(fs, g.start))
         case Phase.START | Phase.RECOVER if me in g.members:
             if local.started != g.start:
-                halt(s, fs, "the members change")
+                stop_group(s, fs, "the members change")
             if state.settings.dlm:
                 recovery.prepare(s, fs, g)
             if me in g.unstopped:
@@ -300,7 +304,7 @@ def refused(s: Step, word: Refuse) -> None:
         if s.state.settings.dlm:
             lockspaces.refuse(s, word.fs, code, reason)
         else:
-            happen(s, Happening.REFUSED, word.fs, Details(code=code, text=reason))
+            dispatch(s, MountEvent.REFUSED, word.fs, Details(code=code, text=reason))
 
 
 def settle_service(s: Step) -> None:
@@ -321,14 +325,14 @@ def service_answered(s: Step, held: bool) -> None:
         s.dirty.add(fs)
         if not held and local.usage is Usage.JOINING:
             text = "o2cb_controld is ending on this node: mount again when it is back"
-            happen(s, Happening.REFUSED, fs, Details(code=ESHUTDOWN, text=text))
+            dispatch(s, MountEvent.REFUSED, fs, Details(code=ESHUTDOWN, text=text))
 
 
 def timers(s: Step) -> None:
     """What the passing of time brings to the filesystems of this node."""
     for fs, local in s.state.locals.items():
         if local.deadline is not None and local.deadline <= s.now:
-            happen(s, Happening.DEADLINE, fs)
+            dispatch(s, MountEvent.DEADLINE, fs)
         if local.usage is Usage.RELEASING and local.check_at is not None and local.check_at <= s.now:
             s.local(fs).check_at = None
             s.do(CheckDevice(fs, local.path))

@@ -13,11 +13,14 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import Answer, Exit
 from ocfs2_controld.core.events import Acknowledged, ClientClosed, ClientGarbled, ClientOpened, ClientSaid
-from ocfs2_controld.core.state import Role, Session, State, Step
+from ocfs2_controld.core.filesystem import Role, Session
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.drivers.dlm import admission
+from ocfs2_controld.drivers.links.mounts import dispatch
 from ocfs2_controld.mount.limits import no_room
-from ocfs2_controld.mount.requests import Details, Happening, answer_unmount, happen
+from ocfs2_controld.mount.requests import Details, MountEvent, answer_unmount
 from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.client import ClientMessage, Fenced, Mount, MountResult, Replace, Unmount
 from protocol.group import Fenced as FencedWord
@@ -61,8 +64,8 @@ def _message(event: Said) -> ClientMessage:
     return event.message
 
 
-def _happen(s: Step, happening: Happening, fs: str, details: Details) -> None:
-    (admission.happen if s.state.settings.dlm else happen)(s, happening, fs, details)
+def _happen(s: Step, happening: MountEvent, fs: str, details: Details) -> None:
+    (admission.happen if s.state.settings.dlm else dispatch)(s, happening, fs, details)
 
 
 def _wrong(s: Step, event: Said, code: int, text: str) -> None:
@@ -122,7 +125,7 @@ def _mount(s: Step, event: Said) -> None:
     details = Details(
         event.connection, service, device=event.device or "", path=m.device, label=event.label, cluster=m.cluster
     )
-    _happen(s, Happening.MOUNT, uuid, details)
+    _happen(s, MountEvent.MOUNT, uuid, details)
     if not s.state.engine.cluster and uuid in s.state.locals and not s.state.settings.dlm:
         s.local(uuid).cluster = m.cluster
 
@@ -154,7 +157,7 @@ def _result(s: Step, event: Said) -> None:
         if (mine := s.session(event.connection)) is not None:
             mine.role, mine.since = Role.FREE, s.now
         s.do(log(Event.MOUNT_RESULT, fs=session.fs, code=m.code, service=m.service))
-        happening = Happening.RESULT_FAILED if m.code else Happening.RESULT_OK
+        happening = MountEvent.RESULT_FAILED if m.code else MountEvent.RESULT_OK
         _happen(s, happening, session.fs, Details(event.connection, m.service, m.code))
         s.do(Answer(event.connection, 0, "OK"))
 
@@ -170,7 +173,7 @@ def _unmount(s: Step, event: Said) -> None:
     elif bad := _check_uuid(m.uuid):
         answer_unmount(s, uuid, details, *bad)
     else:
-        _happen(s, Happening.UNMOUNT, uuid, details)
+        _happen(s, MountEvent.UNMOUNT, uuid, details)
 
 
 def _lost_lives(state: State, node: str, life: str) -> list[Life]:
@@ -240,7 +243,7 @@ def _forget(s: Step, event: Said) -> None:
 
 def _abandon(s: Step, event: Said) -> None:
     """The client ended in the midst of its MOUNT; its session is still there for the rule to look at."""
-    _happen(s, Happening.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection))
+    _happen(s, MountEvent.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection))
     _forget(s, event)
 
 

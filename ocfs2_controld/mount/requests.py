@@ -1,52 +1,23 @@
-"""What clients and kernel of this node do with a filesystem, and what follows for its group. Pure.
+"""What clients and the kernel report about a filesystem, and how clients are answered. Both drivers use this."""
 
-The journey of a mount, from the first client to the last:
-
-    begin_join      a client asks to mount what nobody uses here: this node asks the group to be let in
-    joined          every member has linked this node: the client is told to go on
-    mount_seen      the kernel's mount table shows it
-    result_ok       the client says that it has mounted
-    one_more        another client mounts it as well, or holds it: no join is needed
-    unmount         a client says that its mount ends: answered at once
-    mount_gone      the mount table shows it no more
-    release         nobody is known to use it: the kernel is asked whether its device is free
-    free            it is: this node asks to leave the group
-    left            the group has let it go, and links and region are gone
-
-The outcome of a mount is what the kernel says (law 12): a living client's MRESULT is believed; of a client that ends
-without one, the mount table tells. An UNMOUNT is answered at once, since umount(2) itself waits for the answer with the
-device still held; the group is left when the kernel says that nobody uses the device any more.
-"""
-
-from collections.abc import Callable
 from enum import Enum, auto
-from errno import EBUSY, EINVAL, ENOENT, ESHUTDOWN, ETIMEDOUT
-from typing import TypeAlias
 
-from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.engine.advice import about_fencing
 from libo2cb.events import Event, log
-from ocfs2_controld.core.actions import Answer, CheckDevice, HoldService, KeepRefs, WatchProcess
-from ocfs2_controld.core.state import Local, Role, Service, ServiceKind, Session, Step, Usage
-from ocfs2_controld.drivers.links.holders import ended, hands, holders, kind_of, mounts
-from ocfs2_controld.status.reasons import why_mount_waits
-from protocol.client import MOUNT_SERVICE
-from protocol.frozen import EMPTY, FrozenMap, frozen
-from protocol.group import Join
+from ocfs2_controld.core.actions import Answer
+from ocfs2_controld.core.filesystem import Local, Role, Usage
+from ocfs2_controld.core.step import Step
+from protocol.frozen import frozen
 
 ALREADY = 114
 """EALREADY: joined already, go on and mount. Said as a number since real clients compare it with 114."""
-SECOND_CHANCE = 2.0
-"""Seconds that a withdrawal may take before its client is answered without it."""
-CHECK_FIRST, CHECK_MOST = 0.05, 1.0
-"""Seconds between looks at a device that is to become free."""
-MOST_FILESYSTEMS = 1024
+MAX_FILESYSTEMS = 1024
 """Filesystems that this node may use at once; what was found in the kernel at start is kept in any case."""
-MOST_SERVICES = 1024
+MAX_SERVICES = 1024
 """Services (mounts, tools, holders) that one filesystem may have on this node at once."""
 
 
-class Happening(Enum):
+class MountEvent(Enum):
     """What happens to a filesystem on this node."""
 
     MOUNT = auto()  # a client asks to mount it, or to hold it
@@ -92,307 +63,20 @@ class Details:
     cluster: str = ""
 
 
-NOTHING = Details()
-
-
-# The journey.
-
-
-def begin_join(s: Step, fs: str, d: Details) -> None:
-    """Let the client wait, and ask the group to let this node in. o2cb_controld has to stay from here on."""
-    let_wait(s, fs, d)
-    local = become(s, fs, Usage.JOINING)
-    local.connection, local.service = d.connection, d.service
-    local.device, local.path, local.label = d.device, d.path, d.label
-    local.mount_points = s.state.mounts.get(fs, ())
-    local.deadline = s.now + s.state.settings.mount_seconds
-    if s.state.service is False:
-        s.state.service = None
-        s.do(HoldService())
-
-
-def joined(s: Step, fs: str, _: Details) -> None:
-    """The mounter hears last (law 10): every member has linked this node, and it all members."""
-    client = s.state.local(fs).connection
-    if client is None:
-        # Its client is gone, and was told nothing: nobody mounts.
-        become(s, fs, Usage.LEAVING).deadline = None
-        return
-    local = become(s, fs, Usage.TOLD)
-    local.deadline, local.gone = None, False
-    answer_mount(s, fs, client, 0, with_warning(s, "OK"), role=Role.TOLD)
-
-
-def mount_seen(s: Step, fs: str, _: Details) -> None:
-    """The client's own mount, as far as anybody can tell: its MRESULT will be believed."""
-    s.local(fs).gone = False
-
-
-def result_ok(s: Step, fs: str, d: Details) -> None:
-    """A has mounted, B unmounts it at once, and only now comes A's MRESULT: no table will show it go any more."""
-    if s.state.local(fs).gone and kind_of(d.service) is ServiceKind.MOUNT:
-        _client_done(s, fs)
-        return
-    _add_service(s, fs, d.service, s.state.sessions.get(d.connection))
-    become(s, fs, Usage.USED).connection = None
-
-
-def one_more(s: Step, fs: str, d: Details) -> None:
-    """A further mount of what is mounted, or a further holder."""
-    local = s.state.local(fs)
-    known = local.services.get(d.service)
-    if local.device and d.device and local.device != d.device:
-        text = f'Trying to mount fs "{fs}" on device {d.path}, but it is in use on {local.path}'
-        answer_mount(s, fs, d.connection, EINVAL, text)
-        return
-    is_stale = d.service.startswith("/") and d.service not in local.mount_points
-    if known is not None and d.service != MOUNT_SERVICE and not is_stale:
-        who = f" by {known.program} pid {known.pid}" if known.pid else ""
-        answer_mount(s, fs, d.connection, EBUSY, f"Filesystem {fs} is already mounted on {d.service}{who}")
-        return
-    if (session := s.session(d.connection)) is not None:
-        session.fs, session.service, session.since = fs, d.service, s.now
-    local = become(s, fs, Usage.TOLD_AGAIN)
-    local.connection, local.service, local.gone = d.connection, d.service, False
-    local.device = local.device or d.device
-    local.path = local.path or d.path
-    local.label = local.label or d.label
-    answer_mount(s, fs, d.connection, ALREADY, with_warning(s, "Already mounted, go ahead"), role=Role.TOLD)
-
-
-def unmount(s: Step, fs: str, d: Details) -> None:
-    """A mount ends by the table and by this word, a holder by this word alone."""
-    local = s.state.local(fs)
-    if kind_of(d.service) is not ServiceKind.MOUNT:
-        name = ended(local.services, d.service)
-        if name is None:
-            answer_unmount(s, fs, d, ENOENT, f"Filesystem {fs} is not held by {d.service}")
-            return
-        _put_services(s, fs, local.services.without(name))
-        answer_unmount(s, fs, d, 0, "OK")
-        _release_if_unused(s, fs)
-        return
-    known = d.service in local.services
-    if not known and not local.mount_points and not mounts(local.services) and not local.gone:
-        answer_unmount(s, fs, d, ENOENT, f"Filesystem {fs} is not mounted on {d.service}")
-        return
-    answer_unmount(s, fs, d, 0, "OK")
-    local = s.local(fs)
-    local.gone = False
-    # Still mounted elsewhere: 1.8.7 says "ocfs2" for all its mounts, and the table counts them.
-    if not local.mount_points or d.service not in (*local.mount_points, MOUNT_SERVICE):
-        local.services = local.services.without(d.service)
-    _release_if_unused(s, fs)
-
-
-def mount_gone(s: Step, fs: str, d: Details) -> None:
-    """Seen mounted, and then gone: left without an UNMOUNT, which quirks of real clients and kernels leave out.
-
-    It may also be on its way. A has F mounted, and a region of F started by hand. umount(2) takes F out of the table,
-    and then runs the helper: when its UNMOUNT comes, F is held by the region alone. It is answered 0 all the same.
-    """
-    _mount_gone_told(s, fs, d)
-    _release_if_unused(s, fs)
-
-
-def release(s: Step, fs: str) -> None:
-    """Nobody is known to use it. The kernel may know better: a lazy unmount, another namespace."""
-    local = become(s, fs, Usage.RELEASING)
-    local.connection, local.services, local.gone = None, EMPTY, False
-    local.check_at, local.busy, local.deadline = None, "", None
-    s.do(CheckDevice(fs, local.path))
-
-
-def free(s: Step, fs: str, _: Details) -> None:
-    """Nobody uses the device any more: the group can be left."""
-    local = become(s, fs, Usage.LEAVING)
-    local.check_at, local.busy = None, ""
-
-
-def left(s: Step, fs: str, _: Details) -> None:
-    """A client that came meanwhile is next."""
-    waiting = s.state.local(fs).waiting
-    local = become(s, fs, Usage.IDLE if waiting is None else Usage.JOINING)
-    local.connection, local.waiting = waiting, None
-
-
-# What else can happen on the way.
-
-
-def _surprise(s: Step, fs: str, _: Details) -> None:
-    s.count("surprises")
-    s.do(log(Event.SURPRISE, "warning", fs=fs, state=s.state.local(fs).usage.name))
-
-
-def _ignore(_s: Step, _fs: str, _: Details) -> None:
-    """Nothing follows."""
-
-
-def _busy(s: Step, fs: str, d: Details) -> None:
-    answer_mount(s, fs, d.connection, EBUSY, "Another mount is in progress")
-
-
-def _refused(s: Step, fs: str, d: Details) -> None:
-    client = s.state.local(fs).connection
-    _forget_client(become(s, fs, Usage.IDLE))
-    answer_mount(s, fs, client, d.code or ESHUTDOWN, d.text)
-
-
-def _give_up(s: Step, fs: str, _: Details) -> None:
-    client, text = s.state.local(fs).connection, _deadline_over(s, fs)
-    if not _heard_of(s, fs):
-        _forget_client(become(s, fs, Usage.IDLE))
-        answer_mount(s, fs, client, ETIMEDOUT, text)
-    elif not s.state.complete:
-        # The engine is silent: nobody can say how it ends. The client is told now, and the group is left.
-        _forget_client(become(s, fs, Usage.WITHDRAWING))
-        answer_mount(s, fs, client, ETIMEDOUT, text)
-    else:
-        local = become(s, fs, Usage.WITHDRAWING)
-        local.deadline, local.busy = s.now + SECOND_CHANCE, text
-
-
-def _give_up_late(s: Step, fs: str, _: Details) -> None:
-    local = s.local(fs)
-    client = local.connection
-    _forget_client(local)
-    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the cluster engine is silent")
-
-
-def _withdrawn(s: Step, fs: str, _: Details) -> None:
-    client = s.state.local(fs).connection
-    local = become(s, fs, Usage.IDLE)
-    _forget_client(local)
-    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the mount was given up")
-
-
-def _mounter_gone(s: Step, fs: str, _: Details) -> None:
-    s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
-    _forget_client(become(s, fs, Usage.WITHDRAWING if _heard_of(s, fs) else Usage.IDLE))
-
-
-def _withdrawer_gone(s: Step, fs: str, _: Details) -> None:
-    s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT was taken back"))
-    _forget_client(s.local(fs))
-
-
-def _result_failed(s: Step, fs: str, _: Details) -> None:
-    """The client could not mount it."""
-    _client_done(s, fs)
-
-
-def _told_client_gone(s: Step, fs: str, _: Details) -> None:
-    """The client was told 0 or 114 and ended without a word: whether it has mounted, the kernel says (law 12)."""
-    local = s.state.local(fs)
-    s.do(log(Event.CLIENT_LOST, "warning", fs=fs, cause="between MOUNT and MRESULT"))
-    if local.mount_points and local.service in (*local.mount_points, MOUNT_SERVICE):
-        _add_service(s, fs, local.service, s.state.sessions.get(local.connection or 0))
-    _client_done(s, fs)
-
-
-def _unmount_unknown(s: Step, fs: str, d: Details) -> None:
-    answer_unmount(s, fs, d, ENOENT, f"Filesystem {fs} is unknown or not mounted anywhere")
-
-
-def _unmount_in_progress(s: Step, fs: str, d: Details) -> None:
-    """An UNMOUNT does not take over a MOUNT's place; if something was unmounted, the mount table says so too."""
-    answer_unmount(s, fs, d, EBUSY, "Another mount is in progress")
-
-
-def _unmount_again(s: Step, fs: str, d: Details) -> None:
-    answer_unmount(s, fs, d, 0, "OK")
-
-
-def _mount_gone_told(s: Step, fs: str, _: Details) -> None:
-    """One mount went while another is made: the latter's outcome decides."""
-    s.do(log(Event.MOUNT_GONE, fs=fs))
-    local = s.local(fs)
-    local.services, local.gone = holders(local.services), True
-
-
-def _holder_gone(s: Step, fs: str, d: Details) -> None:
-    local = s.local(fs)
-    local.services = local.services.without(d.service)
-    if local.usage is Usage.USED:
-        _release_if_unused(s, fs)
-
-
-def _mounted_after_all(s: Step, fs: str, _: Details) -> None:
-    """Mounted again, or still, while we wait for the device: it is used."""
-    waiting = s.state.local(fs).waiting
-    local = become(s, fs, Usage.USED)
-    local.waiting = local.deadline = local.check_at = None
-    if waiting is not None:
-        session = s.state.sessions.get(waiting)
-        one_more(s, fs, Details(waiting, session.service if session else MOUNT_SERVICE))
-
-
-def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
-    local = s.state.local(fs)
-    if local.waiting is not None:
-        _busy(s, fs, d)
-        return
-    if local.usage is Usage.RELEASING and local.device and d.device and local.device != d.device:
-        # A snapshot with the same UUID: were its device looked at instead, it would be free, and F left in use.
-        text = f'Trying to mount fs "{fs}" on device {d.path}, but it is still in use on {local.path}'
-        answer_mount(s, fs, d.connection, EINVAL, text)
-        return
-    let_wait(s, fs, d)
-    local = s.local(fs)
-    local.waiting, local.service = d.connection, d.service
-    local.device, local.path, local.label = d.device, d.path, d.label or local.label
-    local.deadline = s.now + s.state.settings.mount_seconds
-
-
-def _waiter_gives_up(s: Step, fs: str, _: Details) -> None:
-    text, local = _deadline_over(s, fs), s.local(fs)
-    waiter, local.waiting, local.deadline = local.waiting, None, None
-    answer_mount(s, fs, waiter, ETIMEDOUT, text)
-
-
-def _waiter_gone(s: Step, fs: str, _: Details) -> None:
-    s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited for this node's leave"))
-    local = s.local(fs)
-    local.waiting = local.deadline = None
-
-
-def _still_busy(s: Step, fs: str, d: Details) -> None:
-    local = s.local(fs)
-    local.check_at = s.now + min(CHECK_MOST, max(CHECK_FIRST, (s.now - local.since) / 2))
-    local.busy = d.text
-
-
-def _adopt(s: Step, fs: str, _: Details) -> None:
-    """Found in the kernel: kept if it is mounted or held, and otherwise left as if it had been unmounted."""
-    if not s.state.local(fs).used:
-        release(s, fs)
-        return
-    for service in become(s, fs, Usage.USED).services.values():
-        if service.kind is ServiceKind.TOOL:
-            s.do(WatchProcess(service.pid, service.started))
+NO_DETAILS = Details()
 
 
 # What the rules share.
 
 
-def become(s: Step, fs: str, usage: Usage) -> Local:
+def set_usage(s: Step, fs: str, usage: Usage) -> Local:
     """Another usage from now on; the filesystem, to be changed further."""
     local = s.local(fs)
     local.usage, local.since = usage, s.now
     return local
 
 
-def _client_done(s: Step, fs: str) -> None:
-    """Nothing more is to come from the client that was served: whether it is used, others say."""
-    become(s, fs, Usage.USED).connection = None
-    _release_if_unused(s, fs)
-
-
-def _forget_client(local: Local) -> None:
-    local.connection = local.deadline = None
-
-
-def let_wait(s: Step, fs: str, d: Details) -> None:
+def defer_answer(s: Step, fs: str, d: Details) -> None:
     """Let a MOUNT's client wait for its answer."""
     if (session := s.session(d.connection)) is not None:
         session.role, session.fs, session.service, session.since = Role.WAITING, fs, d.service, s.now
@@ -420,113 +104,3 @@ def with_warning(s: Step, text: str) -> str:
     """What every mounter should know beforehand."""
     warning = about_fencing(s.state.settings.fencing.name.lower())
     return f"{text}; {warning}" if warning else text
-
-
-def _heard_of(s: Step, fs: str) -> bool:
-    """Whether the channel has, or may yet have, our wish to join."""
-    state = s.state
-    g = state.group(fs)
-    return Join(fs) in state.said or g.joiner == state.me or state.me in g.queue or state.me in g.members
-
-
-def _deadline_over(s: Step, fs: str) -> str:
-    """Log that a MOUNT has waited for long enough, and for what; the sentence for its client."""
-    why = why_mount_waits(s.state, fs, s.now)
-    s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
-    return f"gave up after {s.state.settings.mount_seconds:.0f} s: {why}"
-
-
-def _put_services(s: Step, fs: str, services: FrozenMap[str, Service]) -> None:
-    """Change who uses the filesystem. The kernel counts a holder by hand before its client hears that it is one."""
-    local = s.local(fs)
-    before, local.services = hands(local.services), services
-    if hands(services) != before:
-        s.do(KeepRefs(fs, hands(services)))
-
-
-def _add_service(s: Step, fs: str, service: str, session: Session | None) -> None:
-    kind = kind_of(service)
-    peer = session.peer if session else None
-    record = Service(kind, peer.pid if peer else 0, peer.started if peer else 0.0, peer.program if peer else "")
-    _put_services(s, fs, s.state.local(fs).services.put(service, record))
-    if kind is ServiceKind.TOOL and record.pid:
-        s.do(WatchProcess(record.pid, record.started))
-
-
-def _release_if_unused(s: Step, fs: str) -> None:
-    if not s.state.local(fs).used:
-        release(s, fs)
-
-
-Rule: TypeAlias = Callable[[Step, str, Details], None]
-_I, _J, _W, _T, _U, _A, _R, _L = Usage
-_H = Happening
-USAGE: Table[Usage, Happening, Rule] = Table.of(
-    "Usage of a filesystem on this node",
-    Usage,
-    {
-        _H.MOUNT: Row(
-            _busy,
-            {
-                _I: to(begin_join, _J),
-                _U: to(one_more, _A),
-                _R: to(_wait_for_leave),
-                _L: to(_wait_for_leave),
-            },
-        ),
-        _H.JOINED: Row(_surprise, {_J: to(joined, _T), _W: to(joined, _T, _L)}),
-        _H.REFUSED: Row(_ignore, {_J: to(_refused, _I), _W: to(_refused, _I)}),
-        _H.WITHDRAWN: Row(_ignore, {_W: to(_withdrawn, _I)}),
-        _H.DEADLINE: Row(
-            _surprise,
-            {
-                _J: to(_give_up, _W, _I),
-                _W: to(_give_up_late),
-                _R: to(_waiter_gives_up),
-                _L: to(_waiter_gives_up),
-            },
-        ),
-        _H.CLIENT_GONE: Row(
-            _surprise,
-            {
-                _J: to(_mounter_gone, _W, _I),
-                _W: to(_withdrawer_gone),
-                _T: to(_told_client_gone, _U, _R),
-                _A: to(_told_client_gone, _U, _R),
-                _R: to(_waiter_gone),
-                _L: to(_waiter_gone),
-            },
-        ),
-        _H.RESULT_OK: Row(_surprise, {_T: to(result_ok, _U, _R), _A: to(result_ok, _U, _R)}),
-        _H.RESULT_FAILED: Row(_surprise, {_T: to(_result_failed, _U, _R), _A: to(_result_failed, _U, _R)}),
-        _H.UNMOUNT: Row(
-            _unmount_in_progress,
-            {
-                _I: to(_unmount_unknown),
-                _U: to(unmount, _R),
-                _R: to(_unmount_again),
-                _L: to(_unmount_again),
-            },
-        ),
-        _H.MOUNT_SEEN: Row(
-            _ignore,
-            {
-                _T: to(mount_seen),
-                _A: to(mount_seen),
-                _R: to(_mounted_after_all, _U, _A),
-                _L: to(_surprise),
-            },
-        ),
-        _H.MOUNT_GONE: Row(_ignore, {_T: to(_mount_gone_told), _U: to(mount_gone, _R), _A: to(_mount_gone_told)}),
-        _H.HOLDER_GONE: Row(_ignore, {_U: to(_holder_gone, _R), _A: to(_holder_gone)}),
-        _H.FREE: Row(_ignore, {_R: to(free, _L)}),
-        _H.BUSY: Row(_ignore, {_R: to(_still_busy)}),
-        _H.LEFT: Row(_surprise, {_L: to(left, _I, _J)}),
-        _H.ADOPTED: Row(_ignore, {_I: to(_adopt, _U, _R)}),
-    },
-)
-
-
-def happen(s: Step, happening: Happening, fs: str, details: Details = NOTHING) -> None:
-    """Apply the rule of this happening to the filesystem."""
-    USAGE[s.state.local(fs).usage, happening].rule(s, fs, details)

@@ -9,8 +9,9 @@ from libo2cb.check.knock import Knocker
 from libo2cb.check.words import CheckWord
 from libo2cb.engine.port import ChannelEvent, Delivered
 from libo2cb.wording import os_words
+from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.plugin import Plugin, PluginContext
-from ocfs2_controld.core.state import Engine, State
+from ocfs2_controld.core.state import State
 
 MOST_CHECKS: Final = 256
 """At a time: two from each node. Further ones get no answer, and say so."""

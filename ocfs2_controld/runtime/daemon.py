@@ -19,7 +19,7 @@ from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
-from ocfs2_controld.controller import begin, next_wake, step
+from ocfs2_controld.controller import begin, step
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
@@ -33,6 +33,7 @@ from ocfs2_controld.runtime.ports import Ports, settings
 from ocfs2_controld.runtime.queries import Questions
 from ocfs2_controld.runtime.tasks import Errands, found
 from ocfs2_controld.runtime.transport import Voice
+from ocfs2_controld.timers import next_wake
 
 
 class Daemon(Shell[told.Event, Deed]):

@@ -10,7 +10,7 @@ from libo2cb.daemon.logs import Logger
 from libo2cb.engine.port import ChannelPort, MembershipPort
 from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.semaphores import NoRefs, RegionRefs
-from ocfs2_controld.core.state import FencingKind, Settings
+from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.drivers.dlm.monitor import Presence
 from ocfs2_controld.drivers.links.kernel import KernelHands
 from ocfs2_controld.runtime.mount_table import Volumes

@@ -16,7 +16,8 @@ from libo2cb.daemon.stream import Violation
 from libo2cb.events import Event, Log
 from libo2cb.status import schema
 from libo2cb.status.process import DaemonRun
-from ocfs2_controld.core.state import Present, State
+from ocfs2_controld.core.cluster import Present
+from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.status.report import Facts, build
 from protocol.client import (

@@ -7,7 +7,10 @@ import re
 from collections.abc import Iterable, Iterator
 
 from libo2cb.wording import shown
-from ocfs2_controld.core.state import FencePhase, FencingKind, State, Usage
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
 from ocfs2_controld.drivers.dlm import echo, recovery
 from protocol.frozen import frozen
 from protocol.group import NOBODY, Group, Phase

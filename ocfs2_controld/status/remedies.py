@@ -3,7 +3,9 @@
 from typing import Final
 
 from libo2cb.engine.advice import for_quorum
-from ocfs2_controld.core.state import FencePhase, FencingKind, State
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
 from ocfs2_controld.drivers.dlm import echo
 from ocfs2_controld.drivers.dlm.recovery import unforgotten
 from ocfs2_controld.status.reasons import named, unfenced, unheard

@@ -25,7 +25,10 @@ from libo2cb.status.schema import (
     Wait,
     utc_text,
 )
-from ocfs2_controld.core.state import FencePhase, FencingKind, Local, State, Usage
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.filesystem import Local, Usage
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.dlm_guard.guard import NOT_LOOKED
 from ocfs2_controld.status import reasons, remedies
 from ocfs2_controld.status.reasons import called, named, one_a_node, unfenced, who_fences

@@ -3,9 +3,13 @@
 from collections.abc import Iterator
 from typing import Final
 
+from libo2cb.events import Event as Logged
+from libo2cb.events import log
 from libo2cb.wording import shown
 from ocfs2_controld.core import votes
-from ocfs2_controld.core.state import Local, State, Usage
+from ocfs2_controld.core.filesystem import Local, Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import lost_lives, needs_fence
 from ocfs2_controld.status import remedies
 from ocfs2_controld.status.reasons import (
@@ -20,7 +24,7 @@ from ocfs2_controld.status.reasons import (
     unheard,
     why_mount_waits,
 )
-from protocol.frozen import frozen
+from protocol.frozen import FrozenMap, frozen
 from protocol.group import Phase
 
 ASKING: Final = "cman"
@@ -161,3 +165,24 @@ def _strays(state: State) -> Iterator[Wait]:
         why = f"{fs} is mounted, and no client has asked for it: other nodes do not hear when this node dies"
         do = f'umount it, and mount it by a client that asks: all do where the volume is labelled "{ASKING}"'
         yield Wait(f"the group of the mount on {points}", since, why, do)
+
+
+def log_long_waits(s: Step) -> None:
+    """Whatever waits longer than five seconds says why, once for each reason (law 17).
+
+    A wait is known by when it began, too: A has no quorum and says so, has it again for a second, and loses it. No
+    Tick came between, and the second wait has the words of the first; it is another one, and is said.
+    """
+    patience = s.state.settings.naming_seconds
+    if not s.state.named and not any(s.now - since >= patience for since in waiting_since(s.state)):
+        return
+    old = [w for w in waits(s.state, s.now) if s.now - w.since >= patience]
+    named: dict[str, tuple[float, str]] = {}
+    for w in old:
+        reason = "".join(c for c in w.why if not c.isdigit())
+        named[w.what] = (w.since, reason)
+        if s.state.named.get(w.what) != named[w.what]:
+            cause = f"{w.why}; do: {w.do}" if w.do else w.why
+            s.do(log(Logged.WAITING, "warning", what=w.what, seconds=round(s.now - w.since, 3), cause=cause))
+    if s.state.named != FrozenMap(named):
+        s.state.named = FrozenMap(named)

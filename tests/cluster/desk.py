@@ -4,7 +4,9 @@ from dataclasses import dataclass, field
 
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.state import FencingKind, Local, State, Usage
+from ocfs2_controld.core.filesystem import Local, Usage
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
 from ocfs2_controld.runtime.queries import NoList, listing
 from protocol.client import ClientMessage, ListClusters, ListFs, ListMounts, Mount, MountResult, Unmount
 from tests.cluster.world import CLUSTER, SimNode, World, uuid

@@ -22,7 +22,7 @@ from o2cb_controld.state import State as O2State
 from ocfs2_controld import controller as ocmind
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ocev
-from ocfs2_controld.core.state import FencingKind, Settings
+from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.core.state import State as OcState
 from protocol import ordering
 from protocol.client import Mount, MountResult, Unmount

@@ -7,7 +7,7 @@ seeded scheduler and a search can all drive the same world.
 from libo2cb.engine.port import ChannelDown, ChannelMembers, ChannelRing, Delivered, Members
 from libo2cb.sandbox.engine.model import Key, State, Stream
 from o2cb_controld import events as o2ev
-from ocfs2_controld import controller as ocmind
+from ocfs2_controld import timers
 from ocfs2_controld.core import events as ocev
 from protocol import ordering
 from protocol.group import Assembler, BadEnvelope, Envelope, ViewMember
@@ -190,7 +190,7 @@ class World(Shells):
             if node.o2cb is not None and O2CB not in node.paused and node.o2cb.alarm is not None:
                 found.append(node.o2cb.alarm)
             if node.ocfs2 is not None and OCFS2 not in node.paused:
-                wake = ocmind.next_wake(node.ocfs2, self.now)
+                wake = timers.next_wake(node.ocfs2, self.now)
                 if wake is not None:
                     found.append(wake)
         return found

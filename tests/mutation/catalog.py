@@ -3,14 +3,19 @@
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 
+MOUNTS = "ocfs2_controld/drivers/links/mounts.py"
+VIEWS = "ocfs2_controld/group/views.py"
+MEMBERSHIP = "ocfs2_controld/group/membership.py"
+EVICTION = "ocfs2_controld/group/eviction.py"
+DELIVERY = "ocfs2_controld/group/delivery.py"
+CODEC = "protocol/group/codec.py"
+STOP = "ocfs2_controld/group/stop.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
-CHANNEL = "ocfs2_controld/group/channel.py"
 HANDSHAKE = "protocol/handshake.py"
 CHANGE = "ocfs2_controld/group/reconcile.py"
 TABLE = "ocfs2_controld/core/table.py"
 MIND = "ocfs2_controld/controller.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
-USAGE = "ocfs2_controld/mount/requests.py"
 SESSIONS = "ocfs2_controld/mount/clients.py"
 FENCING = "ocfs2_controld/fence/coordinator.py"
 EXPLAIN = "ocfs2_controld/status/reasons.py"
@@ -197,22 +202,22 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "drop-what-an-earlier-run-left",
         "law 5",
-        USAGE,
+        MOUNTS,
         "    if not s.state.local(fs).used:\n        release(s, fs)\n        return\n    for service",
         "    release(s, fs)\n    return\n    for service",
     ),
     _m(
         "run-on-when-a-member-is-lost",
         "law 6",
-        CHANNEL,
-        '            halt_groups_of(s, m.node, f"{state.engine.name(m.node)}: it is gone")\n',
+        VIEWS,
+        '            stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: it is gone")\n',
         "            pass\n",
     ),
     _m(
         "run-on-without-quorum",
         "law 6",
-        MIND,
-        '        channel.halt_all(s, "quorum is lost")',
+        MEMBERSHIP,
+        '        stop.stop_all(s, "quorum is lost")',
         "        pass",
     ),
     _m(
@@ -246,7 +251,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "the-ring-is-known-after-a-death",
         "rule ring",
-        CHANNEL,
+        VIEWS,
         "ring = None if any(why is Reason.NODEDOWN for _, why in event.left) else state.channel.ring",
         "ring = state.channel.ring",
     ),
@@ -270,27 +275,27 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-start-that-is-not-ours",
         "law 7",
         GROUPWORK,
-        '            if local.started != g.start:\n                halt(s, fs, "the members change")\n',
+        '            if local.started != g.start:\n                stop_group(s, fs, "the members change")\n',
         "",
     ),
     _m(
         "a-dead-daemon-is-a-dead-node",
         "law 8",
-        CHANNEL,
+        VIEWS,
         "            state.away = state.away.put(m.node, s.now)",
         "            state.away = state.away.without(m.node)",
     ),
     _m(
         "no-grace-for-a-dead-daemon",
         "law 8",
-        MIND,
+        MEMBERSHIP,
         "elif lowest and s.now >= since + state.settings.grace_seconds:",
         "elif lowest and s.now >= since:",
     ),
     _m(
         "the-recovered-go-on",
         "law 9, rule recovered",
-        CHANNEL,
+        VIEWS,
         "    if state.me in outcome.void:",
         "    if False:",
     ),
@@ -353,8 +358,8 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-newcomer-may-expel",
         "law 13",
-        CHANNEL,
-        "    if _settled(s.state, word.member) and not _settled(s.state, sender):\n",
+        EVICTION,
+        "    if _established(s.state, word.member) and not _established(s.state, sender):\n",
         "    if False:\n",
     ),
     _m(
@@ -367,14 +372,14 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-statement-of-another-view",
         "rule view",
-        CHANNEL,
+        VIEWS,
         "    if view is None or said.view != view or sender",
         "    if view is None or sender",
     ),
     _m(
         "words-of-another-change",
         "rule tag",
-        CHANNEL,
+        DELIVERY,
         "    if change is None or change != state.channel.change or state.table is None:",
         "    if change is None or state.table is None:",
     ),
@@ -402,7 +407,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "who-is-away-stops-its-groups",
         "rule away",
-        CHANNEL,
+        VIEWS,
         "            if state.table is not None and state.minor < RUNS_ON:\n",
         "            if state.table is not None:\n",
     ),
@@ -451,7 +456,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "old-daemons-hear-of-who-is-away-in-a-run",
         "rule away",
-        "protocol/group.py",
+        CODEC,
         '        "away": _lives(g.away) if stopped else [],\n',
         '        "away": _lives(g.away),\n',
     ),
@@ -479,7 +484,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "what-was-found-runs-without-quorum",
         "law 6",
-        CHANNEL,
+        STOP,
         "        s.local(fs).found = False\n",
         "        pass\n",
     ),
@@ -528,8 +533,8 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "stated-before-the-stop",
         "rule stopped",
-        CHANNEL,
-        '        halt_all(s, "the other nodes could have had a quorum without this one")',
+        VIEWS,
+        '        stop_all(s, "the other nodes could have had a quorum without this one")',
         "        pass",
     ),
     _m(
@@ -542,9 +547,9 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "nobody-is-put-out-for-its-statement",
         "rule expel",
-        MIND,
-        "        if m not in statements:\n            channel.expel",
-        "        if False:\n            channel.expel",
+        MEMBERSHIP,
+        "        if m not in statements:\n            eviction.expel",
+        "        if False:\n            eviction.expel",
     ),
     _m(
         "nobody-is-put-out-for-its-answer",
@@ -612,14 +617,14 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "the-engine-puts-nobody-out",
         "rule expel",
-        CHANNEL,
+        EVICTION,
         "    for node in go:\n",
         "    for node in ():\n",
     ),
     _m(
         "everybody-puts-out",
         "rule expel",
-        CHANNEL,
+        EVICTION,
         "    if not state.evictions or not state.acts:\n        return\n    go,",
         "    go,",
     ),
@@ -633,7 +638,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-newcomer-puts-out-all-others",
         "law 13",
-        CHANNEL,
+        EVICTION,
         "    if s.state.table is None:\n        why",
         "    if False:\n        why",
     ),
@@ -648,7 +653,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-silent-client-has-not-mounted",
         "law 12",
-        USAGE,
+        MOUNTS,
         "        _add_service(s, fs, local.service, s.state.sessions.get(local.connection or 0))\n"
         "    _client_done(s, fs)",
         "        pass\n    s.local(fs).mount_points = ()\n    _client_done(s, fs)",
@@ -657,20 +662,20 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-silent-unmount-is-not-seen",
         "law 12",
         MIND,
-        "        elif was and not points:\n            happen(s, Happening.MOUNT_GONE, fs)",
+        "        elif was and not points:\n            dispatch(s, MountEvent.MOUNT_GONE, fs)",
         "        elif was and not points:\n            pass",
     ),
     _m(
         "leave-while-the-device-is-busy",
         "law 12",
         MIND,
-        "happen(s, Happening.FREE if event.free else Happening.BUSY,",
-        "happen(s, Happening.FREE,",
+        "dispatch(s, MountEvent.FREE if event.free else MountEvent.BUSY,",
+        "dispatch(s, MountEvent.FREE,",
     ),
     _m(
         "a-garbled-peer-is-passed-over",
         "law 13",
-        CHANNEL,
+        EVICTION,
         "    elif view is not None and event.sender in view.members:\n        expel",
         "    elif False:\n        expel",
     ),
@@ -712,9 +717,9 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "the-engine-may-go",
         "law 15",
-        MIND,
-        "allow, why = not s.state.locals,",
-        "allow, why = True,",
+        MEMBERSHIP,
+        "not s.state.locals,\n",
+        "True,\n",
     ),
     _m(
         "ready-before-the-first-change",
@@ -727,7 +732,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "ocfs2-waits-in-silence",
         "law 17",
         MIND,
-        "        if any(isinstance(event, Tick) for event in events):\n            _name_waits(s)",
+        "        if any(isinstance(event, Tick) for event in events):\n            log_long_waits(s)",
         "",
     ),
     _m(
@@ -735,7 +740,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "law 18",
         GROUPWORK,
         "        if local.deadline is not None and local.deadline <= s.now:\n"
-        "            happen(s, Happening.DEADLINE, fs)\n",
+        "            dispatch(s, MountEvent.DEADLINE, fs)\n",
         "",
     ),
     _m(
@@ -748,7 +753,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "the-put-out-stay-up",
         "law 21",
-        CHANNEL,
+        STOP,
         "        s.do(Reset(cause))\n",
         "        s.do(LeaveChannel(), Exit(1, cause))\n",
     ),

@@ -2,13 +2,13 @@
 
 from tests.mutation.edit import Mutation
 
+STOP = "ocfs2_controld/group/stop.py"
 ADMISSION = "ocfs2_controld/drivers/dlm/admission.py"
 ECHO = "ocfs2_controld/drivers/dlm/echo.py"
 FORGETTING = "ocfs2_controld/drivers/dlm/recovery.py"
 LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
 CHANGE = "ocfs2_controld/group/reconcile.py"
-CHANNEL = "ocfs2_controld/group/channel.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 LIVES = "o2cb_controld/drivers/dlm.py"
@@ -90,13 +90,13 @@ OF_DLM = (
         "unlink-while-it-runs",
         "law 19, rule stopped",
         GROUPWORK,
-        '            if local.started != g.start:\n                halt(s, fs, "the members change")\n',
+        '            if local.started != g.start:\n                stop_group(s, fs, "the members change")\n',
         "",
     ),
     Mutation(
         "a-stop-is-only-said",
         "law 19, rule stopped",
-        CHANNEL,
+        STOP,
         "        s.do(CallKernel(Call.STOP, fs))\n",
         "        pass\n",
     ),
@@ -301,7 +301,7 @@ OF_DLM = (
     Mutation(
         "what-was-found-is-stated-stopped",
         "law 19, rule found",
-        CHANNEL,
+        STOP,
         "local.running or (state.settings.dlm and local.found)",
         "local.running",
     ),

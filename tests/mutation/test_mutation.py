@@ -62,7 +62,7 @@ def test_an_outcome_reads_as_what_it_is() -> None:
 
 
 def test_what_comes_to_no_end_and_what_does_not_run_are_undecided() -> None:
-    settings = "ocfs2_controld/core/state.py"
+    settings = "ocfs2_controld/core/settings.py"
     edit = Mutation("an edit", "nothing", settings, "", "")
     with tree() as copy:
         old = (copy / settings).read_text().splitlines()[0]  # of the docstring, which may be longer

@@ -14,7 +14,8 @@ from libo2cb.sandbox.engine.model import Key, Queued, Stream
 from libo2cb.sandbox.engine.model import State as Power
 from o2cb_controld import events as o2ev
 from ocfs2_controld.core import events as ocev
-from ocfs2_controld.core.state import FencePhase, Local, Usage
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.state import State as OcState
 from protocol.frozen import FrozenMap
 from protocol.group import Phase

@@ -11,9 +11,9 @@ from o2cb_controld.changes import NODE
 from o2cb_controld.lock_requests import REQUEST
 from o2cb_controld.shutdown import ENDING
 from ocfs2_controld.core.table import PHASES
+from ocfs2_controld.drivers.links.mounts import USAGE
 from ocfs2_controld.fence.coordinator import FENCING
 from ocfs2_controld.mount.clients import SESSIONS
-from ocfs2_controld.mount.requests import USAGE
 from protocol.group import Phase
 from tests.cluster.judged import Tally
 

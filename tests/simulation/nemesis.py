@@ -11,7 +11,8 @@ from collections.abc import Iterable
 
 from libo2cb.sandbox.engine.model import State
 from o2cb_controld import controller as o2mind
-from ocfs2_controld.core.state import FencingKind, Usage
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.settings import FencingKind
 from protocol.handshake import Version
 from tests.cluster.judged import FILESYSTEMS, O2CB, OCFS2, Broken, Judged, Tally
 from tests.cluster.world import Choice, uuid

@@ -13,7 +13,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
+from libo2cb.moved import Moved
 from protocol import group
+from protocol.group import codec
 
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
@@ -52,6 +54,7 @@ def load(tree: Path) -> Mapping[str, ModuleType]:
     for name in today:
         del sys.modules[name]
     sys.path.insert(0, str(tree))
+    sys.meta_path.remove(Moved)  # in the old tree the old names are real modules
     try:
         names = ("ocfs2_controld.change", "ocfs2_controld.table")
         names += ("protocol.group", "protocol.handshake", "protocol.identity")
@@ -90,7 +93,7 @@ class Compared:
         return found.words[0]
 
     def _same(self, new: Any, old: Any) -> None:
-        assert group._packed(new) == self.old["protocol.group"]._packed(old)
+        assert codec._packed(new) == self.old["protocol.group"]._packed(old)
         self.tables[id(new)] = new, old
 
     def reconcile(self, view: group.View, statements: Any, *, dlm: bool) -> Any:

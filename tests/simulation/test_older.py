@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from ocfs2_controld.group import channel
+from ocfs2_controld.group import delivery, views
 from protocol.handshake import Version
 from tests.simulation.dlm import DlmRun
 from tests.simulation.nemesis import Run
@@ -17,9 +17,9 @@ def beside(minor: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Compa
         unpack(tmp_path, RELEASES[minor])
     except NoHistory as why:
         pytest.skip(f"the old version is in the repository's history, which is not here: {why}")
-    both = Compared(load(tmp_path), (channel.reconcile, channel.apply), {})
-    monkeypatch.setattr(channel, "reconcile", both.reconcile)
-    monkeypatch.setattr(channel, "apply", both.apply)
+    both = Compared(load(tmp_path), (views.reconcile, delivery.apply), {})
+    monkeypatch.setattr(views, "reconcile", both.reconcile)
+    monkeypatch.setattr(delivery, "apply", both.apply)
     return both
 
 

@@ -7,7 +7,7 @@ from typing import Final
 from libo2cb.engine.port import ConfiguredNode
 from o2cb_controld.events import Signal
 from ocfs2_controld.core.events import ClientOpened, ClientSaid, Peer, SignalCame
-from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.core.settings import FencingKind
 from protocol.client import Fenced
 from protocol.handshake import Version
 from tests.cluster.world import O2CB, OCFS2, Choice, Client

@@ -3,7 +3,7 @@
 from libo2cb.engine.port import ChannelDown
 from libo2cb.events import Log
 from libo2cb.status.setup import PLAIN, Setup
-from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.dlm.world import DlmWorld
 from tests.cluster.machines import SimNode
 from tests.cluster.world import World

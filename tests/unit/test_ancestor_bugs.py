@@ -29,7 +29,7 @@ from o2cb_controld import events as o2told
 from o2cb_controld.state import State as O2State
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.state import Usage
+from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.runtime.client_server import ClientEvent, Clients
 from ocfs2_controld.runtime.queries import Questions
 from protocol.client import ListClusters, Mount, Status, encode, parse, status

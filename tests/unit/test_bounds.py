@@ -38,7 +38,7 @@ from ocfs2_controld.runtime.transport import ChannelSaid, Voice
 from protocol import client, ordering
 from protocol import group as words
 from protocol.frozen import FrozenMap
-from protocol.group import Assembler, BadEnvelope, Claim, Envelope, Goodbye, Inside, Statement, View, ViewMember
+from protocol.group import Assembler, BadEnvelope, Claim, Envelope, Goodbye, Inside, Statement, View, ViewMember, codec
 from protocol.identity import Life, NodeIdentity, Ring
 from tests.cluster.desk import Desk, F
 from tests.cluster.world import uuid
@@ -66,9 +66,9 @@ def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
 @pytest.mark.parametrize(
     ("page", "words", "constant"),
     [
-        ("docs/operations.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MOST_FILESYSTEMS"),
+        ("docs/operations.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MAX_FILESYSTEMS"),
         ("docs/operations.md", "a cluster {},", "ocfs2_controld.core.table.MOST_GROUPS"),
-        ("docs/operations.md", "have {} references", "ocfs2_controld.mount.requests.MOST_SERVICES"),
+        ("docs/operations.md", "have {} references", "ocfs2_controld.mount.requests.MAX_SERVICES"),
         ("docs/fencing.md", "last {} bytes of output", "ocfs2_controld.fence.methods.command.KEPT_BYTES"),
         ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MOST_NODES"),
         ("docs/operations.md", "does not answer in {} s", "protocol.grow.SECONDS"),
@@ -84,7 +84,7 @@ def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, 
 
 
 def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.mount.limits.MOST_FILESYSTEMS", 2)
+    monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_FILESYSTEMS", 2)
     desk = Desk()
     desk.used("ocfs2")
     assert desk.call().mount(fs="G") == []
@@ -111,7 +111,7 @@ def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.Mon
 
 
 def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.mount.limits.MOST_SERVICES", 2)
+    monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_SERVICES", 2)
     desk = Desk()
     desk.used("ocfs2", "by hand")
     (code, text) = desk.call().mount("by another hand")[0]
@@ -266,14 +266,14 @@ def _reread(statement: Statement) -> Envelope | None:
 
 def test_a_statement_with_too_many_groups_claims_or_lives_expels_its_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     most = _statement(3)
-    monkeypatch.setattr(words, "MOST_GROUPS", 3)
+    monkeypatch.setattr(codec, "MOST_GROUPS", 3)
     assert _reread(most) == Envelope(None, (most,))
     with pytest.raises(BadEnvelope, match="4 groups are more than 3"):
         _reread(_statement(4))
     bare = _statement(4)
     with pytest.raises(BadEnvelope, match="4 claims are more than 3"):
         _reread(Statement(**{**{f: getattr(bare, f) for f in bare.__slots__}, "table": None}))
-    monkeypatch.setattr(words, "MOST_LIVES", 2)
+    monkeypatch.setattr(codec, "MOST_LIVES", 2)
     with pytest.raises(BadEnvelope, match="3 nodes are more than 2"):
         _reread(Statement(**{**{f: getattr(most, f) for f in most.__slots__}, "configured": (1, 2, 3)}))
 

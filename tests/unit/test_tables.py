@@ -23,21 +23,12 @@ from o2cb_controld import state as o2
 from o2cb_controld.topology import Nothing
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core import table as phases
-from ocfs2_controld.core.state import (
-    Channel,
-    Engine,
-    Fence,
-    FencePhase,
-    FencingKind,
-    Local,
-    Role,
-    Service,
-    Session,
-    Settings,
-    State,
-    Step,
-    Usage,
-)
+from ocfs2_controld.core.cluster import Channel, Engine, Fence, FencePhase
+from ocfs2_controld.core.filesystem import Local, Role, Service, Session, Usage
+from ocfs2_controld.core.settings import FencingKind, Settings
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.drivers.links import mounts
 from ocfs2_controld.drivers.links.holders import kind_of
 from ocfs2_controld.fence import coordinator
 from ocfs2_controld.group import reconcile as change
@@ -112,7 +103,7 @@ def fence_after(arguments, _):
 
 WHERE: dict[str, tuple[object, Table[Any, Any, Any], After]] = {
     "PHASES": (phases, phases.PHASES, lambda _, group: group.phase),
-    "USAGE": (requests, requests.USAGE, lambda of, _: of[0].state.local(of[1]).usage),
+    "USAGE": (mounts, mounts.USAGE, lambda of, _: of[0].state.local(of[1]).usage),
     "SESSIONS": (clients, clients.SESSIONS, session_after),
     "FENCING": (coordinator, coordinator.FENCING, fence_after),
     "NODE": (changes, changes.NODE, lambda of, _: of[0].state.phase(of[1])),
@@ -207,7 +198,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
 
     monkeypatch.setattr(phases, "_step", spied_step)
     monkeypatch.setattr(change, "_reconcile_group", spied_reconcile)
-    monkeypatch.setattr(requests, "answer_mount", spied_answer)
+    monkeypatch.setattr(mounts, "answer_mount", spied_answer)
     return found
 
 
@@ -238,10 +229,10 @@ def test_every_pair_is_decided_and_every_arrow_drawn(chapter: tables.Chapter) ->
 
 
 def test_a_missing_pair_is_no_table() -> None:
-    moves = {(s, e): m for s, e, m in requests.USAGE}
-    del moves[Usage.IDLE, requests.Happening.MOUNT]
+    moves = {(s, e): m for s, e, m in mounts.USAGE}
+    del moves[Usage.IDLE, requests.MountEvent.MOUNT]
     with pytest.raises(ValueError, match=r"undecided pairs: \(IDLE, MOUNT\)"):
-        Table("broken", Usage, requests.Happening, moves)
+        Table("broken", Usage, requests.MountEvent, moves)
 
 
 # truth, in random single situations
@@ -376,12 +367,12 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
 
 def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(2)  # noqa: S311 (a seed is a situation)
-    others = {requests.Happening.MOUNT, requests.Happening.UNMOUNT}
+    others = {requests.MountEvent.MOUNT, requests.MountEvent.UNMOUNT}
     for state in Usage:
-        for happening in requests.Happening:
+        for happening in requests.MountEvent:
             for _ in range(ROUNDS):
                 local = a_local(r, state)
-                if happening is requests.Happening.ADOPTED:
+                if happening is requests.MountEvent.ADOPTED:
                     local = replace(local, region=True, connection=None, waiting=None, services=FrozenMap())
                 details = requests.Details(
                     connection=2 if happening in others else 1,
@@ -391,7 +382,7 @@ def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: 
                     device=r.choice(("", "dev", "other")),
                     path="/dev/y",
                 )
-                requests.happen(Step(a_state(r, local), 10.0), happening, F, details)
+                mounts.dispatch(Step(a_state(r, local), 10.0), happening, F, details)
     assert not spies["USAGE"].unseen
 
 
@@ -543,8 +534,8 @@ def test_whole_lives_of_clusters_follow_the_tables_and_the_further_arrows(
 
 def test_a_cell_that_lies_is_found() -> None:
     spy = Spy("USAGE")
-    pair = Usage.IDLE, requests.Happening.MOUNT
+    pair = Usage.IDLE, requests.MountEvent.MOUNT
     with pytest.raises(AssertionError, match="IDLE MOUNT leads to TOLD"):
-        spy.judge(pair, requests.USAGE[pair], Usage.TOLD)
+        spy.judge(pair, mounts.USAGE[pair], Usage.TOLD)
     with pytest.raises(AssertionError, match="no state after MOUNT"):
-        spy.judge(pair, requests.USAGE[pair], None)
+        spy.judge(pair, mounts.USAGE[pair], None)

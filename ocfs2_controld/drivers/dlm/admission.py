@@ -7,31 +7,32 @@ UNMOUNT change nothing, and neither does a client's death.
 from errno import EBUSY, EINVAL, ETIMEDOUT
 
 from libo2cb.events import Event, log
-from ocfs2_controld.core.state import Role, Step, Usage
+from ocfs2_controld.core.filesystem import Role, Usage
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm.state import Mounter
 from ocfs2_controld.mount.requests import (
     ALREADY,
     Details,
-    Happening,
+    MountEvent,
     answer_mount,
     answer_unmount,
-    let_wait,
+    defer_answer,
     with_warning,
 )
 from ocfs2_controld.status.reasons import admission_wait, wrong_cluster
 from protocol.group import Join, Withdraw
 
 
-def happen(s: Step, happening: Happening, fs: str, d: Details) -> None:
+def happen(s: Step, happening: MountEvent, fs: str, d: Details) -> None:
     """What a client says or does."""
     state = s.state
-    if happening is Happening.MOUNT:
-        let_wait(s, fs, d)
+    if happening is MountEvent.MOUNT:
+        defer_answer(s, fs, d)
         mounter = Mounter(d.cluster, d.label, s.now + state.settings.mount_seconds)
         state.mounters = state.mounters.put(d.connection, mounter)
-    elif happening is Happening.UNMOUNT:
+    elif happening is MountEvent.UNMOUNT:
         answer_unmount(s, fs, d, 0, "OK")
-    elif happening is Happening.CLIENT_GONE and d.connection in state.mounters:
+    elif happening is MountEvent.CLIENT_GONE and d.connection in state.mounters:
         s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
         state.mounters = state.mounters.without(d.connection)
 

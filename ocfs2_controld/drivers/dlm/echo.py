@@ -9,7 +9,9 @@ passes over both. Members need not answer: the joiner's kernel waits for each of
 
 from typing import Final
 
-from ocfs2_controld.core.state import State, Step, Usage
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm.state import Echo
 from ocfs2_controld.group.reconcile import in_doubt
 from protocol.frozen import replace

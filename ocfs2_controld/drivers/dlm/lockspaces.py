@@ -18,13 +18,16 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone
-from ocfs2_controld.core.state import FencingKind, State, Step, Usage
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import echo, recovery
 from ocfs2_controld.drivers.dlm.state import NEW, RefusedJoin, SinceStart, WaitingJoin
 from ocfs2_controld.group import kernel_calls
-from ocfs2_controld.group.channel import halt
+from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import no_room
-from ocfs2_controld.mount.requests import become
+from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status import remedies
 from ocfs2_controld.status.reasons import fence_wait, unfenced, why_mount_waits
 from protocol.framing import BadMessage
@@ -70,7 +73,7 @@ def settle_join(s: Step) -> None:
     if hopeless := _hopeless(state, join, s.now):
         refuse(s, join.fs, *hopeless)
     elif state.local(join.fs).usage is Usage.IDLE and state.barred is None:
-        become(s, join.fs, Usage.JOINING)
+        set_usage(s, join.fs, Usage.JOINING)
 
 
 def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
@@ -99,7 +102,7 @@ def refuse(s: Step, fs: str, errno: int, why: str) -> None:
         return
     refused = RefusedJoin(fs, errno, why, remedies.for_group(state, fs, s.now), s.now)
     if state.local(fs).usage is Usage.JOINING:
-        become(s, fs, Usage.IDLE)
+        set_usage(s, fs, Usage.IDLE)
         kernel_calls.take_down(s, fs)
     _answer(s, fs, Waits.JOIN, errno, f"{why}; do: {refused.do}" if refused.do else why)
     state.refused_joins = (*state.refused_joins, refused)[-MOST_REFUSED:]
@@ -135,7 +138,7 @@ def kernel_done(s: Step, event: KernelDone) -> None:
     if event.call is Call.START and event.errno in (0, EBUSY, EIO):
         _started(s, fs)
         if event.errno:  # nobody knows whether it runs
-            halt(s, fs, event.why)
+            stop_group(s, fs, event.why)
     elif event.errno and s.state.local(fs).usage is Usage.JOINING:
         refuse(s, fs, event.errno, event.why)  # the members are stopped for it, and must not wait for more tries
     elif event.call is Call.START and event.errno == ENOENT:
@@ -150,14 +153,14 @@ def _started(s: Step, fs: str) -> None:
     kernel_calls.run(s, fs, s.state.group(fs))
     s.local(fs).space = NEW
     if s.state.local(fs).usage is Usage.JOINING:
-        become(s, fs, Usage.USED)
+        set_usage(s, fs, Usage.USED)
         _answer(s, fs, Waits.JOIN)
 
 
 def leave(s: Step, fs: str) -> None:
     """Its programs have given back all locks. To stop alone is harmless, so this needs no quorum and no engine."""
-    halt(s, fs, "this node leaves")
-    become(s, fs, Usage.LEAVING).space = NEW
+    stop_group(s, fs, "this node leaves")
+    set_usage(s, fs, Usage.LEAVING).space = NEW
     kernel_calls.take_down(s, fs)
 
 
@@ -181,7 +184,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     if space.waits is Waits.JOIN and not space.links:
         asked(s, fs, Waits.JOIN)
         return
-    local = become(s, fs, Usage.USED)
+    local = set_usage(s, fs, Usage.USED)
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
     local.found = space.running in (Running.STARTING, Running.RUNNING)
     local.space, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now

@@ -13,7 +13,9 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
 from ocfs2_controld.core.actions import SayOrdering
 from ocfs2_controld.core.events import Call
-from ocfs2_controld.core.state import State, Step, Usage
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm.state import NEW
 from ocfs2_controld.group import node_locks
 from ocfs2_controld.group.kernel_calls import ask_kernel

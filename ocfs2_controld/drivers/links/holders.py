@@ -9,7 +9,7 @@ of a name that is not known ends one of them.
 from collections.abc import Iterable
 
 from ocfs2_controld.core.events import Tool
-from ocfs2_controld.core.state import Service, ServiceKind
+from ocfs2_controld.core.filesystem import Service, ServiceKind
 from protocol.client import MOUNT_SERVICE
 from protocol.frozen import FrozenMap
 

@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from errno import ENOENT
 
-from ocfs2_controld.core.state import State, Usage
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.state import State
 from protocol import dlm_tool as wire
 from protocol.dlm_tool import ChangeCounts, LockspaceFlag, NodeSet, ToolCommand, ToolRequest, WaitCondition
 from protocol.group import Group, Phase

@@ -3,7 +3,8 @@
 from collections import defaultdict
 from dataclasses import dataclass
 
-from ocfs2_controld.core.state import FencePhase, State
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from protocol import dlm_tool as wire
 from protocol.dlm_tool import StatusKind

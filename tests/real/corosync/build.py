@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from protocol import group, handshake
+from protocol.group import codec
 from protocol.handshake import Handshake, Mode, Subsystem, Version
 
 _CONSTANTS: Final = vars(handshake)
@@ -23,7 +24,7 @@ def _minor() -> None:
     now = handshake.PROTOCOL_VERSION
     _CONSTANTS["PROTOCOL_VERSION"] = Version(now.major, now.minor + 1)
     _CONSTANTS["GROUP_VERSION"] = Version(group.MAJOR, group.MINOR + 1)
-    vars(group)["MINOR"] = group.MINOR + 1
+    vars(group)["MINOR"] = vars(codec)["MINOR"] = group.MINOR + 1
 
 
 def _major() -> None:
@@ -32,7 +33,7 @@ def _major() -> None:
 
 def _words() -> None:
     _major()
-    vars(group)["MAJOR"] = group.MAJOR + 1
+    vars(group)["MAJOR"] = vars(codec)["MAJOR"] = group.MAJOR + 1
 
 
 def _block() -> None:

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.moved import MOVED
+from libo2cb.moved import MOVED, RENAMED
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.step import Step
 
 IMPORTABLE = Path(__file__).parents[2] / "data" / "importable.txt"
-"""A line for each module of version 0.1.0: its name, then what it has."""
+"""A line for each module of a release: its name, then the public names that are promised."""
 
 FRESH = """
 import importlib, sys, warnings
@@ -60,3 +62,25 @@ def test_an_old_name_runs_as_a_program(module, words):
     done = subprocess.run((sys.executable, "-m", module, "--help"), capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert words in done.stdout
+
+
+def test_a_module_that_was_split_has_the_contents_of_its_parts():
+    old = importlib.import_module("ocfs2_controld.state")
+    assert (old.Settings, old.Step) == (Settings, Step)
+
+
+def test_an_old_public_name_is_the_new_object(tmp_path, monkeypatch):
+    (tmp_path / "renamed_sample.py").write_text("MAX_SIZE = object()")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setitem(RENAMED, "renamed_sample", {"MOST_SIZE": "MAX_SIZE", "Place": "pathlib:Path"})
+    module = importlib.import_module("renamed_sample")
+    del sys.modules["renamed_sample"]
+    assert module.MOST_SIZE is module.MAX_SIZE
+    assert module.Place is Path
+    assert not hasattr(module, "never_there")
+
+
+def test_every_renamed_name_resolves():
+    for module, names in RENAMED.items():
+        for old in names:
+            assert hasattr(importlib.import_module(module), old), (module, old)

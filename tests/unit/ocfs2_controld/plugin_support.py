@@ -3,8 +3,11 @@
 from libo2cb.config import parse
 from libo2cb.daemon.logs import Logger, Origin
 from libo2cb.engine.port import ChannelMember, ConfiguredNode
+from ocfs2_controld.core.cluster import Channel, Engine
+from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.core.plugin import PluginSpec
-from ocfs2_controld.core.state import Channel, Engine, Local, Settings, State
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.state import State
 from ocfs2_controld.runtime.plugin_host import PluginHost, PluginSlot
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable, ViewMember

@@ -2,9 +2,11 @@
 
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members
 from ocfs2_controld import controller
-from ocfs2_controld.controller import has_left
+from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import FenceDone, KernelFound, MountsRead, Proof
-from ocfs2_controld.core.state import Fence, FencePhase, Settings, State
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.state import State
+from ocfs2_controld.group.membership import has_left
 from protocol.frozen import FrozenMap
 from protocol.identity import Life, NodeIdentity, Ring
 from tests.unit.ocfs2_controld.status.test_report import cluster, report

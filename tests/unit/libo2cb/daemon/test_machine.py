@@ -7,7 +7,7 @@ import pytest
 from libo2cb.daemon.machine import Step
 from o2cb_controld import controller as nodes
 from ocfs2_controld import controller as groups
-from ocfs2_controld.core.state import Local
+from ocfs2_controld.core.filesystem import Local
 from protocol.frozen import FrozenMap
 from tests.simulation.nemesis import Broken, Run
 

@@ -12,7 +12,7 @@ from libo2cb.status.process import DaemonRun
 from o2cb_controld.controller import step
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts, build
-from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.desk import Desk
 from tests.unit import samples
 

@@ -5,7 +5,9 @@ from hypothesis import strategies as st
 
 from libo2cb.engine.port import ConfiguredNode
 from ocfs2_controld.core import votes
-from ocfs2_controld.core.state import Engine, Eviction, Settings, State
+from ocfs2_controld.core.cluster import Engine, Eviction
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.state import State
 from protocol.frozen import FrozenMap
 
 NOW = 100.0

@@ -20,8 +20,12 @@ from libo2cb.events import Log
 from ocfs2_controld import controller
 from ocfs2_controld.controller import begin, step
 from ocfs2_controld.core import actions as do
+from ocfs2_controld.core.cluster import Present
 from ocfs2_controld.core.events import Call, Event, Garbled, Heard, KernelFound, MountsRead, OrderingUp
-from ocfs2_controld.core.state import Local, Present, Settings, State, Step, Usage
+from ocfs2_controld.core.filesystem import Local, Usage
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import apply
 from ocfs2_controld.group import phases
 from protocol.frozen import EMPTY, FrozenMap

@@ -5,7 +5,11 @@ from errno import EINVAL
 import pytest
 
 from ocfs2_controld.core import actions as do
-from ocfs2_controld.core.state import Local, Locks, Settings, State, Step
+from ocfs2_controld.core.cluster import Locks
+from ocfs2_controld.core.filesystem import Local
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
 from ocfs2_controld.group import node_locks
 from protocol import ordering
 from protocol.frozen import FrozenMap

@@ -6,7 +6,7 @@ import pytest
 
 from libo2cb.engine.port import Members
 from libo2cb.events import Event, Log
-from ocfs2_controld.group import channel
+from ocfs2_controld.group import views
 from ocfs2_controld.group.reconcile import Outcome
 from protocol.frozen import replace
 from protocol.group import Statement, View
@@ -87,14 +87,14 @@ def test_who_is_back_when_another_dies_owes_a_stop(world: Judged, monkeypatch: p
     world.power_off(3)
     world.settle()
     owing: list[set[int]] = []
-    real = channel.reconcile
+    real = views.reconcile
 
     def reconcile(view: View, statements: Sequence[Statement], **_) -> Outcome:
         outcome = real(view, statements)
         owing.append({x.node for x in outcome.table.groups[F].unstopped})
         return outcome
 
-    monkeypatch.setattr(channel, "reconcile", reconcile)
+    monkeypatch.setattr(views, "reconcile", reconcile)
     world.start_ocfs2(2)
     world.settle()
     assert {2} in owing

@@ -7,7 +7,7 @@ import pytest
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.state import Role, ServiceKind
+from ocfs2_controld.core.filesystem import Role, ServiceKind
 from ocfs2_controld.drivers.links.holders import kind_of
 from tests.cluster.desk import Caller, Desk
 

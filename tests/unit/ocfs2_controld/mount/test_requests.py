@@ -10,7 +10,7 @@ import pytest
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.state import Usage
+from ocfs2_controld.core.filesystem import Usage
 from protocol.client import (
     MountResult,
 )

@@ -9,7 +9,8 @@ from libo2cb.engine.port import ShutdownAsked
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.state import FencingKind, Role, Usage
+from ocfs2_controld.core.filesystem import Role, Usage
+from ocfs2_controld.core.settings import FencingKind
 from protocol.client import (
     ClientMessage,
     Fenced,

@@ -6,7 +6,7 @@ from libo2cb.engine.port import ChannelRing
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import _daemon, status
 from libo2cb.status.verdict import START_ENGINE, Verdict, findings
-from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.status import reasons, remedies
 from protocol.identity import Life
 from tests.cluster.world import World, uuid

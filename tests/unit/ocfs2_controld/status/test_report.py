@@ -12,7 +12,7 @@ from libo2cb.status.schema import Group, Ocfs2Report, dump, parse
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import Verdict, findings
 from ocfs2_controld.core.events import Barred
-from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.runtime.queries import Sightings
 from ocfs2_controld.status.report import Facts, build, life_text
 from protocol.identity import Life

@@ -3,7 +3,7 @@
 from errno import EAGAIN, EBUSY, ENOTCONN, ETIMEDOUT
 
 from ocfs2_controld.core.events import Acknowledged, Barred
-from ocfs2_controld.core.state import FencingKind
+from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.status.waits import waits
 from tests.cluster.dlm.judged import DlmJudged
 

@@ -20,7 +20,7 @@ from libo2cb.sandbox.kernel.home import boot, clear
 from libo2cb.sandbox.kernel.refs import FILE, LOCK, SandboxRefs
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.state import ServiceKind, Usage
+from ocfs2_controld.core.filesystem import ServiceKind, Usage
 from ocfs2_controld.drivers.links import holders
 from ocfs2_controld.drivers.links.process_watch import tools_at_work
 from protocol.frozen import EMPTY

@@ -11,7 +11,10 @@ import pytest
 from libo2cb.events import Event
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.status.schema import Ocfs2Report
-from ocfs2_controld.core.state import Engine, Local, Settings, State
+from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.core.filesystem import Local
+from ocfs2_controld.core.settings import Settings
+from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.plocks import journal, plugin
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol.frozen import FrozenMap

@@ -1,35 +1,35 @@
-"""What the ocfs2_controlds say to each other across nodes, and the table of mount groups that they replicate.
-
-One ordered channel carries all groups. An envelope on it is
-
-    magic "o2gm" | u8 major | u8 minor | u16 piece | u16 pieces | u32 serial | body
-
-little endian, 64 KiB at most; the bodies of all pieces of one serial, joined, are one JSON document
-
-    {"change": name or null, "words": [{"word": ..., ...}, ...]}
-
-A *statement* and an *expel* name the view that they answer; every other word is said in a change and counts only there.
-A statement's table of groups is a JSON document of its own, as a string. An unknown word is never skipped, or the
-tables would diverge: it is a BadEnvelope, for which its sender is expelled.
-
-Version 1.1 has the words of 1.0, and one more rule: a daemon that is away does not stop its groups. It holds in
-changes all of whose members speak 1.1. What it needs stands in two fields of a group, `absent` and `unstopped`, which
-are left out when empty, and which 1.0 does not read. The other fields are always such that 1.0 makes of them the table
-that is right by its own rules.
-
-Version 1.2 has the same words and fields. It differs in what a change makes of a node that was taken for unseen, and
-turns out to be a member (ocfs2_controld/group/reconcile.py).
-"""
+"""Encodes and decodes the messages of the group protocol."""
 
 import json
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
-from enum import StrEnum
 from functools import lru_cache
 from typing import Any, TypeAlias
 
-from protocol.frozen import EMPTY, FrozenMap, frozen
+from protocol.frozen import FrozenMap
+from protocol.group.messages import (
+    Claim,
+    Envelope,
+    Expel,
+    FenceBegun,
+    Fenced,
+    FenceFailed,
+    Goodbye,
+    HaveLock,
+    Identify,
+    Inside,
+    Join,
+    Leave,
+    Lost,
+    Refuse,
+    Started,
+    Statement,
+    Stopped,
+    View,
+    Withdraw,
+    Word,
+)
+from protocol.group.table import Group, GroupTable, Phase, StartName, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring, life
 
 MAJOR, MINOR = 1, 2
@@ -49,319 +49,7 @@ class BadEnvelope(ValueError):
     """Bytes on the channel that are no envelope of this protocol. Says what is wrong with them."""
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class StartName:
-    """The name of a START: the ring of its change, and a count within the ring. Newer ones compare greater."""
-
-    ring: Ring
-    count: int
-
-    def following(self, ring: Ring) -> "StartName":
-        """The name of the next START, made in this ring."""
-        return StartName(ring, self.count + 1 if self.ring == ring else 1)
-
-    def __str__(self) -> str:
-        return f"{self.ring}#{self.count}"
-
-
-NO_START = StartName(Ring(0, 0), 0)
-"""Before the first START."""
-
-
-class Phase(StrEnum):
-    """Where a group stands in its present change."""
-
-    RUN = "run"  # nothing goes on
-    LOCK = "lock"  # each member obtains the joiner's lock, the joiner those of all
-    STOP = "stop"  # each member stops, for a join or for a leaver's links
-    START = "start"  # each member starts with the new set of members
-    RECOVER = "recover"  # lives were lost, or daemons away in the midst of a change: START waits for its conditions
-
-
-@frozen
-class Group:
-    """One mount group, as every daemon has it.
-
-    Attributes:
-        members: lives that have the filesystem, sorted.
-        lost: lives that were members and are gone without a leave; unknown lives of nodes never seen, too.
-        away: members whose daemon is away while their node is not.
-        phase: where the present change stands.
-        joiner: who is being let in. From the moment all have stopped for it, it is in `members` too.
-        answers: who has answered in this phase.
-        queue: who waits to join, first come first.
-        gone: links to a leaver still stand; a STOP and START of their own remove them.
-        start: name of the START that is due or was the last.
-        made: the newest START that somebody is known to have made.
-        unstopped: in RECOVER, members that ran when it began, and have not said since that they have stopped.
-    """
-
-    members: tuple[Life, ...] = ()
-    lost: tuple[Life, ...] = ()
-    away: tuple[Life, ...] = ()
-    phase: Phase = Phase.RUN
-    joiner: Life | None = None
-    answers: tuple[Life, ...] = ()
-    queue: tuple[Life, ...] = ()
-    gone: bool = False
-    start: StartName = NO_START
-    made: StartName = NO_START
-    unstopped: tuple[Life, ...] = ()
-
-    @property
-    def idle(self) -> bool:
-        """Whether the group can be forgotten."""
-        return not (self.members or self.lost or self.queue or self.joiner)
-
-
-@frozen
-class GroupTable:
-    """All groups, and what is known of nodes that are not here. A function of the channel's order alone.
-
-    Attributes:
-        groups: by UUID; groups that can be forgotten are left out.
-        fenced: lives known to be dead, as long as some group, or `unseen`, still asks.
-        unseen: unknown lives of configured nodes that may have been members of a group we do not know of.
-        newest: the newest START made in any group, also in those forgotten since.
-        named: the newest name given to a START; names are never given twice.
-        begun: lives whose fence is under way, and the daemon that began it, or NOBODY. Such a life does not go on.
-    """
-
-    groups: FrozenMap[str, Group] = EMPTY
-    fenced: tuple[Life, ...] = ()
-    unseen: tuple[Life, ...] = ()
-    newest: StartName = NO_START
-    named: StartName = NO_START
-    begun: "FrozenMap[Life, ViewMember]" = EMPTY
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class ViewMember:
-    """A member of a view: node number and pid, as the engine names it."""
-
-    node: int
-    pid: int
-
-
-NOBODY = ViewMember(0, 0)
-"""Who has begun a fence and is gone with it."""
-
-
-@frozen
-class View:
-    """The ring, and the channel's members that owe a statement, sorted."""
-
-    ring: Ring
-    members: tuple[ViewMember, ...]
-
-
-class Inside(StrEnum):
-    """What a node's own kernel and clients say of its part in a group."""
-
-    JOINING = "joining"  # the START of its join is under way; its MOUNT is not answered
-    MEMBER = "member"
-
-
-@frozen
-class Claim:
-    """What a member's own kernel shows of one group.
-
-    Attributes:
-        inside: its part in it.
-        running: false while its kernel is stopped.
-        started: the newest START that it has made.
-    """
-
-    inside: Inside
-    running: bool
-    started: StartName
-
-
-@frozen
-class Statement:
-    """What each member says in a collection, after its STOPs have returned from the kernel.
-
-    Attributes:
-        view: the view that it answers; for any other it does not count.
-        life: the sender's life.
-        incarnation: the sender's daemon, one run of it.
-        nonce: never said before; the change is named by a hash over the nonces.
-        identity: the node as its own engine has it. A lock for it is asked with this.
-        blocks: encoded handshake blocks.
-        configured: numbers of the nodes in its engine's configuration.
-        table: the sender's table, or None when its daemon has none yet.
-        claims: by UUID, for each group that its kernel shows.
-        away: nodes whose daemon it has seen go while the node did not.
-        doubt: since its last complete change it was in a ring without which the other nodes could have had a quorum:
-            what they did there it does not know.
-    """
-
-    view: View
-    life: Life
-    incarnation: str
-    nonce: str
-    identity: NodeIdentity
-    blocks: bytes
-    configured: tuple[int, ...]
-    table: GroupTable | None
-    claims: FrozenMap[str, Claim]
-    away: tuple[int, ...]
-    doubt: bool
-
-
-@frozen
-class Expel:
-    """A member of this view is expelled: it owes an answer, or says what cannot be understood. Acts at once."""
-
-    view: View
-    member: ViewMember
-    cause: str
-
-
-@frozen
-class Join:
-    """The sender wants to mount."""
-
-    fs: str
-
-
-@frozen
-class Withdraw:
-    """The sender no longer wants to mount; counts unless the join has finished before it in the order."""
-
-    fs: str
-
-
-@frozen
-class Leave:
-    """The sender leaves; done at its delivery."""
-
-    fs: str
-
-
-@frozen
-class HaveLock:
-    """The sender holds the locks that this join needs of it."""
-
-    fs: str
-    joiner: Life
-
-
-@frozen
-class Refuse:
-    """The sender cannot get a lock that this join needs: the join is undone.
-
-    Attributes:
-        errno: positive, for the client.
-        reason: one sentence that names the node.
-    """
-
-    fs: str
-    joiner: Life
-    errno: int
-    reason: str
-
-
-@frozen
-class Stopped:
-    """The sender's kernel is stopped. Said in a running group: "mine is, all must start again"."""
-
-    fs: str
-    start: StartName
-
-
-@frozen
-class Started:
-    """The sender has made this START."""
-
-    fs: str
-    start: StartName
-
-
-@frozen
-class Fenced:
-    """This life is dead.
-
-    Attributes:
-        how: what proves it.
-    """
-
-    life: Life
-    how: str
-
-
-@frozen
-class FenceBegun:
-    """The sender is about to have this life's node switched off; it does so once it has heard this itself.
-
-    Attributes:
-        by: the sender's daemon. When that is no more, another begins anew.
-    """
-
-    life: Life
-    by: ViewMember
-
-
-@frozen
-class FenceFailed:
-    """The sender's device could not: nothing is under way any more until somebody begins again."""
-
-    life: Life
-
-
-@frozen
-class Lost:
-    """This life, whose daemon was away, has left the engine or stayed silent for the grace time."""
-
-    life: Life
-    cause: str
-
-
-@frozen
-class Identify:
-    """The sender's configuration gives it another identity since its statement: locks for it are asked with this."""
-
-    identity: NodeIdentity
-
-
-@frozen
-class Goodbye:
-    """The sender is in no group and is about to go: a clean departure."""
-
-
-Word: TypeAlias = (
-    Statement
-    | Expel
-    | Join
-    | Withdraw
-    | Leave
-    | HaveLock
-    | Refuse
-    | Stopped
-    | Started
-    | Fenced
-    | FenceBegun
-    | FenceFailed
-    | Lost
-    | Identify
-    | Goodbye
-)
-GroupWord: TypeAlias = Join | Withdraw | Leave | HaveLock | Refuse | Stopped | Started
-"""A word that speaks of one group."""
-
 Json: TypeAlias = Any
-
-
-@frozen
-class Envelope:
-    """Words said together.
-
-    Attributes:
-        change: the change in which they were said; None for statements and expulsions, which name a view.
-    """
-
-    change: str | None
-    words: tuple[Word, ...]
 
 
 def _life(life: Life) -> Json:

@@ -1,0 +1,68 @@
+"""One step of the controller: a working copy of the state, and the actions and messages that result."""
+
+from libo2cb.daemon import machine
+from ocfs2_controld.core.actions import Action
+from ocfs2_controld.core.cluster import Fence, FencePhase
+from ocfs2_controld.core.events import Peer
+from ocfs2_controld.core.filesystem import IDLE, Local, Session
+from ocfs2_controld.core.state import State
+from protocol.group import Refuse, Word
+from protocol.identity import Life
+
+_NO_SESSION, _NO_FENCE = Session(Peer(0, 0, 0.0, "", trusted=False)), Fence(FencePhase.WAITING)
+
+
+class Step(machine.Step[State, Action]):
+    """A step of this mind.
+
+    Attributes:
+        words: what is to be said on the channel.
+        refusals: joins that a member has refused in this step.
+        dirty: filesystems to look at before the step ends.
+        needs_changed: other locks may be needed than before.
+    """
+
+    def __init__(self, state: State, now: float) -> None:
+        super().__init__(state, now)
+        self.words: list[Word] = []
+        self.refusals: list[Refuse] = []
+        self.dirty: set[str] = set()
+        self.needs_changed = False
+
+    def local(self, fs: str) -> Local:
+        """A filesystem of this node, to be changed: its group is looked at before the step ends."""
+        self.dirty.add(fs)
+        return self.quietly(fs)
+
+    def quietly(self, fs: str) -> Local:
+        """A filesystem of this node, to be changed in what concerns no group."""
+        self.state.locals, local = self.owned(self.state.locals, fs, IDLE)
+        return local
+
+    def session(self, connection: int) -> Session | None:
+        """A client's connection, to be changed; None when it is gone."""
+        if connection not in self.state.sessions:
+            return None
+        self.state.sessions, session = self.owned(self.state.sessions, connection, _NO_SESSION)
+        return session
+
+    def fence(self, life: Life) -> Fence:
+        """The fencing of a life, to be changed; one that waits where there was none."""
+        self.state.fences, fence = self.owned(self.state.fences, life, _NO_FENCE)
+        return fence
+
+    def say(self, word: Word) -> bool:
+        """Say a word in this change, unless it is on its way already."""
+        state = self.state
+        if word in state.said:
+            return False
+        if not state.said:
+            state.said_at = self.now
+        state.said |= {word}
+        self.words.append(word)
+        return True
+
+    def count(self, name: str) -> None:
+        """Count something for status."""
+        counts = self.state.counts
+        self.state.counts = counts.put(name, counts.get(name, 0) + 1)

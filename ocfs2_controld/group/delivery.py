@@ -1,0 +1,78 @@
+"""Messages that the CPG group delivers, in its total order.
+
+A message is tagged with the membership change in which it was sent. If it is delivered in another one everybody drops
+it, its sender too, which sends it again if it still needs to (rule `tag`).
+"""
+
+from libo2cb.events import Event, log
+from ocfs2_controld.core.cluster import Present
+from ocfs2_controld.core.events import Heard
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.table import TaggedWord, apply, bound
+from ocfs2_controld.drivers.dlm import echo
+from ocfs2_controld.group.eviction import handle_expel
+from ocfs2_controld.group.log import affected_groups, log_table_change
+from ocfs2_controld.group.views import handle_statement
+from protocol.frozen import replace
+from protocol.group import (
+    Expel,
+    Goodbye,
+    Identify,
+    Refuse,
+    Started,
+    Statement,
+    Stopped,
+    ViewMember,
+)
+
+
+def handle_message(s: Step, event: Heard) -> None:
+    """An envelope in the channel's order."""
+    if event.sender == s.state.member and _valid_sender(s.state, event.sender, event.envelope.change) is not None:
+        s.state.said, s.state.said_at = s.state.said.difference(event.envelope.words), s.now
+    for word in event.envelope.words:
+        match word:
+            case Statement():
+                handle_statement(s, event.sender, word)
+            case Expel():
+                handle_expel(s, event.sender, word)
+            case _:
+                _handle_tagged(s, event.sender, event.envelope.change, word)
+
+
+def _valid_sender(state: State, sender: ViewMember, change: str | None) -> Present | None:
+    """Who says this, if a word of this change counts now."""
+    if change is None or change != state.channel.change or state.table is None:
+        return None
+    present = state.present.get(sender.node)
+    return present if present is not None and present.member == sender else None
+
+
+def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: TaggedWord) -> None:
+    channel, table = s.state.channel, s.state.table
+    present = _valid_sender(s.state, sender, change)
+    if present is None or table is None:
+        s.do(log(Event.MESSAGE_DROPPED, "debug", change=str(change), peer=s.state.engine.name(sender.node)))
+        return
+    if isinstance(word, Identify) and word.identity.number == sender.node and not bound(table, present.life):
+        s.state.present = s.state.present.put(sender.node, replace(present, identity=word.identity))
+        s.dirty.update(s.state.locals)
+        if sender == s.state.member:
+            s.state.standing = word.identity
+    if isinstance(word, Goodbye):
+        s.state.clean |= {sender.node}
+    if channel.ring is None:
+        return
+    after = apply(table, channel.ring, present.life, word)
+    if after is table:
+        if s.state.settings.dlm and isinstance(word, Stopped | Started):
+            echo.heard(s, present.life, word)
+        fs = getattr(word, "fs", None)
+        s.dirty.update(() if fs is None else (fs,))
+        return
+    s.state.table = after
+    if isinstance(word, Refuse):
+        s.refusals.append(word)
+    log_table_change(s, table, after, word)
+    s.dirty.update(affected_groups(word, table) | affected_groups(word, after))

@@ -1,0 +1,90 @@
+"""Removing a daemon from the view (expulsion), and a node from corosync (eviction). Neither counts as fencing."""
+
+from libo2cb.events import Event, log
+from ocfs2_controld.core import votes
+from ocfs2_controld.core.actions import Evict
+from ocfs2_controld.core.cluster import Eviction
+from ocfs2_controld.core.events import Garbled
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
+from ocfs2_controld.group.views import EVICT_SECONDS, begin_exchange
+from protocol.frozen import replace
+from protocol.group import (
+    Expel,
+    ViewMember,
+)
+
+
+def handle_expel(s: Step, sender: ViewMember, word: Expel) -> None:
+    """An expulsion acts at once, like a membership event: it is for the member whose statement is missing."""
+    view = s.state.view
+    if view is None or word.view != view or word.member not in view.members or sender not in view.members:
+        return
+    if _established(s.state, word.member) and not _established(s.state, sender):
+        # B is of a broken build, and understands neither A nor C. Were a newcomer's word to count against those who
+        # have a table, B could have the whole cluster reset.
+        s.do(log(Event.MESSAGE_DROPPED, "warning", peer=s.state.engine.name(sender.node), change="expel"))
+        return
+    s.do(log(Event.EXPELLED, "error", peer=s.state.engine.name(word.member.node), cause=word.cause))
+    if word.member == s.state.member:
+        reset_node(s, f"expelled by {s.state.engine.name(sender.node)}: {word.cause}")
+        return
+    stop_groups_of(s, word.member.node, f"{s.state.engine.name(word.member.node)} was expelled: {word.cause}")
+    s.state.evictions = s.state.evictions.put(
+        word.member.node, Eviction(s.now + EVICT_SECONDS, word.cause, daemon=True)
+    )
+    channel = s.state.channel
+    ignoring = channel.ignoring if _established(s.state, sender) else channel.ignoring | {word.member}
+    s.state.channel = replace(channel, expelled=channel.expelled | {word.member}, ignoring=ignoring)
+    begin_exchange(s)
+
+
+def _established(state: State, member: ViewMember) -> bool:
+    """Whether a member was in the last complete change, or has stated a table in this view."""
+    present, said = state.present.get(member.node), state.channel.statements.get(member)
+    return (present is not None and present.member == member) or (said is not None and said.table is not None)
+
+
+def settle_evictions(s: Step) -> None:
+    """Have the engine evict who should have gone by itself. One node asks, with quorum; it counts as no fence.
+
+    A's daemon hangs. It was expelled, and B and C go on; but each new member of the channel would have to wait for A's
+    statement again. And A, should it be recovered by others and go on, is to hear nothing more of the cluster. Whose
+    vote is needed stays all the same (evictions.py).
+    """
+    state = s.state
+    if not state.evictions or not state.acts:
+        return
+    go, _ = votes.due(state, s.now)
+    for node in go:
+        out = state.evictions[node]
+        state.evictions = state.evictions.put(node, replace(out, due=s.now + state.settings.grace_seconds))
+        s.do(log(Event.NODE_PUT_OUT, "warning", peer=state.engine.name(node), cause=out.why), Evict(node, out.why))
+
+
+def handle_bad_message(s: Step, event: Garbled) -> None:
+    """What cannot be understood expels its sender: passed over, it would make the tables differ.
+
+    Whoever has no table yet is itself the one that does not fit. B is of the next major version, and comes to a cluster
+    of the old one: neither understands the other. If B expelled all others from its view, it would be alone with the
+    engine's quorum, and have them switched off before its first mount.
+    """
+    peer = s.state.engine.name(event.sender.node)
+    s.count("violations")
+    s.do(log(Event.VIOLATION, "error", peer=peer, cause=event.why))
+    view = s.state.view
+    if event.sender == s.state.member or event.sender not in s.state.channel.members:
+        return
+    if s.state.table is None:
+        why = f"this daemon cannot talk to the running cluster: what {peer} says cannot be understood: {event.why}"
+        exit_daemon(s, why)
+    elif view is not None and event.sender in view.members:
+        expel(s, event.sender, f"it says what cannot be understood: {event.why}")
+
+
+def expel(s: Step, member: ViewMember, cause: str) -> None:
+    """Multicast that a member is expelled from this view."""
+    view = s.state.view
+    if view is not None:
+        s.say(Expel(view, member, cause))

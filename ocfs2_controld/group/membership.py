@@ -1,0 +1,208 @@
+"""Events of the membership layer, and the nodes that count as lost because of them."""
+
+from collections.abc import Sequence
+from errno import EINVAL
+
+from libo2cb.engine.port import (
+    Configured,
+    ConfiguredNode,
+    EngineDown,
+    EngineUp,
+    Members,
+    ShutdownAsked,
+)
+from libo2cb.events import Event as Logged
+from libo2cb.events import log
+from libo2cb.kernel.limits import LAST_NODE
+from ocfs2_controld.core.actions import AnswerShutdown
+from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.group import eviction, stop
+from ocfs2_controld.mount.requests import Details, MountEvent
+from ocfs2_controld.status.reasons import wrong_cluster
+from protocol.frozen import FrozenMap, replace
+from protocol.group import Identify, Lost
+from protocol.identity import Life
+
+
+def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Members | ShutdownAsked) -> None:
+    """Apply an event of the membership layer."""
+    state, engine = s.state, s.state.engine
+    match event:
+        case EngineUp():
+            _engine_up(s, event)
+        case EngineDown():
+            state.engine = replace(
+                engine, up=False, why=event.reason, do="", quorate=False, ring=None, members=frozenset()
+            )
+            s.do(log(Logged.ENGINE_DOWN, "error", cause=event.reason))
+            # The channel is told of its own loss. A comes back so fast that its daemon is on the channel again before
+            # it hears that the membership service was away: what it heard there since is not to be forgotten.
+            stop.stop_all(s, f"the cluster engine is lost: {event.reason}")
+        case Configured():
+            former = _removed_nodes(engine, event.nodes)
+            state.engine = replace(
+                engine,
+                nodes=event.nodes,
+                former=former,
+                two_node=event.two_node,
+                notes=event.notes,
+                votes=event.votes,
+            )
+            s.do(log(Logged.CONFIGURED, nodes=[f"{n.number} {n.name} {n.address}" for n in event.nodes]))
+            s.dirty.update(s.state.locals)
+        case Members():
+            _members(s, event)
+        case ShutdownAsked():
+            s.do(log(Logged.SHUTDOWN_ASKED, question=event.question))
+            allow, why = (
+                not s.state.locals,
+                "no filesystem is mounted here" if not s.state.locals else why_in_use(s.state),
+            )
+            s.do(
+                AnswerShutdown(event.question, allow, why),
+                log(Logged.SHUTDOWN_ANSWERED, question=event.question, allow=allow, cause=why),
+            )
+
+
+def _engine_up(s: Step, event: EngineUp) -> None:
+    engine = s.state.engine
+    s.do(log(Logged.ENGINE_UP, cluster=event.cluster, local=event.local))
+    if s.state.settings.cluster not in ("", event.cluster):
+        expected = s.state.settings.cluster
+        why = f"it is of cluster {event.cluster}, and cluster.name in controld.toml is {expected}"
+        s.state.engine = replace(engine, up=False, why=why, do="correct one of them, and restart what has read it")
+        return
+    if s.state.locals and engine.cluster not in ("", event.cluster):
+        # What is mounted here is of the cluster that was: groups of two clusters must not meet in one table.
+        why = f"it came back as cluster {event.cluster}; this daemon serves {engine.cluster} until it is restarted"
+        s.state.engine = replace(engine, up=False, why=why, do=s.state.settings.setup.begin_anew)
+        return
+    s.state.engine = Engine(
+        up=True,
+        why="",
+        cluster=event.cluster,
+        local=event.local,
+        nodes=event.nodes,
+        former=_removed_nodes(engine, event.nodes),
+        two_node=event.two_node,
+        notes=event.notes,
+        votes=event.votes,
+    )
+    if s.state.member in s.state.channel.expelled:
+        # The word was heard before this daemon knew its own number, and so not taken to be about itself.
+        stop.reset_node(s, "it was expelled before it could answer")
+    for fs, local in s.state.locals.items():
+        if local.usage is Usage.JOINING and local.cluster not in ("", event.cluster):
+            text = wrong_cluster(local.cluster, event.cluster)
+            dispatch(s, MountEvent.REFUSED, fs, Details(code=EINVAL, text=text))
+
+
+def _removed_nodes(engine: Engine, nodes: Sequence[ConfiguredNode]) -> FrozenMap[int, ConfiguredNode]:
+    """Who has left the configuration once these are in it."""
+    stays = {n.number for n in nodes}
+    known = (*engine.former.values(), *engine.nodes)
+    return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= LAST_NODE})
+
+
+def _members(s: Step, event: Members) -> None:
+    """The membership: by its joined and left lists, since a fast restart changes no set."""
+    engine = s.state.engine
+    gone = sorted({*engine.gone_at, *event.left} - set(event.members))
+    since = (engine.quorate_since if engine.quorate_since is not None else s.now) if event.quorate else None
+    s.state.engine = replace(
+        engine,
+        ring=event.ring,
+        quorate=event.quorate,
+        members=frozenset(event.members),
+        # Without quorum it is rather this node that left: A is cut off alone, sees B and C "leave", and is back.
+        # B's daemon had died meanwhile; B itself was never away, and A must not call it lost.
+        left_at=engine.left_at.merge(dict.fromkeys(event.left if event.quorate else (), event.ring)),
+        appeared=engine.appeared.merge(dict.fromkeys(event.joined, s.now)),
+        gone_at=FrozenMap({n: engine.gone_at.get(n, s.now) for n in gone}),
+        quorate_since=since,
+    )
+    if s.state.evictions:
+        stay = set(event.members) - set(event.left)
+        s.state.evictions = FrozenMap({n: out for n, out in s.state.evictions.items() if n in stay})
+    s.do(
+        log(
+            Logged.MEMBERS,
+            ring=str(event.ring),
+            quorate=event.quorate,
+            members=list(event.members),
+            joined=list(event.joined),
+            left=list(event.left),
+        )
+    )
+    if not event.quorate:
+        stop.stop_all(s, "quorum is lost")
+    s.dirty.update(s.state.locals)
+
+
+def why_in_use(state: State) -> str:
+    """Why the daemon and corosync must keep running, for the operator."""
+    names = [local.label or fs for fs, local in sorted(state.locals.items())]
+    return f"mount groups are live on this node: {', '.join(names)}; unmount first"
+
+
+def announce_identity(s: Step) -> None:
+    """Tell the others when a reload of the configuration has given this node another identity."""
+    state = s.state
+    here, identity = state.present.get(state.engine.local), state.identity
+    if state.complete and here is not None and identity is not None and identity != here.identity:
+        s.say(Identify(identity))
+
+
+def has_left(state: State, life: Life) -> bool:
+    """Whether a node whose daemon is away has left the engine since it last spoke on the channel.
+
+    Judged by rings, since nothing orders the two services: B leaves and comes back, its new daemon speaks in ring 7 and
+    dies, and only now the quorum service tells that B left in ring 6. That is over: B is still here.
+    """
+    engine = state.engine
+    spoke = state.spoke.get(life.node)
+    if spoke is None or engine.ring is None:
+        return False
+    left = engine.left_at.get(life.node)
+    return (left is not None and left > spoke) or (life.node not in engine.members and engine.ring > spoke)
+
+
+def report_lost_nodes(s: Step) -> None:
+    """PROCDOWN followed by the node's leaving the engine loses the life; so does silence for the grace time (law 8)."""
+    state = s.state
+    if not state.complete or state.table is None:
+        return
+    if not state.away:  # since when each daemon is away that some group names
+        return
+    away = sorted({x for g in state.table.groups.values() for x in g.away})
+    lowest = state.actor == state.engine.local
+    for life in away:
+        since = state.away.get(life.node, s.now)
+        if has_left(state, life):
+            stop.stop_groups_of(s, life.node, f"{state.engine.name(life.node)}: it is gone")
+            s.say(Lost(life, "it has left the engine"))
+        elif lowest and s.now >= since + state.settings.grace_seconds:
+            s.say(Lost(life, f"its daemon was silent for {s.now - since:.0f} s"))
+
+
+def expel_silent_members(s: Step) -> None:
+    """A member whose statement is missing for the grace time is expelled; one of those who have stated says so.
+
+    If possible one that has a table. F runs on B and C; C's daemon hangs, and A's is started anew. Of A, which nobody
+    knows, B would not take it that C has to go (channel._expel). A would, and wait in vain for B in a view without C.
+    """
+    state = s.state
+    silent = s.now - state.channel.since
+    if silent < state.settings.grace_seconds or state.channel.change is not None or state.reset is not None:
+        return
+    view, statements = state.view, state.channel.statements
+    speaker = min(statements, key=lambda m: (statements[m].table is None, m), default=None)
+    if view is None or speaker != state.member:
+        return
+    for m in view.members:
+        if m not in statements:
+            eviction.expel(s, m, f"its ocfs2_controld has not answered for {silent:.0f} s")

@@ -1,0 +1,49 @@
+"""When the controller next needs a Tick."""
+
+from collections.abc import Iterator
+
+from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.group import views
+from ocfs2_controld.status.waits import waiting_since
+
+
+def next_wake(state: State, now: float) -> float | None:
+    """When the mind wants a Tick, if nothing else happens before; None for never."""
+    return min((at for at in _deadlines(state, now) if at > now), default=None)
+
+
+def _deadlines(state: State, now: float) -> Iterator[float]:
+    grace = state.settings.grace_seconds
+    yield from _filesystem_deadlines(state)
+    if state.view is not None and state.channel.change is None:
+        yield state.channel.since + grace
+    if state.join is not None:
+        yield state.join.deadline
+    yield from (mounter.deadline for mounter in state.mounters.values())
+    for fence in state.fences.values():
+        yield fence.due
+    for since in state.away.values():
+        yield since + grace
+    yield from (out.due for out in state.evictions.values())
+    if state.locals and state.service is False:
+        yield state.service_at
+    for since in waiting_since(state):
+        # Looked at again in the same rhythm, for the reason may have changed.
+        patience = state.settings.naming_seconds
+        yield since + patience * max(1, (now - since) // patience + 1)
+
+
+def _filesystem_deadlines(state: State) -> Iterator[float]:
+    # Asked after each step, and most have nothing due: no more than a test for each.
+    for local in state.locals.values():
+        if local.deadline is not None:
+            yield local.deadline
+        if local.check_at is not None:
+            yield local.check_at
+        if local.retry_at is not None:
+            yield local.retry_at
+        if local.owed_since is not None:
+            yield local.owed_since + state.settings.grace_seconds
+        if local.usage is Usage.RELEASING and state.table is None:
+            yield local.since + views.DEVICE_SECONDS

@@ -1,0 +1,100 @@
+"""What the ocfs2_controlds say to each other across nodes, and the table of mount groups that they replicate.
+
+One ordered channel carries all groups. An envelope on it is
+
+    magic "o2gm" | u8 major | u8 minor | u16 piece | u16 pieces | u32 serial | body
+
+little endian, 64 KiB at most; the bodies of all pieces of one serial, joined, are one JSON document
+
+    {"change": name or null, "words": [{"word": ..., ...}, ...]}
+
+A *statement* and an *expel* name the view that they answer; every other word is said in a change and counts only there.
+A statement's table of groups is a JSON document of its own, as a string. An unknown word is never skipped, or the
+tables would diverge: it is a BadEnvelope, for which its sender is expelled.
+
+Version 1.1 has the words of 1.0, and one more rule: a daemon that is away does not stop its groups. It holds in
+changes all of whose members speak 1.1. What it needs stands in two fields of a group, `absent` and `unstopped`, which
+are left out when empty, and which 1.0 does not read. The other fields are always such that 1.0 makes of them the table
+that is right by its own rules.
+
+Version 1.2 has the same words and fields. It differs in what a change makes of a node that was taken for unseen, and
+turns out to be a member (ocfs2_controld/group/reconcile.py).
+"""
+
+from protocol.group.codec import (
+    MAJOR,
+    MINOR,
+    MOST,
+    MOST_GROUPS,
+    MOST_LIVES,
+    PIECE,
+    Assembler,
+    BadEnvelope,
+    Json,
+    encode,
+)
+from protocol.group.messages import (
+    Claim,
+    Envelope,
+    Expel,
+    FenceBegun,
+    Fenced,
+    FenceFailed,
+    Goodbye,
+    GroupWord,
+    HaveLock,
+    Identify,
+    Inside,
+    Join,
+    Leave,
+    Lost,
+    Refuse,
+    Started,
+    Statement,
+    Stopped,
+    View,
+    Withdraw,
+    Word,
+)
+from protocol.group.table import NO_START, NOBODY, Group, GroupTable, Phase, StartName, ViewMember
+
+__all__ = [
+    "MAJOR",
+    "MINOR",
+    "MOST",
+    "MOST_GROUPS",
+    "MOST_LIVES",
+    "NOBODY",
+    "NO_START",
+    "PIECE",
+    "Assembler",
+    "BadEnvelope",
+    "Claim",
+    "Envelope",
+    "Expel",
+    "FenceBegun",
+    "FenceFailed",
+    "Fenced",
+    "Goodbye",
+    "Group",
+    "GroupTable",
+    "GroupWord",
+    "HaveLock",
+    "Identify",
+    "Inside",
+    "Join",
+    "Json",
+    "Leave",
+    "Lost",
+    "Phase",
+    "Refuse",
+    "StartName",
+    "Started",
+    "Statement",
+    "Stopped",
+    "View",
+    "ViewMember",
+    "Withdraw",
+    "Word",
+    "encode",
+]
