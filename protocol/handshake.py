@@ -108,7 +108,7 @@ PROGRAM: Final = magic_of(Mode.OPTIONAL, 1)
 
 LONGEST_PROGRAM: Final = 32
 PROTOCOL_VERSION: Final = Version(1, 0)
-GROUP_VERSION: Final = Version(1, 2)
+GROUP_VERSION: Final = Version(1, 3)
 _DLM_NEEDS: Final = Version(1, 1)
 """Of the group protocol: 1.0 has no word for a member that runs on while its daemon is away."""
 

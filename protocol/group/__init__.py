@@ -19,6 +19,9 @@ that is right by its own rules.
 
 Version 1.2 has the same words and fields. It differs in what a change makes of a node that was taken for unseen, and
 turns out to be a member (ocfs2_controld/group/reconcile.py).
+
+Version 1.3 is spoken in a change only if all of its members speak it. Older daemons ignore a field that they do not
+know, but expel the sender of an unknown message, so new messages are sent only in such a change.
 """
 
 from protocol.group.codec import (

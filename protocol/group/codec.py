@@ -32,7 +32,7 @@ from protocol.group.messages import (
 from protocol.group.table import Group, GroupTable, Phase, StartName, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring, life
 
-MAJOR, MINOR = 1, 2
+MAJOR, MINOR = 1, 3
 PIECE = 64 * 1024
 """Size of an envelope in bytes, at most."""
 MOST = 64 * 1024 * 1024

@@ -20,7 +20,7 @@ from protocol.group import codec
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
 """The commit. It speaks version 1.0."""
-RELEASES: Final = (USED, "0b6eca3")
+RELEASES: Final = (USED, "0b6eca3", "aa10482")
 """A commit for each older minor version."""
 _PACKAGES: Final = ("libo2cb", "protocol", "ocfs2_controld")
 

@@ -50,3 +50,11 @@ def test_beside_a_daemon_of_1_1_its_rules_hold(tmp_path: Path, monkeypatch: pyte
         for line in f"set version n2 1.1; {lines}".split(";"):
             story.command(line)
         assert not story.world.nodes[1].power
+
+
+def test_beside_a_daemon_of_1_2_its_rules_hold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    both = beside(2, tmp_path, monkeypatch)
+    for run in (*map(Run, range(3)), *map(DlmRun, range(5))):
+        run.world.versions = {1: Version(1, 2)}
+        run.go()
+    assert both.changes > 20

@@ -184,7 +184,7 @@ def raw(body: bytes) -> bytes:
         ({"words": []}, "'change' is missing"),
         ({"change": 7, "words": []}, "a text was expected, not 7"),
         ({"change": None, "words": {}}, "a list was expected"),
-        ({"change": None, "words": [{"word": "sing"}]}, "the word 'sing' is not of protocol 1.2"),
+        ({"change": None, "words": [{"word": "sing"}]}, "the word 'sing' is not of protocol 1.3"),
         ({"change": "c", "words": [{"word": "join"}]}, "'fs' is missing"),
         ({"change": "c", "words": [{"word": "join", "fs": 1}]}, "a text was expected"),
         ({"change": "c", "words": [{"word": "fenced", "life": [True, "b"], "how": ""}]}, "a number was expected"),
@@ -203,7 +203,7 @@ def test_any_body_is_a_document_or_an_error(body: bytes) -> None:
 
 
 def test_another_protocol_is_refused_by_name() -> None:
-    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is not ours, 1\.2"):
+    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is not ours, 1\.3"):
         Assembler().feed(struct.pack("<4sBBHHI", b"o2gm", 9, 0, 0, 1, 1) + b"{}")
     with pytest.raises(BadEnvelope, match="magic"):
         Assembler().feed(struct.pack("<4sBBHHI", b"http", 1, 0, 0, 1, 1) + b"{}")
