@@ -84,6 +84,8 @@ class Hardware:
         network: None for no network card.
         suite: the release of Debian whose kernel it boots, such as "trixie"; "" for this machine's.
         saved: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
+        devices: further arguments of QEMU.
+        environ: NAME=VALUE for QEMU, if those need modules that are not installed.
     """
 
     name: str
@@ -93,6 +95,8 @@ class Hardware:
     network: Network | None = None
     suite: str = ""
     saved: Path | None = None
+    devices: Sequence[str] = ()
+    environ: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +147,7 @@ class Machine:
             *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
             *("-append", f"{COMMAND_LINE}{CLOCK[accelerator()]} {boot.words}"),
             *boot.devices,
+            *hardware.devices,
             *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
             *("-device", "virtio-serial-pci", "-chardev", f"socket,id=agent,path={self.agent},server=on,wait=off"),
             *("-device", f"virtserialport,chardev=agent,name={PORT}"),
@@ -161,7 +166,7 @@ class Machine:
             command += ["-incoming", f"exec:cat {shlex.quote(str(hardware.saved))}"]
         with (home / "qemu").open("wb") as said:
             self.process = subprocess.Popen(
-                ("setpriv", "--pdeathsig", "KILL", "--", *command),
+                ("setpriv", "--pdeathsig", "KILL", "--", "env", *hardware.environ, *command),
                 stdin=subprocess.DEVNULL,
                 stdout=said,
                 stderr=said,

@@ -22,7 +22,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -35,6 +35,7 @@ from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
 from tests.real.vm.guest import Done, Guest, GuestDied, KernelComplained, complaints
 from tests.real.vm.lab import Regions, VmLab
+from tests.real.vm.machine import Hardware
 
 DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
 THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
@@ -179,9 +180,12 @@ class StockCluster(Cluster):
         on = sorted(numbers) or self.on
         self.until(f"{on} see each other", lambda: all(self.ring(number) == on for number in on))
 
-    def _new_life(self, number: int) -> None:
+    def _hardware(self, number: int) -> Hardware:
         images = [disk.image for disk in self.disks]
-        hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images, suite=self.rig.suite)
+        return replace(self.lab.hardware(number), name=f"n{number}", disks=images, suite=self.rig.suite)
+
+    def _new_life(self, number: int) -> None:
+        hardware = self._hardware(number)
         if not self.guests and self.rig.control == "ours":
             try:
                 self._saved = warm.save(hardware, DLM.modules, self.lab.home)
@@ -438,8 +442,8 @@ class StockCluster(Cluster):
 
 
 @contextmanager
-def stock(rig: Rig) -> Iterator[StockCluster]:
-    """A cluster that has formed, with nothing mounted.
+def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -> Iterator[StockCluster]:
+    """A cluster that has formed, with nothing mounted. `make` may be a subclass with other hardware.
 
     Raises:
         Unavailable: this machine cannot have one, and why.
@@ -448,7 +452,7 @@ def stock(rig: Rig) -> Iterator[StockCluster]:
         if shutil.which(program) is None:
             raise Unavailable(f"there is no {program}")
     with VmLab.up() as lab:
-        cluster, keeps = StockCluster(lab, rig), True
+        cluster, keeps = make(lab, rig), True
         try:
             cluster.power_on(*cluster.members)
             yield cluster

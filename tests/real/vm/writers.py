@@ -52,6 +52,11 @@ class Writers:
             f"the writers of {list(wanted)} go on", lambda: all(len(self.rounds(it)) >= wanted[it] for it in wanted)
         )
 
+    def cut_off(self, number: int) -> None:
+        """A node that is off now had lost the disk, so its writer may have ended with an error. Its files count."""
+        log = self._at.pop(number)
+        log.write_text("".join(line for line in log.read_text().splitlines(keepends=True) if line[:2] != "E "))
+
     def end(self) -> None:
         """Let all finish their file, and end."""
         cluster = self._cluster
