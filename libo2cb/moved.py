@@ -92,7 +92,7 @@ MOVED: Final = {
     "ocfs2_controld.events": "ocfs2_controld.core.events",
     "ocfs2_controld.evictions": "ocfs2_controld.core.votes",
     "ocfs2_controld.explain": "ocfs2_controld.status.reasons",
-    "ocfs2_controld.fence_command": "ocfs2_controld.fence.methods.command",
+    "ocfs2_controld.fence_command": "libo2cb.fence.methods.command",
     "ocfs2_controld.fence_watch": "ocfs2_controld.fence.monitor",
     "ocfs2_controld.fencing": "ocfs2_controld.fence.coordinator",
     "ocfs2_controld.groupwork": "ocfs2_controld.group.phases",

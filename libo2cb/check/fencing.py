@@ -41,7 +41,7 @@ def of_cut(fencing: Fencing, engine: EngineUp) -> Iterator[CheckLine]:
     """Whether the table's names are nodes, and who of two nodes survives a cut."""
     names = {node.number: node.name for node in engine.nodes}
     known = {name.casefold() for name in names.values()}
-    for name in dict.fromkeys((fencing.survivor, *(device.node for device in fencing.device))):
+    for name in dict.fromkeys((fencing.survivor, *fencing.named_nodes)):
         if name and name.casefold() not in known:
             do = f"write one of {' '.join(names.values())} in controld.toml"
             yield wrong("fencing", f"[fencing] names {name}, which is not in the nodelist", do)

@@ -10,7 +10,8 @@ from libo2cb.wording import unseen
 
 AGENTS_DELAY: Final = 20.0
 """Seconds of fencing.delay with agents, unless given: more than a power switch usually takes."""
-_TALKATIVE: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
+ALL_NODES: Final = "*"
+TALKATIVE: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
 """With these an agent logs all that it says to its device."""
 
 
@@ -20,10 +21,10 @@ def option_name(typed: str) -> str:
 
 
 class FenceDevice(ConfigTable):
-    """A table [[fencing.device]]: one fence agent, set up for one node.
+    """A table [[fencing.device]]: one fence agent, set up for one node or for all.
 
     Attributes:
-        node: the name of the node that it fences.
+        node: the name of the node that it fences. By default it serves every node, and is given the name as its plug.
         agent: the program: a name such as fence_ipmilan, or an absolute path.
         options: of the agent.
         secrets: a file with more options, NAME=VALUE, that only root can read.
@@ -31,7 +32,7 @@ class FenceDevice(ConfigTable):
         unfence: `--unfence` switches it on, also where the agent does not ask for that.
     """
 
-    node: Name
+    node: Name = ALL_NODES
     agent: Name
     options: tuple[tuple[str, str], ...] = ()
     secrets: AbsolutePath | None = None
@@ -69,7 +70,7 @@ class FenceDevice(ConfigTable):
 
     @model_validator(mode="after")
     def _discreet(self) -> Self:
-        if self.secrets and (loud := sorted(_TALKATIVE & dict(self.options).keys())):
+        if self.secrets and (loud := sorted(TALKATIVE & dict(self.options).keys())):
             raise AtKey("options", f"with {loud[0]} the agent may write its secrets to a log: remove it")
         return self
 
@@ -124,7 +125,7 @@ class Fencing(ConfigTable):
             raise AtKey("kind", f'fencing.command would never be run with kind = "{self.kind}"; say kind = "command"')
         acting = {(d.node.casefold(), d.level) for d in self.device if "fence_heuristics_" not in d.agent}
         for device in self.device:
-            if (device.node.casefold(), device.level) not in acting:
+            if acting.isdisjoint({(device.node.casefold(), device.level), (ALL_NODES, device.level)}):
                 raise AtKey("device", f"{device.agent} switches nothing off: give {device.node} a device at its level")
         return self
 
@@ -143,5 +144,20 @@ class Fencing(ConfigTable):
         return AGENTS_DELAY if self.kind == "agents" or self.survivor else 0.0
 
     def devices_of(self, node: str) -> list[FenceDevice]:
-        """A node's devices by level, and within a level as the file has them."""
-        return sorted((d for d in self.device if d.node.casefold() == node.casefold()), key=lambda d: d.level)
+        """A node's devices by level, and within a level in the order of the file.
+
+        A table for all nodes is returned with this node's name. A table of the node's own, with the same agent and
+        level, replaces it.
+        """
+        own = {(d.agent, d.level) for d in self.device if d.node.casefold() == node.casefold() != ALL_NODES}
+        found = [
+            d.model_copy(update={"node": node}) if d.node == ALL_NODES else d
+            for d in self.device
+            if d.node.casefold() == node.casefold() or (d.node == ALL_NODES and (d.agent, d.level) not in own)
+        ]
+        return sorted(found, key=lambda d: d.level)
+
+    @property
+    def named_nodes(self) -> list[str]:
+        """The nodes that have a table of their own."""
+        return list(dict.fromkeys(d.node for d in self.device if d.node != ALL_NODES))

@@ -15,6 +15,8 @@ SUN_PATH_BYTES: Final = 108
 """Size of sun_path in unix(7): a path with its NUL, or an abstract name with its leading NUL."""
 SECRET: Final = re.compile(r"(?:snmp_priv_)?passw(?:or)?d|secret_key|api_?key|(?:api_?)?token|hexadecimal_kg")
 """Names of those options of fence agents whose values are secret."""
+PASSWORD_LIKE: Final = re.compile(rf"{SECRET.pattern}|community|\w*_(?:secret|passw(?:or)?d|token)")
+"""The same, with names that releases have accepted in the configuration file. The check warns of those."""
 
 
 class ConfigTable(BaseModel):

@@ -1,10 +1,11 @@
-"""One fence agent of ClusterLabs, called as it expects: no arguments, and lines NAME=VALUE on its input.
+"""Calls one ClusterLabs fence agent: no arguments, and lines NAME=VALUE on its input.
 
-Exit code 0 is success, and to `status` it means on. 2 means off, to `status` alone. All else is a failure. What an
-agent can do, and which options it has, it tells to `metadata`. Each call blocks.
+Exit code 0 is success, and from `status` it means on. 2 from `status` means off. Anything else is a failure. What an
+answer proves depends on the kind of device: see devices/. Each call blocks.
 """
 
 import difflib
+import hashlib
 import os
 import re
 import shlex
@@ -14,53 +15,54 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, quote_plus
-from xml.etree import ElementTree as ET
 
-from libo2cb.config.fencing import FenceDevice, option_name
+from libo2cb.config.fencing import TALKATIVE, FenceDevice
+from libo2cb.config.values import PASSWORD_LIKE
+from libo2cb.fence.metadata import Metadata, parse_metadata
+from libo2cb.fence.outlet import Outlet
 from libo2cb.fence.running import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.secret_file import DeviceTrouble, read_secrets
+from libo2cb.fence.timing import Timing
 from libo2cb.wording import one_line
-from protocol.frozen import frozen
+
+__all__ = ["OUTPUT_BYTES", "FenceAgent", "Metadata"]
 
 OUTPUT_BYTES: Final = 256 * 1024
 _OFF: Final = 2
+_NOT_EXECUTABLE: Final = (126, 127)
 _STAMP: Final = re.compile(r"^(?:[\d-]+ [\d:,]+ )?(?:ERROR|WARNING|INFO):(?:root:)? ?")
+_BROKEN_INSTALL: Final = re.compile(r"^(?:Import|ModuleNotFound|Syntax|Memory)Error", re.MULTILINE)
 _PLUGS: Final = ("plug", "port")
+_PACEMAKER_OPTIONS: Final = {
+    r"pcmk_host_map": 'give each node a table of its own, with plug = "PLUG" in its options',
+    r"pcmk_host_(list|check)": 'give each node that it fences a table with node = "NAME"',
+    r"pcmk_host_argument": "set plug in the options if the device does not know the node by its name",
+    r"pcmk_delay_\w+|priority_fencing_delay": "set fencing.survivor and fencing.delay",
+    r"pcmk_\w+_timeout|stonith_timeout": "set fencing.timeout",
+    r"pcmk_\w+_retries": "a failed fence is retried for ever; see fencing.retry",
+    r"pcmk_\w+_action": "a node is always switched off",
+    r"provides": "set unfence = true in the device's table",
+    r"pcmk_\w+": "nothing is needed in its place",
+}
+"""Options that Pacemaker itself reads, and our equivalent."""
 
-
-@frozen
-class Metadata:
-    """What an agent says of itself. The defaults are for a script that says nothing.
-
-    Attributes:
-        options: their names; empty where they are not known.
-        actions: what it can do.
-        unfences: it cuts a node off from the storage, and has to let it in again after a boot.
-    """
-
-    options: frozenset[str] = frozenset()
-    actions: frozenset[str] = frozenset({"on", "off", "status", "monitor"})
-    unfences: bool = False
-
-
-def _metadata(output: str) -> Metadata:
-    found = re.search(r"<resource-agent\b.*</resource-agent>", output, re.DOTALL)  # warnings may stand around it
-    try:
-        root = ET.fromstring(found[0] if found else "")  # noqa: S314 (of root's own program)
-    except ET.ParseError:
-        return Metadata()
-    actions = {each.get("name", ""): each.get("automatic") for each in root.iter("action")}
-    options = frozenset(option_name(each.get("name", "")) for each in root.iter("parameter"))
-    return Metadata(options, frozenset(actions) or Metadata().actions, actions.get("on") == "1")
+_known_metadata: dict[tuple[str, int], Metadata] = {}
+"""By program and time of its last change. It spares each fence the start of an interpreter."""
 
 
 class FenceAgent:
     """A device's agent, with its secrets read and its metadata asked for.
 
     Args:
-        device: as it is configured.
-        timeout: seconds for each call.
-        transcript: gets what the agent prints, without secrets.
+        device: its table, for one node.
+        timeout: seconds for each call; longer where the agent's own timing options ask for that.
+        transcript: gets what the agent prints, with secrets masked.
+
+    Attributes:
+        name: of the program.
+        node: the name of the node that it fences.
+        configured: its table.
+        options: what it is called with, secrets included. A kind of device may change them.
 
     Raises:
         DeviceTrouble: here and from each method.
@@ -68,7 +70,8 @@ class FenceAgent:
 
     def __init__(self, device: FenceDevice, timeout: float, transcript: list[str] | None = None) -> None:
         self.name = Path(device.agent).name
-        self._device = device
+        self.node = device.node
+        self.configured = device
         self._timeout = timeout
         self._transcript = [] if transcript is None else transcript
         program = shutil.which(device.agent, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
@@ -77,81 +80,150 @@ class FenceAgent:
             raise DeviceTrouble(f"there is no program {device.agent} on this node", do)
         self._program = program
         self._secrets = read_secrets(device.secrets) if device.secrets else []
-        self.metadata = _metadata(self._run({"action": "metadata"}).output)
-        # An agent writes an option that it does not know to syslog, with its value.
-        self._options = dict(device.options) | {s.name: s.value for s in self._secrets if self._knows(s.name)}
+        self.metadata = self._ask_metadata()
+        # An agent writes an unknown option to syslog with its value, and with a talkative one it logs its secrets.
+        usable = {s.name: s.value for s in self._secrets if self._knows(s.name) and s.name not in TALKATIVE}
+        self.options = dict(device.options) | usable
         # To fence_pve nodename is the host of a guest, so it goes only to agents that have no plug.
         target = next(filter(self._knows, (*_PLUGS, "nodename")), None)
-        if target and not self._options.keys() & {*_PLUGS, target, "key"}:
-            self._options[target] = device.node
+        if target and not self.options.keys() & {*_PLUGS, target, "key"}:
+            self.options[target] = device.node
+
+    def _ask_metadata(self) -> Metadata:
+        """An agent that hangs or crashes must not pass for a plain program: it would get other options."""
+        key = self._program, Path(self._program).stat().st_ctime_ns
+        if key in _known_metadata:
+            return _known_metadata[key]
+        result = self._run({"action": "metadata"}, self._timeout)
+        metadata = parse_metadata(result.output)
+        crashed = result.code is None or result.code < 0 or result.code in _NOT_EXECUTABLE
+        if metadata is None or (not metadata.given and (crashed or _BROKEN_INSTALL.search(result.output))):
+            why = "its metadata is not valid XML" if metadata is None else replace(result, output="").text
+            raise DeviceTrouble(f"{self.name} metadata: {why}", f"run `{self._program} -o metadata` to see why")
+        if metadata.given:
+            _known_metadata[key] = metadata
+        return metadata
 
     def _knows(self, option: str) -> bool:
         return not self.metadata.options or option in self.metadata.options
 
     @property
-    def aim(self) -> tuple[str, frozenset[tuple[str, str]]]:
-        """What is the same for two devices that switch the same thing. A machine's own controller ignores the plug."""
-        ignored = _PLUGS if "port_as_ip" in self.metadata.options - self._options.keys() else ()
-        return self.name, frozenset(pair for pair in self._options.items() if pair[0] not in ignored)
+    def kind(self) -> str:
+        """The agent's name by its metadata, so that a wrapper script is recognised; else the program's."""
+        return self.metadata.name or self.name
+
+    @property
+    def _current_options(self) -> dict[str, str]:
+        return {self.metadata.renamed.get(name, name): value for name, value in self.options.items()}
+
+    def option(self, name: str) -> str:
+        """The value that the agent will use for an option; empty if it has none."""
+        return self._current_options.get(name, self.metadata.defaults.get(name, ""))
+
+    @property
+    def aim(self) -> Outlet:
+        """What the device switches."""
+        return Outlet.of(self.kind, self._current_options, self.metadata)
+
+    @property
+    def timing(self) -> Timing:
+        """The agent's delay, waits and time-outs."""
+        defaults = {k: v for k, v in self.metadata.defaults.items() if k not in self.metadata.renamed}
+        return Timing.of(defaults | self._current_options, len(self.aim.plugs))
+
+    @property
+    def fingerprint(self) -> str:
+        """Changes with the agent and its configured options. Passwords are left out: they address nothing."""
+        secrets = [(s.name, s.value) for s in self._secrets if not PASSWORD_LIKE.fullmatch(s.name)]
+        described = repr((self.configured.agent, sorted(self.configured.options), sorted(secrets)))
+        return hashlib.sha256(described.encode()).hexdigest()[:16]
 
     @property
     def unfences(self) -> bool:
         """Whether a node has to switch this device on after its boot."""
-        return self._device.unfence or self.metadata.unfences
+        return self.configured.unfence or self.metadata.unfences
 
     def check_options(self) -> None:
-        """Refuse options that the agent would pass over."""
-        for name, _ in self._device.options:
+        """Refuse options that the agent would ignore."""
+        for name, _ in self.configured.options:
+            ours = next((text for names, text in _PACEMAKER_OPTIONS.items() if re.fullmatch(names, name)), None)
+            if ours and name not in self.metadata.options:
+                why = f"{name} is an option of Pacemaker, not of {self.name}"
+                raise DeviceTrouble(why, f"{ours}; remove {name} from controld.toml")
             if not self._knows(name):
-                near = difflib.get_close_matches(name, self.metadata.options, n=1)
+                near = [self.metadata.spellings[n] for n in difflib.get_close_matches(name, self.metadata.options, 1)]
                 do = f"write {near[0]} in controld.toml" if near else f"correct controld.toml by `man {self.name}`"
                 raise DeviceTrouble(f"{self.name} has no option {name}", do)
         for secret in self._secrets:
             if not self._knows(secret.name):
-                why = f"{self._device.secrets} line {secret.line} is no option of {self.name}"
+                why = f"{self.configured.secrets} line {secret.line} is no option of {self.name}"
                 raise DeviceTrouble(why, f"correct it by `man {self.name}`")
 
     def monitor(self) -> None:
-        """See that the device answers."""
+        """Verify that the device answers."""
         if "monitor" in self.metadata.actions:
-            self._call("monitor")
+            self.call("monitor")
 
-    def status(self) -> str:
-        """The node is "on" or "off"; empty where the agent cannot tell, as fence_kdump."""
+    def status(self, *, quiet: bool = False) -> str:
+        """The node is "on" or "off"; empty if the agent cannot tell, like fence_kdump.
+
+        Args:
+            quiet: leave the call out of the transcript.
+        """
         if "status" not in self.metadata.actions:
             return ""
-        return "off" if self._call("status", _OFF) == _OFF else "on"
+        return "off" if self._call("status", _OFF, quiet=quiet).code == _OFF else "on"
 
     def switch(self, to: str) -> None:
-        """Switch "off" or "on", and see that it is so."""
-        self._call(to)
+        """Switch "off" or "on", and verify that `status` agrees."""
+        self.call(to)
         if (found := self.status()) not in {to, ""}:
-            why = f"{self.name} {to} has succeeded, but status says that {self._device.node} is {found}"
-            raise DeviceTrouble(why, "look at the device")
+            raise self.contradicted(to, found)
 
-    def _call(self, action: str, also_good: int = 0) -> int | None:
-        result = self._run({**self._options, "action": action})
+    def contradicted(self, action: str, status: str) -> DeviceTrouble:
+        """The error for a successful call whose effect `status` does not show."""
+        why = f"{self.name} {action} has succeeded, but status says that {self.node} is {status}"
+        return DeviceTrouble(why, "look at the device")
+
+    def call(self, action: str) -> str:
+        """Run one action, which must succeed; returns its output, with secrets masked."""
+        return self._call(action).output
+
+    def ignores_action(self) -> bool:
+        """Whether the program succeeds with an action that does not exist. It may act, so never use this in a test."""
+        return self._run({**self.options, "action": "no-such-action"}, self._timeout).ok
+
+    def _call(self, action: str, also_good: int = 0, *, quiet: bool = False) -> FenceResult:
+        result = self._run({**self.options, "action": action}, self.timing.limit(action, self._timeout))
         lines = [one_line(_STAMP.sub("", line)) for line in self._without_secrets(result.output).splitlines()]
         lines = [line for line in lines if line and not line.startswith("Please use '-h'")]
-        self._transcript += [f"{self.name} {action}: {line}" for line in lines]
+        if not quiet:
+            self._transcript += [f"{self.name} {action}: {line}" for line in lines]
         if result.code not in {0, also_good}:
-            told = replace(result, output="".join(lines[-1:])[:TEXT_CHARACTERS]).text
-            raise DeviceTrouble(f"{self.name} {action}: {told}", "mend the device, or its options in controld.toml")
-        return result.code
+            # A plain program may print secrets that we do not know, and every user can read this message.
+            last = replace(result, output="".join(lines[-1:])[:TEXT_CHARACTERS], private=not self.metadata.given)
+            do = "repair the device, or correct its options in controld.toml"
+            raise DeviceTrouble(f"{self.name} {action}: {last.summary}", do)
+        return replace(result, output="\n".join(lines))
 
-    def _run(self, options: Mapping[str, str]) -> FenceResult:
-        # Agents take blanks and one pair of quotes off a value.
-        values = {k: f'"{v}"' if v != v.strip() or v.startswith('"') else v for k, v in options.items()}
-        given = "".join(f"{name}={value}\n" for name, value in values.items()).encode("utf-8", "surrogateescape")
-        return execute("the agent", (self._program,), self._timeout, given=given, kept=OUTPUT_BYTES)
+    def _run(self, options: Mapping[str, str], timeout: float) -> FenceResult:
+        lines = []
+        for name, value in options.items():
+            spelt = name if name == "action" else self.metadata.spellings.get(name, name)
+            # Agents take spaces and one pair of quotes off a value.
+            lines.append(f'{spelt}="{value}"\n' if value != value.strip() or value[:1] == '"' else f"{spelt}={value}\n")
+        given = "".join(lines).encode("utf-8", "surrogateescape")
+        return execute("the agent", (self._program,), timeout, given=given, kept=OUTPUT_BYTES)
 
     def _without_secrets(self, output: str) -> str:
         """Also as a traceback, a command line or a URL spells them."""
         if len(output.encode()) >= OUTPUT_BYTES:
             output = output.partition("\n")[2]  # the cut may have gone through a secret
+        values = [secret.value for secret in self._secrets if secret.name not in TALKATIVE]
+        values += [value for name, value in self.configured.options if value and PASSWORD_LIKE.fullmatch(name)]
         spellings: set[str] = set()
-        for secret in self._secrets:
-            raw = secret.value.encode("utf-8", "surrogateescape")
+        for value in values:
+            raw = value.encode("utf-8", "surrogateescape")
             text = raw.decode("utf-8", "backslashreplace")
             spellings |= {text, repr(text)[1:-1], repr(raw)[2:-1], shlex.quote(text), quote(raw), quote_plus(raw)}
         for spelling in sorted(spellings, key=len, reverse=True):

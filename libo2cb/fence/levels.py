@@ -1,33 +1,45 @@
-"""Fencing a node by its devices: all of one level must succeed, else the next level is tried."""
+"""Fencing a node by its devices: all devices of one level must succeed, else the next level is tried."""
 
 import time
 from itertools import groupby
 
 from libo2cb.config import Fencing
-from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.devices import device_for
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.proof import Proof
 from libo2cb.fence.running import KEPT_BYTES, FenceResult
 from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.trial import check_outlet
 
 
-def fence(fencing: Fencing, node: str) -> FenceResult:
-    """Switch a node off. The last line of the output sums up. Blocks: for a thread."""
+def fence(fencing: Fencing, node: str, context: FenceContext | None = None) -> FenceResult:
+    """Fence a node. The last line of the output is a summary. Blocks."""
+    context = context or FenceContext()
     begun = time.monotonic()
     transcript: list[str] = []
     failures: list[str] = []
 
-    def result(code: int | None, summary: str, problem: str = "") -> FenceResult:
-        return FenceResult(code, "\n".join((*transcript, summary))[-KEPT_BYTES:], time.monotonic() - begun, problem)
+    def result(proof: Proof, summary: str) -> FenceResult:
+        output, seconds = "\n".join((*transcript, summary))[-KEPT_BYTES:], time.monotonic() - begun
+        if proof in (Proof.OFF, Proof.STORAGE_LOST):
+            return FenceResult(0, output, seconds, proof=proof)
+        return FenceResult(None, output, seconds, "not fenced", proof=proof)
 
-    for _, devices in groupby(fencing.devices_of(node), lambda device: device.level):
-        names = []
+    for _, tables in groupby(fencing.devices_of(node), lambda table: table.level):
+        names, proofs = [], set()
         try:
-            for device in devices:
-                agent = FenceAgent(device, fencing.timeout, transcript)
-                agent.switch("off")
-                names.append(agent.name)
+            for table in tables:
+                device = device_for(table, fencing, context, transcript)
+                check_outlet(device, (each.name for each in context.nodes))
+                proofs.add(device.fence())
+                names.append(device.agent.name)
+                if Proof.SELF_FENCED in proofs:
+                    return result(Proof.SELF_FENCED, f"{device.agent.name} shows that this node is fenced itself")
         except DeviceTrouble as trouble:
-            failures.append(str(trouble))
-            transcript.append(str(trouble))
+            failures.append(f"{trouble}: {trouble.do}" if trouble.urgent else str(trouble))
+            transcript.append(failures[-1])
         else:
-            return result(0, f"off by {' and '.join(names)}")
-    return result(None, "; ".join(failures) or f"controld.toml has no [[fencing.device]] for {node}", "not fenced")
+            if Proof.STORAGE_LOST in proofs:
+                return result(Proof.STORAGE_LOST, f"cut off from the storage by {' and '.join(names)}")
+            return result(Proof.OFF, f"off by {' and '.join(names)}")
+    return result(Proof.NOTHING, "; ".join(failures) or f"controld.toml has no [[fencing.device]] for {node}")

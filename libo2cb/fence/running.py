@@ -11,8 +11,10 @@ import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from typing import Final
 
+from libo2cb.fence.proof import Proof
 from protocol.frozen import frozen
 
 KEPT_BYTES: Final = 4096
@@ -36,12 +38,16 @@ class FenceResult:
         output: the end of what it printed.
         seconds: how long it took.
         problem: why it was given up, or never ran; else empty.
+        private: only root may see the output.
+        proof: what was proved, where that is more than the exit code says.
     """
 
     code: int | None
     output: str
     seconds: float
     problem: str = ""
+    private: bool = False
+    proof: Proof | None = None
 
     @property
     def ok(self) -> bool:
@@ -49,8 +55,21 @@ class FenceResult:
         return self.code == 0
 
     @property
+    def proved(self) -> Proof:
+        """What the coordinator is told."""
+        return self.proof or (Proof.OFF if self.ok else Proof.NOTHING)
+
+    @property
+    def summary(self) -> str:
+        """One line for status, which every user can read."""
+        if not (self.private and self.output.strip()):
+            return self.text
+        public = replace(self, output="").text
+        return public if self.ok else f"{public}; its output is in the daemon's log"
+
+    @property
     def text(self) -> str:
-        """One line for status."""
+        """One line, with the end of the output."""
         lines = [" ".join(line.split()) for line in self.output.splitlines()]
         said = next((line for line in reversed(lines) if line), "")[:TEXT_CHARACTERS]
         if self.problem:

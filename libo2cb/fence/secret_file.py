@@ -18,10 +18,12 @@ class DeviceTrouble(Exception):
 
     Attributes:
         do: what to do about it.
+        urgent: retrying will not help, so the result of a fence includes `do`.
     """
 
-    def __init__(self, why: str, do: str) -> None:
+    def __init__(self, why: str, do: str, *, urgent: bool = False) -> None:
         super().__init__(why)
+        self.urgent = urgent
         self.do = do
 
 

@@ -1,65 +1,81 @@
-"""The test that fences nobody: `monitor`, then `status`, of each device."""
+"""The test of fence devices, which fences nobody."""
 
 import json
 import time
-from collections.abc import Hashable
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Final
 
 from libo2cb.config import Fencing
-from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.devices import device_for
+from libo2cb.fence.devices.base import Device
+from libo2cb.fence.method import FenceContext
 from libo2cb.fence.secret_file import DeviceTrouble
 from libo2cb.status.schema import FenceTest, utc_text
 
 SOCKET: Final = "fence.sock"
-"""In the run directory. A connection has ocfs2_controld test anew; it is closed when that is done."""
+"""In the run directory. A connection makes ocfs2_controld test again, and is closed when that is done."""
 
 
 class FenceTester:
     """Tests the devices of one node after another.
 
     Args:
-        fencing: the configuration.
+        fencing: the table [fencing].
+        context: the cluster.
     """
 
-    def __init__(self, fencing: Fencing) -> None:
+    def __init__(self, fencing: Fencing, context: FenceContext | None = None) -> None:
         self._fencing = fencing
-        self._aims: dict[Hashable, str] = {}
+        self._context = context or FenceContext()
+        # Without a nodelist, a node is compared with those that were tested before it.
+        self._nodes = dict.fromkeys(node.name for node in self._context.nodes)
 
     def test(self, node: str, *, runs: bool) -> list[FenceTest]:
         """A result for each device of a node. Blocks.
 
         Args:
             node: its name.
-            runs: whether it is known to be on.
+            runs: whether it is known to be running.
         """
         found = []
-        for device in self._fencing.devices_of(node):
+        self._nodes[node] = None
+        for table in self._fencing.devices_of(node):
             try:
-                found.append(_result(node, device.agent, self._ask(device, runs=runs)))
+                device = device_for(table, self._fencing, self._context)
+                device.agent.check_options()
+                check_outlet(device, self._nodes)
+                found.append(outcome(node, table.agent, device.test(runs=runs)))
             except DeviceTrouble as trouble:
-                found.append(_result(node, device.agent, str(trouble), trouble.do))
+                found.append(outcome(node, table.agent, str(trouble), trouble.do))
         do = f"write a [[fencing.device]] with node = {json.dumps(node, ensure_ascii=False)} in controld.toml"
-        return found or [_result(node, "", f"{node} has no fence device", do)]
-
-    def _ask(self, device: FenceDevice, *, runs: bool) -> str:
-        node, agent = device.node, FenceAgent(device, self._fencing.timeout)
-        agent.check_options()
-        agent.monitor()
-        status = agent.status()
-        if not status:
-            return f"{agent.name} answers, and has no status to tell of {node}"
-        # B's table is a copy of A's, or names an empty plug. A fence of B would succeed while B writes on.
-        correct = f"correct ip or plug in the options for {node} in controld.toml"
-        if (other := self._aims.setdefault(agent.aim, node)).casefold() != node.casefold():
-            raise DeviceTrouble(f"{agent.name} would switch the same thing for {node} as for {other}", correct)
-        if runs and status == "off":
-            do = f"on {node}: ocfs2_hb_ctl --unfence" if agent.unfences else correct
-            raise DeviceTrouble(f"{agent.name} says that {node} is off, but it runs: a fence would not stop it", do)
-        return f"{agent.name} answers: {node} is {status}"
+        return found or [outcome(node, "", f"{node} has no fence device", do)]
 
 
-def _result(node: str, agent: str, text: str, do: str = "") -> FenceTest:
+def check_outlet(device: Device, nodes: Iterable[str]) -> None:
+    """Refuse a device that would also switch another node, this one included. We cannot know which table is right.
+
+    Raises:
+        DeviceTrouble: another node's device has the same controller and plug.
+    """
+    agent, fencing = device.agent, device.fencing
+    if not agent.metadata.given or "status" not in agent.metadata.actions or "heuristics" in agent.kind:
+        return  # it switches nothing, or we cannot tell what
+    for other in nodes:
+        if other.casefold() == agent.node.casefold():
+            continue
+        for table in fencing.devices_of(other):
+            shared = False
+            with suppress(DeviceTrouble):  # the test of that node reports it
+                shared = FenceAgent(table, fencing.timeout).aim.overlaps(agent.aim)
+            if shared:
+                why = f"{agent.name} would switch the same thing for {agent.node} as for {other}"
+                raise DeviceTrouble(why, f"give {agent.node} and {other} each its own ip or plug in controld.toml")
+
+
+def outcome(node: str, agent: str, text: str, do: str = "") -> FenceTest:
+    """The result of one test, which has failed if there is something to do."""
     if "controld.toml" in do:
         do += " (the daemons read it at start: ocfs2_hb_ctl --replace)"
     then = f"{do}; then: ocfs2_hb_ctl --fence-test" if do else None

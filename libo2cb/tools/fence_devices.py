@@ -10,7 +10,8 @@ from libo2cb.check.fencing import of_test
 from libo2cb.check.line import CheckLine, note
 from libo2cb.config import Config
 from libo2cb.engine.port import EngineUp, Members
-from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.methods import method_for
 from libo2cb.fence.secret_file import DeviceTrouble
 from libo2cb.fence.trial import SOCKET, FenceTester
 from libo2cb.status.schema import FenceTest
@@ -34,16 +35,16 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         cluster: None while the engine is away: then all devices of the file are tested.
         only: a node's name; empty for all other nodes.
     """
-    names, running = [device.node for device in config.fencing.device], set()
+    names, context = config.fencing.named_nodes, FenceContext()
     if cluster is not None:
         engine, members = cluster
         names = [n.name for n in engine.nodes if n.number != engine.local or not config.fencing.devices_of(n.name)]
         only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
-        running = {n.name.casefold() for n in engine.nodes if n.number in members.members}
-    tester = FenceTester(config.fencing)
+        context = FenceContext.of(config, engine.local, engine.nodes, members.members)
+    tester = FenceTester(config.fencing, context)
     tests: list[FenceTest] = []
     for name in [only] if only else dict.fromkeys(names):
-        found = tester.test(name, runs=name.casefold() in running)
+        found = tester.test(name, runs=name in context.members)
         tests += found
         yield from map(of_test, found)
     if not tests:
@@ -83,17 +84,14 @@ def unfence(config: Config) -> int:
     asked = asyncio.run(ask_engine(config))
     if isinstance(asked, CheckLine):
         raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")
-    name = next((node.name for node in asked[0].nodes if node.number == asked[0].local), "this node")
+    engine, members = asked
+    context = FenceContext.of(config, engine.local, engine.nodes, members.members)
     try:
-        agents = [FenceAgent(device, config.fencing.timeout) for device in config.fencing.devices_of(name)]
-        agents = [agent for agent in agents if agent.unfences]
-        for agent in agents:
-            agent.switch("on")
-            common.answer(f"{agent.name}: {name} is on")
+        done = method_for(config.fencing, context).unfence()
     except DeviceTrouble as trouble:
         raise Failure(f"{trouble}; {trouble.do}") from trouble
-    if not agents:
-        common.answer(f"no device of {name} needs to be switched on")
+    for line in done or [f"no device of {context.local or 'this node'} needs to be switched on"]:
+        common.answer(line)
     return 0
 
 

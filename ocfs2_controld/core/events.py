@@ -13,6 +13,7 @@ from libo2cb.engine.port import (
     Members,
     ShutdownAsked,
 )
+from libo2cb.fence.proof import Proof as Proof  # noqa: PLC0414 (part of FenceDone)
 from libo2cb.kernel.dlm.port import Lockspace, Waits
 from protocol.client import ClientMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen
@@ -241,15 +242,6 @@ class ServiceAnswer:
     """Whether the service lock is held now. It is not while o2cb_controld ends."""
 
     held: bool
-
-
-class Proof(Enum):
-    """What a fence attempt has established."""
-
-    NOTHING = auto()  # the attempt failed, and is retried
-    OFF = auto()  # the target is off, or was reset
-    STORAGE_LOST = auto()  # the target may still run, but a fresh read shows that it can write to no shared disk
-    SELF_FENCED = auto()  # the caller is fenced itself, as in SelfFenced; the target was not touched
 
 
 @frozen

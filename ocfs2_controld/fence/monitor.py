@@ -10,7 +10,9 @@ from typing import Final
 
 from libo2cb.daemon.threads import in_thread
 from libo2cb.events import Event, log
-from libo2cb.fence.trial import SOCKET, FenceTester
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.trial import SOCKET
 from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
 from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext
@@ -30,7 +32,6 @@ class FenceMonitor(Plugin):
         config = context.config
         self._every = config.fencing.test_every
         self._path = config.sockets.run / SOCKET
-        self._tester = FenceTester(config.fencing)
         self._note = context.logger.write
         self._engine = Engine()
         self._fences = False
@@ -104,9 +105,10 @@ class FenceMonitor(Plugin):
 
     async def _test(self, name: str) -> float:
         """Test a node's devices; seconds until the next time."""
-        runs = self._peers[name]
+        runs, config, engine = self._peers[name], self.context.config, self._engine
+        method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
         try:
-            tests = await in_thread(partial(self._tester.test, name, runs=runs), f"fence test {name}")
+            tests = await in_thread(partial(method.test, name), f"fence test {name}")
         except OSError as error:
             self._note(log(Event.FENCE_TESTED, "error", name=name, ok=False, cause=str(error)))
             return FIRST_RETRY

@@ -66,7 +66,7 @@ class Daemon(Shell[told.Event, Deed]):
         self._neighbour = Neighbour(config.sockets.ordering, ports.trusted, self.tell, logger.write)
         self._questions.sockets = (self._clients.server, self._neighbour.client)
         self._holders = ProcessWatch(self.tell)
-        self._errands = Errands(ports.volumes, config.fencing, logger, self.tell)
+        self._errands = Errands(ports.volumes, config, logger, self.tell)
         abandon = partial(self._errands.leave, ports.channel)
         self._voice = Voice(ports.channel, self.tell, lambda: len(self.inbox), abandon)
         self._manager = ServiceManager(lambda: headline(Shown(ocfs2=self._questions.report())))

@@ -123,7 +123,7 @@ class Doing:
             case do.WatchProcess(pid, started):
                 parts.holders.watch(pid, started)
             case do.RunFence():
-                parts.errands.fence(action)
+                parts.errands.fence(action, state.engine)
             case do.AnswerShutdown(question, allow, reason):
                 ports.membership.answer_shutdown(question, allow, reason)
             case do.Evict(node, why):

@@ -3,22 +3,26 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from traceback import format_exception
 from typing import Any, Final
 
-from libo2cb.config import Fencing
+from libo2cb.config import Config
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import notify
 from libo2cb.daemon.threads import Worker, in_thread
 from libo2cb.engine.port import ChannelPort
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
+from libo2cb.fence.method import FenceContext, Target
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.running import FenceResult
 from libo2cb.kernel.port import KernelPort
 from libo2cb.kernel.semaphores import RegionRefs
 from ocfs2_controld.core.actions import RunFence
-from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound, Proof
+from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound
 from ocfs2_controld.drivers.links.kernel import KernelHands
 from ocfs2_controld.drivers.links.process_watch import tools_at_work
-from ocfs2_controld.fence.methods import command
 from ocfs2_controld.runtime.mount_table import Volumes
 from protocol.frozen import FrozenMap
 
@@ -31,16 +35,16 @@ class Errands:
 
     Args:
         volumes: the mount table.
-        fencing: the fence command.
+        config: the configuration.
         logger: the log.
         tell: takes the answers.
     """
 
     def __init__(
-        self, volumes: Volumes, fencing: Fencing, logger: Logger, tell: Callable[[DeviceAnswer | FenceDone], None]
+        self, volumes: Volumes, config: Config, logger: Logger, tell: Callable[[DeviceAnswer | FenceDone], None]
     ) -> None:
         self._volumes = volumes
-        self._fencing = fencing
+        self._config = config
         self._logger = logger
         self._tell = tell
         self._tasks: set[asyncio.Task[None]] = set()
@@ -54,9 +58,9 @@ class Errands:
         """Find out whether anybody still uses a device; see Volumes.busy."""
         self._begin(self._check_device(fs, path, device))
 
-    def fence(self, fence: RunFence) -> None:
-        """Run the fence command, or the agents."""
-        self._begin(self._fence(fence))
+    def fence(self, fence: RunFence, engine: Engine) -> None:
+        """Fence a node by the configured method."""
+        self._begin(self._fence(fence, FenceContext.of(self._config, engine.local, engine.nodes, engine.members)))
 
     def leave(self, channel: ChannelPort) -> None:
         """Leave the engine's channel."""
@@ -86,11 +90,19 @@ class Errands:
             answer = DeviceAnswer(fs, free=False, why=str(error))
         self._tell(answer)
 
-    async def _fence(self, fence: RunFence) -> None:
-        try:
-            outcome = await in_thread(lambda: command.as_configured(self._fencing, fence), f"fence {fence.name}")
-        except OSError as error:
-            outcome = command.FenceResult(None, "", 0.0, f"the fence command cannot be run: {error}")
+    async def _fence(self, fence: RunFence, context: FenceContext) -> None:
+        """Always answered: a fence that never ends would keep its volumes frozen."""
+        target = Target(fence.name, fence.life.node, fence.address, fence.life.boot)
+        if not fence.name:
+            why = f"the cluster engine's configuration has no node of number {target.number} any more"
+            outcome = FenceResult(None, "", 0.0, f"no fence was attempted: {why}, so its name is not known")
+        else:
+            try:
+                method = method_for(self._config.fencing, context)
+                outcome = await in_thread(lambda: method.fence(target), f"fence {fence.name}")
+            except Exception as error:  # noqa: BLE001 (any failure of a method is a failed attempt)
+                problem = f"the fence method failed with {type(error).__name__}"
+                outcome = FenceResult(None, "".join(format_exception(error)), 0.0, problem, private=True)
         self._logger.write(
             log(
                 Event.FENCE_ANSWERED,
@@ -102,7 +114,7 @@ class Errands:
                 cause=outcome.problem or None,
             )
         )
-        self._tell(FenceDone(fence.life.node, Proof.OFF if outcome.ok else Proof.NOTHING, outcome.text))
+        self._tell(FenceDone(fence.life.node, outcome.proved, outcome.summary))
 
     async def _power_off(self, kernel: KernelPort, why: str) -> None:
         """Until it has worked nothing else will do: others write what this node still believes to be its own."""

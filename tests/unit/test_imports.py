@@ -24,7 +24,6 @@ SHELLS = {
     "ocfs2_controld.drivers.dlm.monitor",
     "ocfs2_controld.runtime.executor",
     "ocfs2_controld.runtime.tasks",
-    "ocfs2_controld.fence.methods.command",
     "ocfs2_controld.drivers.links.process_watch",
     "ocfs2_controld.runtime.ordering_client",
     "ocfs2_controld.plugins.plocks.device",

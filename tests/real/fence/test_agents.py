@@ -119,8 +119,8 @@ def test_a_password_that_an_agent_prints_is_not_passed_on(tmp_path, text):
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_secrets_as_people_save_them(tmp_path, encoding):
     file = secrets(tmp_path, f'# the switch\r\n\r\n Password = "{WORD}" \r\n', encoding)
-    assert trial(device("n1", script(tmp_path / "own", f"cat >{tmp_path}/input"), file)).ok
-    assert (tmp_path / "input").read_text() == f"password={WORD}\nplug=n1\naction=status\n"
+    assert fence(fencing(device("n1", script(tmp_path / "own", f"cat >>{tmp_path}/input"), file)), "n1").ok
+    assert f"password={WORD}\nplug=n1\naction=off\n" in (tmp_path / "input").read_text()
 
 
 def test_secrets_that_cannot_be_used_are_named_and_not_quoted(tmp_path):
@@ -140,4 +140,4 @@ def test_secrets_that_cannot_be_used_are_named_and_not_quoted(tmp_path):
 )
 def test_each_agent_is_told_the_node_as_its_metadata_asks(tmp_path, name, target, status, unfences):
     it = FenceAgent(fencing(device("n1", agent(name, tmp_path))).device[0], 60)
-    assert (it._options, "status" in it.metadata.actions, it.unfences) == ({target: "n1"}, status, unfences)
+    assert (it.options, "status" in it.metadata.actions, it.unfences) == ({target: "n1"}, status, unfences)

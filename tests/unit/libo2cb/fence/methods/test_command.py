@@ -9,13 +9,18 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
+from libo2cb.config import Fencing
+from libo2cb.fence.method import FenceContext, Target
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.running import KEPT_BYTES, TEXT_CHARACTERS, FenceResult
 from libo2cb.kernel.processes import Process
-from ocfs2_controld.core.actions import RunFence
-from ocfs2_controld.fence.methods.command import KEPT_BYTES, TEXT_CHARACTERS, FenceResult, run
-from protocol.identity import UNKNOWN_BOOT, Life
 
-DB3 = RunFence(Life(3, "0b0a0d0c-1111-4222-8333-444455556666"), "db 3", "10.0.0.13")
+DB3 = Target("db 3", 3, "10.0.0.13", "0b0a0d0c-1111-4222-8333-444455556666")
 LONG = 60.0
+
+
+def run(command, target, timeout) -> FenceResult:
+    return method_for(Fencing(kind="command", command=command, timeout=timeout), FenceContext()).fence(target)
 
 
 def script(text: str) -> tuple[str, ...]:
@@ -27,24 +32,25 @@ def test_the_command_is_told_whom_to_fence() -> None:
     say = f"import os, sys; print(sys.argv[1:], [os.environ['OCFS2_FENCE_' + n] for n in {names}])"
     outcome = run((*script(say), "--off"), DB3, LONG)
     assert outcome.ok
-    assert outcome.text == f"['--off', 'db 3'] ['db 3', '3', '10.0.0.13', '{DB3.life.boot}']"
+    assert outcome.text == f"['--off', 'db 3'] ['db 3', '3', '10.0.0.13', '{DB3.boot}']"
 
 
 def test_an_unknown_life_is_empty_in_the_environment() -> None:
-    fence = RunFence(Life(3, UNKNOWN_BOOT), "db3", "10.0.0.13")
+    fence = Target("db3", 3, "10.0.0.13")
     assert run(("/bin/sh", "-c", 'echo "<$OCFS2_FENCE_LIFE>"'), fence, LONG).text == "<>"
 
 
-def test_without_a_name_nothing_is_switched_off(tmp_path: Path) -> None:
-    outcome = run(("/usr/bin/touch", str(tmp_path / "made")), RunFence(DB3.life, "", ""), LONG)
-    assert not outcome.ok
-    assert outcome.text.startswith("the fence command was not run: the cluster engine's configuration has no node")
-    assert not (tmp_path / "made").exists()
+def test_the_output_stays_out_of_what_every_user_can_read() -> None:
+    for code in (0, 1):
+        outcome = run(("/bin/sh", "-c", f"echo password=hush; exit {code}"), DB3, LONG)
+        assert "hush" in outcome.output
+        assert "hush" not in outcome.summary
+    assert outcome.summary == "exit code 1; its output is in the daemon's log"
 
 
 def test_nothing_in_a_name_is_run_by_a_shell(tmp_path: Path) -> None:
     made = tmp_path / "made"
-    fence = RunFence(DB3.life, f"$(touch {made}); touch {made} `touch {made}`", "10.0.0.13")
+    fence = Target(f"$(touch {made}); touch {made} `touch {made}`")
     outcome = run(("printf", "%s"), fence, LONG)
     assert outcome.output == fence.name
     assert not made.exists()
@@ -71,7 +77,7 @@ def test_a_command_that_is_not_there_is_named() -> None:
 
 
 def test_a_node_name_that_no_command_can_be_told_is_a_failure() -> None:
-    outcome = run(("true",), RunFence(DB3.life, "a\0b", ""), LONG)
+    outcome = run(("true",), Target("a\0b"), LONG)
     assert not outcome.ok
     assert "cannot be run" in outcome.text
 

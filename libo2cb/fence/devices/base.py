@@ -1,0 +1,59 @@
+"""The interface of a kind of fence device."""
+
+from abc import ABC, abstractmethod
+
+from libo2cb.config import Fencing
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.proof import Proof
+
+
+class Device(ABC):
+    """One device of one node. Every method may block, and raises DeviceTrouble when it fails.
+
+    Args:
+        agent: its agent, set up for the node.
+        fencing: the table [fencing].
+        context: the cluster.
+    """
+
+    def __init__(self, agent: FenceAgent, fencing: Fencing, context: FenceContext) -> None:
+        self.agent = agent
+        self.fencing = fencing
+        self.context = context
+
+    @classmethod
+    @abstractmethod
+    def handles(cls, agent: FenceAgent) -> bool:
+        """Whether the agent drives a device of this kind."""
+
+    @abstractmethod
+    def fence(self) -> Proof:
+        """Fence the node, and return what that has proved."""
+
+    @abstractmethod
+    def test(self, *, runs: bool) -> str:
+        """Ask the device about the node without acting; returns a line for people.
+
+        Args:
+            runs: the node is known to be running.
+        """
+
+    @property
+    def unfences(self) -> bool:
+        """Whether a node must switch this device on after each boot."""
+        return self.agent.unfences
+
+    def unfence(self) -> None:
+        """Switch the device on. Only called on the node itself."""
+        self.agent.switch("on")
+
+    def check_ready(self) -> None:  # noqa: B027 (most devices need nothing)
+        """Verify that what the device needs on its node is there. Only called on the node itself."""
+
+    def fence_seconds(self) -> float | None:
+        """How long a successful fence waits by design, not counting the agent's `delay`.
+
+        None if two nodes cannot both be fenced by devices of this kind, so that neither needs a head start.
+        """
+        return self.agent.timing.waits

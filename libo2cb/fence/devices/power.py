@@ -1,0 +1,100 @@
+"""A power switch or management controller, and any other agent that has no kind of its own."""
+
+import time
+
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.devices.base import Device
+from libo2cb.fence.evidence import Evidence, Trust
+from libo2cb.fence.proof import Proof
+from libo2cb.fence.secret_file import DeviceTrouble
+
+_SWITCHED_OFF = "Success: Powered OFF"
+"""What ClusterLabs' library prints when it has found the node on, switched it off and waited."""
+
+
+class PowerDevice(Device):
+    """Believes "already off" only from a device that is known to tell on from off for this node.
+
+    The table of node B names an empty outlet. B is cut off, and the agent answers "already off" with exit code 0.
+    If A believed that, it would replay B's journal while B still writes.
+    """
+
+    @classmethod
+    def handles(cls, agent: FenceAgent) -> bool:  # noqa: ARG003 (the interface)
+        """Every agent."""
+        return True
+
+    @property
+    def evidence(self) -> Evidence:
+        """What the device has reported about the node so far."""
+        return Evidence(self.context.state_dir, self.agent.node, self.agent.fingerprint)
+
+    @property
+    def off_at_boot(self) -> bool:
+        """Whether a running node is rightly reported off until it has switched the device on itself."""
+        return self.unfences
+
+    def fence(self) -> Proof:
+        """Switch the node off, and verify it."""
+        agent = self.agent
+        if "status" not in agent.metadata.actions:
+            agent.call("off")
+            return Proof.OFF
+        trusted = self.evidence.read() is Trust.SEEN_ON
+        was_on = not trusted and self._is_on()
+        switched = _SWITCHED_OFF in agent.call("off")
+        if not (trusted or was_on or switched):
+            raise self._unproven()
+        if not (switched or was_on):
+            # An earlier call, perhaps of another node, may have been cut short while the power was still falling.
+            time.sleep(self.settle_seconds())
+        if (status := agent.status()) != "off":
+            raise agent.contradicted("off", status)
+        return Proof.OFF
+
+    def settle_seconds(self) -> float:
+        """How long after the order the node may still be running."""
+        return self.agent.timing.power_wait
+
+    def _is_on(self) -> bool:
+        """Recorded before we act, so that the retry of an interrupted call can believe "already off"."""
+        try:
+            on = self.agent.status(quiet=True) == "on"
+        except DeviceTrouble:
+            return False  # the call that follows reports the fault
+        if on:
+            self.evidence.saw_on(forgive=self.off_at_boot)
+        return on
+
+    def _unproven(self) -> DeviceTrouble:
+        node = self.agent.node
+        doubted = self.evidence.read() is Trust.OFF_WHILE_RUNNING
+        doubt = "it also said so while the node ran" if doubted else "it was never seen to report it on"
+        do = f"make sure that {node} is off, then: ocfs2_ctl fence ack {node}"
+        return DeviceTrouble(f"{self.agent.name} says that {node} is already off, but {doubt}", do, urgent=True)
+
+    def test(self, *, runs: bool) -> str:
+        """`monitor`, then `status`. The answer is kept as evidence."""
+        agent, node, evidence = self.agent, self.agent.node, self.evidence
+        agent.monitor()
+        status = agent.status()
+        if not status:
+            return f"{agent.name} answers, and has no status to tell of {node}"
+        if status == "off" and runs:
+            evidence.saw_off_while_running()
+            why = f"{agent.name} says that {node} is off, but it runs: a fence would not stop it"
+            raise DeviceTrouble(why, self.off_while_running())
+        said = f"{agent.name} answers: {node} is {status}"
+        if status == "on" and (error := evidence.saw_on(forgive=self.off_at_boot)):
+            return f"{said}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack"
+        if evidence.read() is Trust.OFF_WHILE_RUNNING and not self.off_at_boot:
+            doubt = f"it once said off while {node} ran, so a power failure of {node} needs fence ack"
+            return f"{said}; {doubt} (after a repair, remove {evidence.doubt_file})"
+        return said
+
+    def off_while_running(self) -> str:
+        """What to do when the device reports a running node as off."""
+        node = self.agent.node
+        if self.unfences:
+            return f"on {node}: ocfs2_hb_ctl --unfence"
+        return f"correct ip or plug in the options for {node} in controld.toml"

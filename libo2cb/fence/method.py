@@ -1,0 +1,101 @@
+"""The interface of a fence method. To add one, write a subclass in methods/ and list it in methods/__init__.py.
+
+Every call may block, so the daemon makes it in a thread. An object lives for one call: what must last is kept in files.
+"""
+
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Final, Self
+
+from libo2cb.config import Config, Fencing
+from libo2cb.engine.port import ConfiguredNode
+from libo2cb.fence.running import FenceResult
+from libo2cb.status.schema import FenceTest
+from protocol.frozen import frozen
+
+STATE_DIR: Final = Path("/var/lib/ocfs2-controld")
+
+
+@frozen
+class Target:
+    """The node to fence.
+
+    Attributes:
+        name: its name in the nodelist.
+        number: its nodeid.
+        address: its address in the nodelist.
+        boot: the id of the boot that must end; empty if unknown.
+    """
+
+    name: str
+    number: int = 0
+    address: str = ""
+    boot: str = ""
+
+
+@frozen
+class FenceContext:
+    """What a fence method knows of the cluster at the start of a call. The defaults mean that it knows nothing.
+
+    Attributes:
+        local: this node's name.
+        nodes: the nodelist.
+        members: the names of the nodes in the current membership.
+        run_dir: for files that last until this node reboots.
+        state_dir: for files that outlast a reboot.
+    """
+
+    local: str = ""
+    nodes: tuple[ConfiguredNode, ...] = ()
+    members: frozenset[str] = frozenset()
+    run_dir: Path | None = None
+    state_dir: Path | None = None
+
+    @classmethod
+    def of(cls, config: Config, local: int, nodes: Iterable[ConfiguredNode], members: Collection[int]) -> Self:
+        """The context for a configuration and a membership, given by nodeids."""
+        nodes = tuple(nodes)
+        simulated = config.kernel.root is not None  # the nodes of a sandbox share one /var
+        return cls(
+            next((node.name for node in nodes if node.number == local), ""),
+            nodes,
+            frozenset(node.name for node in nodes if node.number in members),
+            config.sockets.run,
+            config.sockets.run if simulated else STATE_DIR,
+        )
+
+
+class FenceMethod:
+    """One way to fence. The defaults are those of manual fencing: it does nothing, and needs nothing.
+
+    Args:
+        fencing: the table [fencing].
+        context: the cluster.
+    """
+
+    def __init__(self, fencing: Fencing, context: FenceContext) -> None:
+        self.fencing = fencing
+        self.context = context
+
+    def fence(self, target: Target) -> FenceResult:
+        """Make sure that a node can write no more. An exception counts as a failed attempt."""
+        return FenceResult(None, "", 0.0, f"{target.name} must be fenced by an operator")
+
+    def test(self, node: str) -> list[FenceTest]:  # noqa: ARG002 (for subclasses)
+        """Find out whether a node could be fenced. A test never acts."""
+        return []
+
+    def unfence(self) -> list[str]:
+        """Give this node access to the storage; returns a line for each device that was switched on.
+
+        Raises:
+            DeviceTrouble: a device failed.
+        """
+        return []
+
+    def check_ready(self) -> None:
+        """Verify that the other nodes could fence this one, as far as it can tell. Mounts wait until this passes.
+
+        Raises:
+            DeviceTrouble: they could not.
+        """

@@ -1,0 +1,21 @@
+"""The fence methods, by the value of fencing.kind."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from libo2cb.config import Fencing
+from libo2cb.fence.method import FenceContext, FenceMethod
+from libo2cb.fence.methods.agents import AgentsMethod
+from libo2cb.fence.methods.command import CommandMethod
+
+METHODS: Final[Mapping[str, type[FenceMethod]]] = {
+    "none": FenceMethod,
+    "manual": FenceMethod,
+    "command": CommandMethod,
+    "agents": AgentsMethod,
+}
+
+
+def method_for(fencing: Fencing, context: FenceContext) -> FenceMethod:
+    """The configured method."""
+    return METHODS[fencing.kind](fencing, context)

@@ -1,0 +1,36 @@
+"""Fencing by ClusterLabs fence agents, as the tables [[fencing.device]] describe them."""
+
+from collections.abc import Iterator
+
+from libo2cb.fence import levels
+from libo2cb.fence.devices import device_for
+from libo2cb.fence.devices.base import Device
+from libo2cb.fence.method import FenceMethod, Target
+from libo2cb.fence.running import FenceResult
+from libo2cb.fence.trial import FenceTester
+from libo2cb.status.schema import FenceTest
+
+
+class AgentsMethod(FenceMethod):
+    """Hands each call to the node's devices; devices/ says what each kind does with it."""
+
+    def fence(self, target: Target) -> FenceResult:
+        """Try the node's levels in order."""
+        return levels.fence(self.fencing, target.name, self.context)
+
+    def test(self, node: str) -> list[FenceTest]:
+        """One result for each device of the node."""
+        return FenceTester(self.fencing, self.context).test(node, runs=node in self.context.members)
+
+    def unfence(self) -> list[str]:
+        """Switch on those of this node's devices that cut it off from the storage."""
+        done = []
+        for device in self._local_devices():
+            if device.unfences:
+                device.unfence()
+                done.append(f"{device.agent.name}: {self.context.local} is on")
+        return done
+
+    def _local_devices(self) -> Iterator[Device]:
+        for table in self.fencing.devices_of(self.context.local):
+            yield device_for(table, self.fencing, self.context)

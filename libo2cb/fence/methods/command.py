@@ -1,0 +1,30 @@
+"""Fencing by the operator's command. It powers a node off, and exit code 0 means that it has verified that.
+
+The node's name is the command's last argument. These variables are added to its environment:
+
+    OCFS2_FENCE_NODE     name                OCFS2_FENCE_ADDRESS  address, as in the nodelist
+    OCFS2_FENCE_NUMBER   nodeid              OCFS2_FENCE_LIFE     id of the boot to end; empty if unknown
+"""
+
+import os
+from dataclasses import replace
+
+from libo2cb.fence.method import FenceMethod, Target
+from libo2cb.fence.running import FenceResult, execute
+
+
+class CommandMethod(FenceMethod):
+    """Runs fencing.command. It cannot be tested without fencing a node."""
+
+    def fence(self, target: Target) -> FenceResult:
+        """Run the command to its end. We cannot mask its secrets, so its output goes to the log alone."""
+        environment = {
+            **os.environ,
+            "OCFS2_FENCE_NODE": target.name,
+            "OCFS2_FENCE_NUMBER": str(target.number),
+            "OCFS2_FENCE_ADDRESS": target.address,
+            "OCFS2_FENCE_LIFE": target.boot,
+        }
+        command = (*self.fencing.command, target.name)
+        result = execute("the fence command", command, self.fencing.timeout, environment=environment)
+        return replace(result, private=True)

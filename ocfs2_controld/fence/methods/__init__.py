@@ -1,1 +1,0 @@
-"""The fence methods, one module each."""
