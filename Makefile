@@ -1,4 +1,4 @@
-# make demo    a cluster of several nodes on this machine, with its stories
+# make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scene)
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
 # make test    every part once, in some ten minutes; as root on Debian it installs what it needs, and asks first
@@ -48,7 +48,7 @@ $(STAMP): pyproject.toml constraints.txt
 	@touch $@
 
 demo: $(STAMP)
-	@$(BIN)/python -m tests.demo
+	@$(BIN)/python -m tests.demo $(if $(ALL),--all)
 
 demo-kernel: system kernel
 	@$(BIN)/python -m tests.real.vm demo

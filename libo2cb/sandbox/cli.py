@@ -16,7 +16,7 @@ from typing import Final, TextIO
 
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.processes import Process
-from libo2cb.sandbox import arguments, power
+from libo2cb.sandbox import arguments, first_steps, power
 from libo2cb.sandbox.arguments import DAEMONS, HOME
 from libo2cb.sandbox.ask import HubAway, HubError, ask
 from libo2cb.sandbox.engine.wire import Json
@@ -87,15 +87,15 @@ def _parser() -> argparse.ArgumentParser:
         made.set_defaults(run=run, word=name)
         return made
 
-    up = word("up", _up, "make a cluster, and start it")
+    up = word("up", _up, "create and start a cluster")
     arguments.of_up(up)
-    word("down", _down, "switch all nodes off, and end the hub")
-    word("status", _status, "show the engines, and what each node says").add_argument("--json", action="store_true")
+    word("down", _down, "power off all nodes and stop the simulated corosync")
+    word("status", _status, "show the membership and each node's status").add_argument("--json", action="store_true")
     for name, run, text in (
         ("kill", _kill, "cut a node's power, and verify that it is off"),
-        ("start", _start, "switch a node on, or start again those of its daemons that have ended"),
-        ("pause", _pause, "stop a node's processes and its engine, for later"),
-        ("resume", _resume, "let a paused node go on"),
+        ("start", _start, "power a node on, or restart its daemons that have exited"),
+        ("pause", _pause, "suspend a node"),
+        ("resume", _resume, "resume a suspended node"),
     ):
         word(name, run, text).add_argument("node")
     start, kill = words.choices["start"], words.choices["kill"]
@@ -103,25 +103,27 @@ def _parser() -> argparse.ArgumentParser:
     for made in (up, start):  # for tests of this command: other programs in place of the daemons
         # --d meant this option before there was --driver.
         made.add_argument("--daemon", "--d", action="append", metavar="NAME=COMMAND", help=argparse.SUPPRESS)
-    cut = word("cut", _cut, "part the network: n1,n2|n3 (nodes that are not named are one more side)")
+    cut = word("cut", _cut, "partition the network: n1,n2|n3 (unnamed nodes form one more side)")
     cut.add_argument("groups")
-    word("heal", _heal, "join the network again")
-    readdress = word("readdress", _readdress, "give a node another address in the engine's configuration")
+    word("heal", _heal, "end the partition")
+    readdress = word("readdress", _readdress, "give a node another address in the nodelist")
     readdress.add_argument("node")
     readdress.add_argument("address", type=arguments.address)
-    engine = word("engine", _engine, "do something to the engine of a node alone")
+    engine = word("engine", _engine, "stop, kill, hang or restart a node's simulated corosync")
     engine.add_argument("node")
     engine.add_argument("do", choices=("stop", "kill", "hang", "resume", "start", "restart"))
     for made in (kill, cut, engine):
         text = "comma-separated nodes whose last messages the others never got"
         made.add_argument("--unreceived", type=arguments.names, default=(), metavar="NODES", help=text)
-    shutdown = word("ask-shutdown", _ask_shutdown, "ask a node's daemons whether its engine may stop; stop it if so")
+    shutdown = word(
+        "ask-shutdown", _ask_shutdown, "ask a node's daemons whether corosync may shut down, and stop it if so"
+    )
     shutdown.add_argument("node")
     shutdown.add_argument("--timeout", type=float, default=5.0, help="seconds until silence is a veto")
-    order = word("order", _order, "on a node, let one listener hear everything before another; - for no order")
+    order = word("order", _order, "deliver a node's events to one daemon before the other; - for no order")
     order.add_argument("node")
     order.add_argument("listeners", type=arguments.listeners, metavar="FIRST,SECOND")
-    for name, text in (("hold", "keep a stream from delivering"), ("release", "let it deliver again")):
+    for name, text in (("hold", "delay the events for a daemon"), ("release", "deliver the delayed events")):
         hold = word(name, _hold, text)
         hold.add_argument("node")
         hold.add_argument("what", choices=STREAMS, metavar="WHAT", help=f"one of {', '.join(STREAMS)}")
@@ -176,6 +178,7 @@ def _up(sandbox: Sandbox, options: argparse.Namespace) -> int:
         power.start(sandbox, name, _daemons(sandbox, name, options))
     _wait_for_daemons(sandbox, names, options)
     _print(f"up: {', '.join(names)} in {sandbox.root}")
+    _print(first_steps.describe(sandbox, first_steps.make_volume(sandbox, options.cluster)))
     return 0
 
 

@@ -1,6 +1,6 @@
 """`make demo`: a cluster of three nodes on this machine, and the stories of its two daemons to watch.
 
-    python -m tests.demo [--plain] [--keep]
+    python -m tests.demo [--all] [--plain] [--keep]
 
 Each node has a kernel tree and a pair of daemons of its own, all separate processes, under one hub in place of the
 cluster engine. What is shown is read from what they write: the daemons' logs, the journals of the kernel trees and of

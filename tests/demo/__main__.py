@@ -1,4 +1,4 @@
-"""python -m tests.demo: plays the scenes, judges the laws, and says so in the last line."""
+"""python -m tests.demo: play the scenes, check the invariants, and print the result in the last line."""
 
 import argparse
 import os
@@ -6,7 +6,7 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Iterable
+from collections.abc import Mapping
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -14,14 +14,15 @@ from typing import Final
 from libo2cb.status.screens import wants_colour
 from tests.demo.dlm_scenes import DlmPlay
 from tests.demo.paper import Paper
-from tests.demo.scenes import Play
+from tests.demo.scenes import Play, RacePlay
 from tests.demo.stage import Stage
 from tests.laws import judge, report
 from tests.laws.loading import load
 from tests.process.lab import KEEP
 
-KEPT: Final = "demo: 0 laws broken"
-PLAYS: Final = {"links": Play, "dlm": DlmPlay}
+KEPT: Final = "demo: no invariant was violated"
+SHORT: Final = {"dlm": DlmPlay, "links": RacePlay}
+ALL: Final = {"dlm": DlmPlay, "links": Play}
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -32,25 +33,25 @@ def main(arguments: list[str] | None = None) -> int:
     """
     parser = argparse.ArgumentParser(prog="python -m tests.demo", description="A cluster of three nodes, to watch.")
     parser.add_argument("--plain", action="store_true", help="no colours, also on a terminal")
-    parser.add_argument("--keep", action="store_true", help="let the home lie when it is over, to be looked at")
-    parser.add_argument("--driver", choices=PLAYS, help="only the scenes of this driver")
+    parser.add_argument("--keep", action="store_true", help="keep the logs")
+    parser.add_argument("--all", action="store_true", help="also play the remaining scenes with the links driver")
+    parser.add_argument("--driver", choices=ALL, help="play all scenes of this driver only")
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, _interrupted)
     colour = not options.plain and wants_colour(os.environ, terminal=sys.stdout.isatty())
     paper = Paper(sys.stdout, colour=colour)
     if options.keep:
         os.environ[KEEP] = "1"
+    plays = {options.driver: ALL[options.driver]} if options.driver else ALL if options.all else SHORT
     try:
-        return _run(paper, [options.driver] if options.driver else PLAYS, keep=options.keep)
+        return _run(paper, plays, keep=options.keep)
     except KeyboardInterrupt:
-        paper.line("demo: interrupted; everything is ended and removed")
+        paper.line("demo: interrupted; everything is stopped and removed")
         return 130
     except Exception as failure:  # noqa: BLE001 (whatever it is, a viewer gets the traceback, and then a sentence)
         traceback.print_exc()
         paper.line()
-        paper.text(
-            f"demo: a scene did not go as it must: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}"
-        )
+        paper.text(f"demo: a scene failed: {'; '.join([str(failure), *getattr(failure, '__notes__', ())])}")
         return 1
 
 
@@ -58,37 +59,37 @@ def _interrupted(_number: int, _frame: FrameType | None) -> None:
     raise KeyboardInterrupt
 
 
-def _run(paper: Paper, drivers: Iterable[str], *, keep: bool) -> int:
+def _run(paper: Paper, plays: Mapping[str, type[Play]], *, keep: bool) -> int:
     begun, last = time.monotonic(), KEPT
-    for driver in drivers:
-        if (last := _play(paper, driver, keep=keep)) != KEPT:
+    paper.text(
+        "Three nodes on this machine. The daemons are real processes; corosync and the kernel are simulated. "
+        "Every line comes from the nodes' logs."
+    )
+    for driver, play in plays.items():
+        if (last := _play(paper, driver, play, keep=keep)) != KEPT:
             break
-        paper.line()
-    paper.line(f"All is ended after {time.monotonic() - begun:.1f} s.")
+    paper.line()
+    paper.line(f"Finished after {time.monotonic() - begun:.1f} s.")
     paper.line(last)
     return 0 if last == KEPT else 1
 
 
-def _play(paper: Paper, driver: str, *, keep: bool) -> str:
+def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
     """The scenes of one driver; returns as `judged` does."""
     with Stage.up(driver) as stage:
-        paper.text(
-            f"A cluster of three nodes on this machine, with the driver {driver}: a kernel tree, o2cb_controld and "
-            "ocfs2_controld each, all separate processes, and a hub in place of the cluster engine. "
-            f"The volume: {stage.origin}. Home: {stage.root}"
-        )
+        paper.line()
+        paper.text(f"Started a cluster with the {driver} driver. Directory: {stage.root}")
         try:
-            PLAYS[driver](stage, paper).run()
-            paper.line()
+            play(stage, paper).run()
             last = judged(stage.root, paper)
         except Exception as failure:
             os.environ[KEEP] = "1"
-            failure.add_note(f"everything is ended, and the record is kept in {stage.root}")
+            failure.add_note(f"everything is stopped, and the logs are kept in {stage.root}")
             raise
         if last != KEPT:
             os.environ[KEEP] = "1"
     if keep or last != KEPT:
-        paper.line(f"The record is kept in {stage.root}; to judge it again: python -m tests.laws {stage.root}")
+        paper.line(f"The logs are kept in {stage.root}; to check them again: python -m tests.laws {stage.root}")
     return last
 
 
@@ -101,14 +102,14 @@ def judged(root: Path, paper: Paper) -> str:
     history = load(root, at_rest=True)
     verdicts = judge(history)
     broken = [verdict for verdict in verdicts if not verdict.kept]
-    paper.text(f"Judged: {len(verdicts)} laws over {len(history)} facts, recorded by all processes of the cluster.")
+    paper.text(f"Checked {len(verdicts)} invariants against {len(history)} logged events.")
     if not broken and not history.problems:
         return KEPT
     paper.line(report(history, verdicts))
     if not broken:
-        return f"demo: the record cannot be judged: {history.problems[0]}"
-    laws = "law" if len(broken) == 1 else "laws"
-    return f"demo: {len(broken)} {laws} broken: {'; '.join(f'{v.law}, {v.title}' for v in broken)}"
+        return f"demo: the logs cannot be checked: {history.problems[0]}"
+    laws = "invariant" if len(broken) == 1 else "invariants"
+    return f"demo: {len(broken)} {laws} violated: {'; '.join(f'{v.law}, {v.title}' for v in broken)}"
 
 
 if __name__ == "__main__":

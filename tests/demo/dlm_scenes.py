@@ -1,46 +1,44 @@
-"""The scenes with the driver dlm, on a cluster of their own."""
+"""The scenes with the dlm driver, which is the one for stock kernels."""
 
 from typing import Final
 
 from libo2cb.sandbox import power
 from tests.demo.scenes import SURVIVORS, Play
-from tests.demo.stage import NODES
-from tests.process.lab import O2CB, OCFS2
+from tests.process.lab import DAEMONS, O2CB, OCFS2
 
-_DEATH: Final = frozenset(
-    {"HANG", "HOLD", "RELEASE", "QUEUED", "FREEZE", "OFF", "UNLINK", "FORGET", "RMDIR", "FORGOTTEN", "THAW"}
-)
+_RECOVERY: Final = frozenset({"HANG", "QUEUED", "FREEZE", "OFF", "UNLINK", "RMDIR", "THAW"})
 
 
 class DlmPlay(Play):
-    """The same daemons, where groups are lockspaces."""
+    """Mount groups are lockspaces of the kernel's DLM."""
 
     def run(self) -> None:
-        """All scenes."""
-        self._lockspaces()
-        self._forgotten()
+        """Play all scenes."""
+        self._mount()
+        self._node_fails()
+        self._asked_to_end()
+        self._daemons_are_killed()
 
-    def _lockspaces(self) -> None:
+    def _mount(self) -> None:
         self._scene(
-            "The driver dlm: a mount is a lockspace",
-            "A stock kernel has no heartbeat links, it has the DLM. n3 mounts last: mount.ocfs2 asks for admission, "
-            "then the kernel asks for the join. Look at FREEZE and THAW: all members stop before one starts.",
+            "A node mounts the volume",
+            "n1 and n2 have the volume mounted, and n3 joins them. All members pause locking before any resumes.",
         )
-        volume, n3 = self._stage.volume, self._stage["n3"]
+        volume = self._stage.volume
         for mount in [self._stage[name].begin_mount(volume, f"/{volume.label}") for name in SURVIVORS]:
             mount.worked()
         self._lab.rest()
         self._timeline.begin()
-        n3.mount(volume, f"/{volume.label}")
+        self._stage["n3"].mount(volume, f"/{volume.label}")
         self._lab.rest()
-        self._show({name: {"ANSWER", "EVENT", "FREEZE", "THAW", "DONE", "MOUNTED"} for name in NODES})
+        self._show({name: {"FREEZE", "THAW"} for name in SURVIVORS} | {"n3": {"MOUNT", "EVENT", "THAW", "MOUNTED"}})
+        assert self._status("n1") == 0
 
-    def _forgotten(self) -> None:
+    def _node_fails(self) -> None:
         self._scene(
-            "The race with the driver dlm",
-            "n3 hangs, and o2cb_controld hears it first. This kernel would allow the RMDIR now, and applications would "
-            "hang for good. It also replays n3's journal only if the entry is gone at the start. So look at RMDIR: "
-            "after FREEZE, OFF and UNLINK, and before THAW.",
+            "A node fails and is fenced",
+            "n3 hangs. o2cb_controld notices first, but removing n3 from the kernel now would hang applications for "
+            "good. So the removal is queued until n3 is powered off and has left the lockspace.",
         )
         self._mark()
         n1 = self._stage["n1"]
@@ -50,9 +48,24 @@ class DlmPlay(Play):
             n1.event(O2CB, "change_queued", name="n3")
             self._lab.release("n1", OCFS2)
             n1.event(OCFS2, "fence_begun")
-            self._show({"n1": _DEATH})
-            assert self._status("n1") == 2
+            self._show({"n1": _RECOVERY})
+            assert self._status("n1", headline=True) == 2
         for name in SURVIVORS:
             self._stage[name].event(OCFS2, "group_finished")
         self._lab.rest()
-        self._show({"n1": _DEATH})
+        self._show({"n1": _RECOVERY})
+
+    def _daemons_are_killed(self) -> None:
+        self._scene(
+            "Both daemons are killed under a live mount",
+            "Each daemon of n1 gets kill -9 and is restarted. It takes over what it finds in the kernel. Locking never "
+            "pauses, and nobody is fenced.",
+        )
+        self._lab.power_on("n3")
+        self._stage["n3"].ready()
+        self._lab.rest()
+        self._timeline.begin()
+        for daemon in DAEMONS:
+            self._kill_and_restart(daemon)
+        shown = self._show({"n1": {"KILLED", "ADOPTS", "RUNS", "FREEZE"}, "n2": {"AWAY", "FREEZE", "FENCE"}})
+        assert not {"FREEZE", "FENCE"} & shown

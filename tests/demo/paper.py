@@ -10,7 +10,7 @@ from tests.demo.telling import Step
 WIDTH: Final = 110
 _COLOURS: Final = {
     "power": "1;31",
-    "hub": "2",
+    "corosync": "2",
     "o2cb_controld": "36",
     "ocfs2_controld": "35",
 }

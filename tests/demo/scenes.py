@@ -18,6 +18,7 @@ from tests.process.lab import DAEMONS, O2CB, OCFS2, exit_code
 
 ELSEWHERE: Final = "10.0.0.23"
 SURVIVORS: Final = ("n1", "n2")
+RACE: Final = "The original race, with heartbeat links"
 
 
 def _words(text: str) -> frozenset[str]:
@@ -25,7 +26,7 @@ def _words(text: str) -> frozenset[str]:
 
 
 _DEATH: Final = _words(
-    "POWER HANG OFF ORDER HOLD RELEASE HEARS STOP QUEUED FENCE FENCED START UNLINK STARTED UNLOCK RMDIR FINISH"
+    "POWER HANG OFF ORDER HOLD RELEASE SEES STOP QUEUED FENCE FENCED START UNLINK STARTED UNLOCK RMDIR FINISH"
 )
 _FOLLOWS: Final = _words("STOP QUEUED UNLINK STARTED RMDIR")
 """What is shown of a node that does as the other."""
@@ -51,7 +52,7 @@ class Play:
         """All scenes."""
         for scene in (
             self._healthy,
-            self._as_written_down,
+            self._original_race,
             self._o2cb_first,
             self._ocfs2_first,
             self._elsewhere,
@@ -66,19 +67,22 @@ class Play:
         self._paper.scene(title, look)
         self._timeline.begin()
 
-    def _show(self, wanted: Mapping[str, Collection[str]]) -> None:
-        self._paper.steps(self._timeline.more(wanted), self._timeline.zero)
+    def _show(self, wanted: Mapping[str, Collection[str]]) -> set[str]:
+        """Print the new steps that have one of the wanted verbs, and return the verbs that occurred."""
+        steps = self._timeline.more(wanted)
+        self._paper.steps(steps, self._timeline.zero)
+        return {step.verb for step in steps}
 
-    def _status(self, name: str) -> int:
+    def _status(self, name: str, *, headline: bool = False) -> int:
         lines, code = self._stage.status(name)
-        self._paper.screen(f"{name}# ocfs2_hb_ctl -I", lines, code)
+        self._paper.screen(f"{name}# ocfs2_ctl status", [*lines[:3], "..."] if headline else lines, code)
         return code
 
     def _healthy(self) -> None:
         self._scene(
             "A healthy cluster",
-            f"All three nodes mount the volume {LABEL}. A node joins when every member holds the lock of its node "
-            "entry and has linked it: the link is how the kernel knows who is alive, and it pins the entry.",
+            f"All three nodes mount the volume {LABEL}. With the links driver, the kernel knows who is alive from a "
+            "symbolic link per member, which also keeps that node's entry from being removed.",
         )
         self._stage.mount_everywhere()
         self._show({name: {"MOUNTED"} for name in NODES})
@@ -112,16 +116,14 @@ class Play:
 
     def _back(self) -> None:
         self._returns()
-        self._paper.line("  n3 is switched on again, and mounts.")
+        self._paper.line("  n3 is powered on again, and mounts.")
 
-    def _as_written_down(self) -> None:
-        self._scene(
-            "Story 0: the race as it was written down",
-            "n3 dies. ocfs2_controld hears of it and stops; o2cb_controld is told to remove n3, but the link still "
-            "pins it. Look at RMDIR: queued behind the link, it comes after UNLINK, and that after the verified "
-            "power-off.",
-        )
-        wanted = {"n1": _DEATH, "n2": _FOLLOWS}
+    def _original_race(self) -> None:
+        self._scene(RACE, "n3 loses power. Its removal is queued until it is fenced and its heartbeat link is gone.")
+        self._lose_n3({"n1": _DEATH, "n2": _FOLLOWS})
+        self._back()
+
+    def _lose_n3(self, wanted: Mapping[str, Collection[str]], *, status: bool = True) -> None:
         self._mark()
         for name in SURVIVORS:
             self._lab.order(name, OCFS2, O2CB)
@@ -132,27 +134,24 @@ class Play:
                 self._stage[name].event(O2CB, "change_queued", name="n3")
             self._stage["n1"].event(OCFS2, "fence_begun")
             self._show(wanted)
-            self._paper.line("  The fence command takes its time. Meanwhile, on n1:")
-            assert self._status("n1") == 2
+            if status:
+                assert self._status("n1") == 2
         self._recovered()
         self._show(wanted)
         for name in SURVIVORS:
             self._lab.order(name)
-        self._back()
 
     def _o2cb_first(self) -> None:
         self._scene(
-            "Story 1: o2cb_controld hears first",
-            "n3 hangs, and may wake up and write at any time. On n1 o2cb_controld is told to remove it while "
-            "ocfs2_controld has heard nothing: without the lock the node would vanish beneath a live link. Look at "
-            "QUEUED before STOP, and at FENCE: this time it is the fence that ends n3.",
+            "o2cb_controld notices first",
+            "n3 hangs, and could resume writing at any time. On n1, o2cb_controld learns of it before ocfs2_controld. "
+            "Without the lock between them, the node entry would be removed while a link still points to it.",
         )
         self._mark()
         self._lab.hold("n1", OCFS2)
         power.pause(self._lab.sandbox, "n3")
         self._stage["n1"].event(O2CB, "change_queued", name="n3")
         self._show({"n1": _DEATH})
-        self._paper.line("  The change is queued behind the link; on n1:")
         assert self._status("n1") == 1
         self._lab.release("n1", OCFS2)
         self._recovered()
@@ -162,9 +161,9 @@ class Play:
 
     def _ocfs2_first(self) -> None:
         self._scene(
-            "Story 2: ocfs2_controld hears first",
-            "On n1 o2cb_controld hears nothing until the group has recovered. The entry of n3 stands on without a "
-            "link, which hurts nobody. Look at RMDIR: nothing is queued this time, it follows HEARS at once.",
+            "ocfs2_controld notices first",
+            "On n1, o2cb_controld learns of the failure only after the recovery. The leftover node entry is harmless, "
+            "and is removed without being queued.",
         )
         self._mark()
         self._lab.hold("n1", f"{O2CB}.membership")
@@ -179,8 +178,8 @@ class Play:
     def _elsewhere(self) -> None:
         self._scene(
             "n3 comes back with another address",
-            f"A new life of n3, now at {ELSEWHERE}. Look at the order in which n1 takes it in: the node with all its "
-            "attributes, then its lock, then the link; so no link ever stands on an address that n3 does not have.",
+            f"n3 boots again at {ELSEWHERE}. n1 creates the complete node entry, then locks it, then links it, so no "
+            "link ever points to the old address.",
         )
         self._returns(ELSEWHERE)
         assert self._stage["n1"].addresses()["n3"] == ELSEWHERE
@@ -188,9 +187,8 @@ class Play:
 
     def _asked_to_end(self) -> None:
         self._scene(
-            "Asked to end under a live mount",
-            "SIGTERM to each daemon of n1, then the engine's own question whether it may stop. All are refused, each "
-            "with its reason: whoever ended now would leave a mounted filesystem without anybody to speak for it.",
+            "The daemons refuse to stop under a live mount",
+            "Each daemon of n1 gets SIGTERM, and then corosync asks to shut down. Both are refused with a reason.",
         )
         node = self._stage["n1"]
         node.mark()
@@ -202,15 +200,15 @@ class Play:
         assert all(node.lives(daemon) for daemon in DAEMONS)
         for daemon, _ in answer["vetoes"]:
             node.event(daemon, "shutdown_answered", allow=False)
-        self._show({"n1": _words("STAYS ASK NO YES VERDICT")})
+        self._show({"n1": _words("REFUSES ASK VETO")})
 
     def _client_dies(self) -> None:
         spare = self._lab.volume("spare")
         self._names.labels[spare.uuid] = spare.label
         self._scene(
             "A client dies between MOUNT and MRESULT",
-            f"On n2 mount.ocfs2 was told that it may mount {spare.label}, and is killed before it says what came of "
-            "it. The kernel's mount table decides: nothing is mounted, so the group is left, and nothing stays behind.",
+            f"On n2, mount.ocfs2 may mount {spare.label}, but is killed before it reports the result. The mount table "
+            "shows nothing mounted, so n2 leaves the mount group.",
         )
         node = self._stage["n2"]
         node.mark()
@@ -228,31 +226,34 @@ class Play:
 
     def _daemons_die(self) -> None:
         self._scene(
-            "kill -9 of each daemon of n1 while it is mounted",
-            "A daemon's death is not a node's death. Each successor finds node tree, links, locks and mounts as they "
-            "stand, and takes them over. Look for STOP, and for calls to the kernel's tree of n1: there is none.",
+            "Both daemons are killed, with heartbeat links",
+            "Each restarted daemon takes over the node entries, links and mounts that it finds, and changes nothing.",
         )
         node = self._stage["n1"]
         before = node.calls(), node.links(self._stage.volume)
         for daemon in DAEMONS:
-            self._mark()
-            node.kill(daemon)
-            if daemon == OCFS2:
-                self._stage["n2"].event(OCFS2, "away")
-            node.start(daemon)
-            node.event(daemon, "ready")
-            self._lab.rest()
-        node.event(OCFS2, "group_ran_on")
+            self._kill_and_restart(daemon)
         assert (node.calls(), node.links(self._stage.volume)) == before
         own = _words("KILLED BEGINS ADOPTS READY RUNS STOP STARTED FINISH MKDIR RMDIR LINK UNLINK WRITE")
         self._show({"n1": own, "n2": _words("AWAY STOP STARTED FINISH LINK UNLINK")})
-        self._paper.line("  Calls to the kernel's tree of n1 meanwhile: none. Its links: " + " ".join(before[1]))
+
+    def _kill_and_restart(self, daemon: str) -> None:
+        node = self._stage["n1"]
+        self._mark()
+        node.kill(daemon)
+        if daemon == OCFS2:
+            self._stage["n2"].event(OCFS2, "away")
+        node.start(daemon)
+        node.event(daemon, "ready")
+        self._lab.rest()
+        if daemon == OCFS2:
+            node.event(OCFS2, "group_ran_on")
 
     def _the_end(self) -> None:
         self._scene(
             "Unmount, and stop",
-            "A leave is finished by the leaver itself and waits for nobody. Then each daemon may go: ocfs2_controld "
-            "first, and o2cb_controld when nobody needs the nodes any more, which it takes away, the local one last.",
+            "An unmount waits for no other node. Then ocfs2_controld can exit, and o2cb_controld after it, which removes "
+            "the node entries.",
         )
         umounts = [node.tool("umount", f"/{LABEL}") for node in self._lab.nodes.values()]
         for umount in umounts:
@@ -267,3 +268,19 @@ class Play:
         for node in self._lab.nodes.values():
             assert node.is_empty(), f"something is left in the tree of {node.name}"
         self._show({"n1": _words("UMOUNTED UNMOUNT UNLINK LEFT EXITS RMDIR"), "n2": {"LEFT"}, "n3": {"LEFT"}})
+
+
+class RacePlay(Play):
+    """One scene with the links driver: the race that the two daemons were designed to prevent."""
+
+    def run(self) -> None:
+        """Play it."""
+        self._scene(
+            RACE,
+            "The race as OCFS2's authors described it in 2007, on a kernel that tracks members by symbolic links. "
+            "Here mount.ocfs2 asks with MOUNT and reports back with MRESULT. Then n3 loses power.",
+        )
+        self._stage.mount_everywhere()
+        self._show({"n3": _words("MOUNT ANSWER MOUNTED MRESULT")})
+        self._timeline.begin()
+        self._lose_n3({"n1": _words("POWER STOP QUEUED OFF UNLINK RMDIR FINISH")}, status=False)

@@ -9,7 +9,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from libo2cb.kernel.superblock import read_superblock
@@ -36,13 +35,11 @@ class Stage:
     Args:
         lab: its cluster.
         volume: what is mounted.
-        origin: where the volume comes from, for people.
     """
 
-    def __init__(self, lab: Lab, volume: Volume, origin: str) -> None:
+    def __init__(self, lab: Lab, volume: Volume) -> None:
         self.lab = lab
         self.volume = volume
-        self.origin = origin
         self.root = lab.sandbox.root
         self._gate = self.root / "gate"
 
@@ -51,7 +48,7 @@ class Stage:
     def up(cls, driver: str) -> Iterator["Stage"]:
         """A cluster whose daemons are ready; ended at the end."""
         with Lab.up(len(NODES), replace(SETTINGS, driver=driver), daemons=False) as lab:
-            stage = cls(lab, *_volume(lab))
+            stage = cls(lab, _volume(lab))
             stage._make_fence_command()
             for node in lab.nodes.values():
                 for daemon in DAEMONS:
@@ -113,22 +110,21 @@ class Stage:
         return tool.said().splitlines(), code
 
 
-def _volume(lab: Lab) -> tuple[Volume, str]:
-    """A volume of the lab's cluster, and where it comes from: mkfs.ocfs2, where there is one that works here."""
+def _volume(lab: Lab) -> Volume:
+    """A volume of the lab's cluster, made by mkfs.ocfs2 if that works here, else from the checked-in image."""
     mkfs = shutil.which("mkfs.ocfs2", path=os.pathsep.join((os.environ.get("PATH", ""), "/usr/sbin", "/sbin")))
-    image = "the superblock image that is checked in, made by mkfs.ocfs2"
     if mkfs is None:
-        return lab.volume(LABEL), f"{image} (not installed here)"
+        return lab.volume(LABEL)
     path = lab.sandbox.root / f"{LABEL}.img"
     with path.open("wb") as file:
         file.truncate(VOLUME_BYTES)
     command = (mkfs, *MKFS, "--cluster-stack=cman", f"--cluster-name={_cluster(lab)}", str(path))
     try:
         subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30, check=True)
-    except (OSError, subprocess.SubprocessError) as error:
-        return lab.volume(LABEL), f"{image} (which fails here: {error})"
+    except (OSError, subprocess.SubprocessError):
+        return lab.volume(LABEL)
     found = read_superblock(path)
-    return Volume(path, found.uuid, found.label), f"made by {Path(mkfs).name}"
+    return Volume(path, found.uuid, found.label)
 
 
 def _cluster(lab: Lab) -> str:

@@ -57,7 +57,7 @@ class Timeline:
             if fact.kind == Kernel.UNLINK and place in stopped and step is not None:
                 # No line of a log says that a START begins; its first act in the kernel does.
                 stopped.discard(place)
-                yield Step(step.mono, step.node, who, "START", f"{self._names.fs(fact.fs)}: the links of the dead go")
+                yield Step(step.mono, step.node, who, "START", f"{self._names.fs(fact.fs)}: failed members are removed")
             if step is not None:
                 yield step
 

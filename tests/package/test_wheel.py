@@ -1,5 +1,7 @@
 """What pip installs works outside the checkout."""
 
+import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -8,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.real.vm.machine import SOURCE
+from tests.unit.test_docs import walk_through
 
 
 @pytest.mark.apart
 @pytest.mark.parametrize("way", ["wheel", "git"])
-def test_the_sandbox_runs_from_what_pip_has_installed(way: str) -> None:
+def test_an_ordinary_user_follows_the_sandbox_page_with_what_pip_has_installed(way: str) -> None:
     with tempfile.TemporaryDirectory() as home:
 
         def run(*command: str | Path) -> str:
@@ -28,9 +31,11 @@ def test_the_sandbox_runs_from_what_pip_has_installed(way: str) -> None:
         run(sys.executable, "-m", "venv", "--without-pip", "venv")
         run(*pip, "--python", "venv", "install", "-c", SOURCE / "constraints.txt", what)
         assert len(run("venv/bin/python", "-m", "libo2cb.daemon.units", home).split()) == 2
-        sandbox = ("venv/bin/o2cb_sandbox", "--home", f"{home}/box")
+        user = "nobody" if os.geteuid() == 0 else None
+        if user:
+            shutil.chown(home, user)
         try:
-            run(*sandbox, "up", "--nodes", "1")
-            assert "OK" in run(*sandbox, "status")
+            walk_through(Path(home), Path(home, "venv", "bin"), {}, user)
         finally:
-            run(*sandbox, "down")
+            command = ("venv/bin/o2cb_sandbox", "--home", f"{home}/box", "down")
+            subprocess.run(command, cwd=home, user=user, check=True, capture_output=True, timeout=600)

@@ -17,33 +17,40 @@ import pytest
 
 from tests.demo.__main__ import KEPT, judged
 from tests.demo.paper import WIDTH, Paper
+from tests.demo.scenes import RACE
 
 pytestmark = pytest.mark.process
 
 ROOT = Path(__file__).parents[2]
 DEADLINE = 300.0
 COMMAND = (sys.executable, "-u", "-m", "tests.demo")
+DLM_SCENES = (
+    "A node mounts the volume",
+    "A node fails and is fenced",
+    "The daemons refuse to stop under a live mount",
+    "Both daemons are killed under a live mount",
+)
 SCENES = (
     "A healthy cluster",
-    "Story 0: the race as it was written down",
-    "Story 1: o2cb_controld hears first",
-    "Story 2: ocfs2_controld hears first",
+    RACE,
+    "o2cb_controld notices first",
+    "ocfs2_controld notices first",
     "n3 comes back with another address",
-    "Asked to end under a live mount",
+    "The daemons refuse to stop under a live mount",
     "A client dies between MOUNT and MRESULT",
-    "kill -9 of each daemon of n1 while it is mounted",
+    "Both daemons are killed, with heartbeat links",
     "Unmount, and stop",
-    "The driver dlm: a mount is a lockspace",
-    "The race with the driver dlm",
 )
 STEP = re.compile(r" +\+[0-9.]+ s  (?P<who>.{17})  (?P<verb>[A-Z]+) ")
 
 
 @pytest.fixture(scope="module")
 def played() -> Iterator[tuple[list[str], Path]]:
-    """The lines of one run, and its first home."""
-    run = subprocess.run((*COMMAND, "--keep"), cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
-    homes = re.findall(r"Home: (\S+)", re.sub(r"\s+", " ", run.stdout))
+    """The output of a run of all scenes with links, and its directory."""
+    run = subprocess.run(
+        (*COMMAND, "--driver=links", "--keep"), cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False
+    )
+    homes = re.findall(r"Directory: (\S+)", re.sub(r"\s+", " ", run.stdout))
     try:
         assert run.returncode == 0, run.stdout + run.stderr
         yield run.stdout.splitlines(), Path(homes[0])
@@ -70,7 +77,7 @@ def test_all_scenes_are_played_in_order_and_no_law_is_broken(played: tuple[list[
     lines, _ = played
     titles = [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))]
     assert titles == list(SCENES)
-    assert lines[-1] == "demo: 0 laws broken"
+    assert lines[-1] == KEPT
     assert max(map(len, lines)) <= WIDTH
     assert len(lines) <= 300
     assert "\x1b" not in "".join(lines)
@@ -82,9 +89,9 @@ def test_the_race_is_shown_from_both_sides(played: tuple[list[str], Path]) -> No
     recovery = ["STOP", "FENCE", "FENCED", "START", "UNLINK", "STARTED", "UNLOCK", "FINISH"]
     for story in SCENES[1:4]:
         assert in_order(verbs(lines, story, ocfs2), recovery), story
-    assert verbs(lines, SCENES[1], o2cb) == ["HEARS", "QUEUED", "RMDIR"]
-    assert verbs(lines, SCENES[2], o2cb) == ["HEARS", "QUEUED", "RMDIR"]
-    assert verbs(lines, SCENES[3], o2cb) == ["HEARS", "RMDIR"]
+    assert verbs(lines, SCENES[1], o2cb) == ["SEES", "QUEUED", "RMDIR"]
+    assert verbs(lines, SCENES[2], o2cb) == ["SEES", "QUEUED", "RMDIR"]
+    assert verbs(lines, SCENES[3], o2cb) == ["SEES", "RMDIR"]
 
     def place(story: str, who: str, verb: str) -> int:
         begin = next(i for i, line in enumerate(lines) if story in line)
@@ -93,10 +100,19 @@ def test_the_race_is_shown_from_both_sides(played: tuple[list[str], Path]) -> No
     assert place(SCENES[1], ocfs2, "STOP") < place(SCENES[1], o2cb, "QUEUED") < place(SCENES[1], ocfs2, "UNLINK")
     assert place(SCENES[1], ocfs2, "UNLINK") < place(SCENES[1], o2cb, "RMDIR")
     assert place(SCENES[2], o2cb, "QUEUED") < place(SCENES[2], ocfs2, "STOP")
-    assert place(SCENES[3], ocfs2, "FINISH") < place(SCENES[3], o2cb, "HEARS")
-    steps = ((o2cb, "QUEUED"), (ocfs2, "FREEZE"), ("power", "OFF"), (ocfs2, "UNLINK"), (o2cb, "RMDIR"), (ocfs2, "THAW"))
-    places = [place(SCENES[-1], f"s  {who}", verb) for who, verb in steps]
-    assert places == sorted(places)
+    assert place(SCENES[3], ocfs2, "FINISH") < place(SCENES[3], o2cb, "SEES")
+
+
+def test_the_short_demo_leads_with_dlm_and_ends_with_the_original_race() -> None:
+    run = subprocess.run(COMMAND, cwd=ROOT, capture_output=True, text=True, timeout=DEADLINE, check=False)
+    assert run.returncode == 0, run.stdout + run.stderr
+    lines = run.stdout.splitlines()
+    assert [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))] == [*DLM_SCENES, RACE]
+    assert len(lines) <= 100
+    assert lines[-1] == KEPT
+    recovery = ["QUEUED", "FREEZE", "OFF", "UNLINK", "RMDIR", "THAW"]
+    rest = ["REFUSES", "VETO", "KILLED", "MOUNT", "MRESULT", "QUEUED", "UNLINK", "RMDIR"]
+    assert in_order([step["verb"] for step in map(STEP.match, lines) if step], [*recovery, *rest])
 
 
 def test_a_broken_law_is_named(played: tuple[list[str], Path], tmp_path: Path) -> None:
@@ -113,7 +129,7 @@ def test_a_broken_law_is_named(played: tuple[list[str], Path], tmp_path: Path) -
     with journal.open("a") as file:
         file.write(json.dumps({**removal, "errno": errno.EBUSY}) + "\n")
     shown = io.StringIO()
-    assert judged(copy, Paper(shown, colour=False)).startswith("demo: 1 law broken: 1, ")
+    assert judged(copy, Paper(shown, colour=False)).startswith("demo: 1 invariant violated: 1, ")
     assert "n3" in shown.getvalue()
 
 
@@ -126,12 +142,12 @@ def test_an_interrupted_demo_leaves_nothing_behind() -> None:
         text = ""
         for line in out:
             text += line
-            if "Story 0" in line:
+            if DLM_SCENES[1] in line:
                 process.send_signal(signal.SIGINT)
                 break
         text += out.read()
         assert process.wait(DEADLINE) == 130
-    home = re.search(r"Home: (\S+)", re.sub(r"\s+", " ", text))
+    home = re.search(r"Directory: (\S+)", re.sub(r"\s+", " ", text))
     assert home is not None
     assert text.splitlines()[-1].startswith("demo: interrupted")
     assert not Path(home[1]).exists()

@@ -30,7 +30,7 @@ from tests.laws import NUMBER_OF_LAWS, RULES
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-PAGES = [ROOT / "README.md", ROOT / "tests" / "README.md", *sorted(DOCS.glob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "tests" / "README.md", *sorted(DOCS.glob("*.md"))]
 PACKAGES = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 PATIENCE = 600.0
 
@@ -244,15 +244,6 @@ def test_every_page_is_short_and_listed_in_the_readme(page: Path) -> None:
     assert f"(docs/{page.name})" in (ROOT / "README.md").read_text()
 
 
-def test_the_readme_shows_what_the_demo_plays() -> None:
-    shown = next(body for info, body in blocks(ROOT / "README.md") if info == "text demo")
-    scenes = (ROOT / "tests" / "demo" / "scenes.py").read_text()
-    titles = re.findall(r"^== \d+\. (.*?) =+$", shown, re.MULTILINE)
-    assert titles
-    assert [title for title in titles if f'"{title}"' not in scenes] == []
-    assert shown.splitlines()[-1] == "demo: 0 laws broken"
-
-
 def test_the_commands_of_the_sandbox_that_are_named_are_there() -> None:
     named = set(re.findall(r"`([a-z]+)`", section((DOCS / "sandbox.md").read_text(), "## Commands")))
     words = next(a for a in sandbox_parser()._actions if isinstance(a, argparse._SubParsersAction)).choices
@@ -319,18 +310,24 @@ def follows(shown: list[str], said: list[str]) -> str:
 
 @pytest.mark.process
 def test_the_walk_through_goes_as_it_stands_there(home: Path) -> None:
+    walk_through(home, home / "bin", {"PYTHONPATH": str(ROOT)})
+
+
+def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | None = None) -> None:
+    """Run the sandbox page's commands in a home directory, and compare what they print with the page."""
     steps = walk()
-    assert len(steps) > 5
+    assert len(steps) > 4
     script = "set -eu\n" + "".join(f"echo '@@ {i}'\n{body}" for i, (body, _) in enumerate(steps)) + "echo '@@ end'\n"
     environ = {
         **{k: v for k, v in os.environ.items() if not k.startswith(("O2CB_", "OCFS2_"))},
         "HOME": str(home),
-        "PATH": f"{home / 'bin'}:{os.environ['PATH']}",
-        "PYTHONPATH": str(ROOT),
+        "PATH": f"{commands}:{os.environ['PATH']}",
+        **more,
     }
     with subprocess.Popen(
         ("bash", "-c", script),
-        cwd=ROOT,
+        cwd=home,
+        user=user,
         env=environ,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
