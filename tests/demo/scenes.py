@@ -252,7 +252,7 @@ class Play:
     def _the_end(self) -> None:
         self._scene(
             "Unmount, and stop",
-            "An unmount waits for no other node. Then ocfs2_controld can exit, and o2cb_controld after it, which removes "
+            "An unmount waits for no other node. Then ocfs2_controld can exit, and then o2cb_controld, which removes "
             "the node entries.",
         )
         umounts = [node.tool("umount", f"/{LABEL}") for node in self._lab.nodes.values()]
