@@ -1,0 +1,189 @@
+"""What every `fence setup` does with its plan: show it, ask, and carry it out without losing a file's old content."""
+
+import argparse
+import difflib
+import os
+import shlex
+import stat
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from libo2cb.config import parse
+from libo2cb.config.text import decode, plain
+from libo2cb.fence.running import execute
+from libo2cb.fence.setup.config_edit import Table, with_device
+from libo2cb.status.human import clean
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+from libo2cb.wording import shown
+from protocol.frozen import frozen
+
+COMMAND_SECONDS: Final = 300.0
+
+
+@frozen
+class FileChange:
+    """A new content for a file.
+
+    Attributes:
+        path: the file.
+        before: its content when the change was planned; None if it did not exist.
+        text: its new content.
+    """
+
+    path: Path
+    before: bytes | None
+    text: str
+
+    @property
+    def old_text(self) -> str:
+        """`before` as text."""
+        return decode(self.before or b"")
+
+
+@frozen
+class Command:
+    """A command to run.
+
+    Attributes:
+        purpose: what it does, for the operator.
+        words: program and arguments.
+    """
+
+    purpose: str
+    words: tuple[str, ...]
+
+
+Change: TypeAlias = FileChange | Command
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add --yes and --dry-run."""
+    how = parser.add_mutually_exclusive_group()
+    how.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    how.add_argument("--dry-run", action="store_true", help="only show what would change")
+
+
+def edit_file(path: Path, edit: Callable[[str], str]) -> FileChange:
+    """Plan a change of a file. `edit` gets its text, which is empty if it does not exist.
+
+    Raises:
+        Failure: it cannot be read.
+    """
+    before = _content(path)
+    return FileChange(path, before, edit(decode(before or b"")))
+
+
+def edit_configuration(
+    path: Path, device: Table, replaces: Callable[[Table], bool], settings: Table | None = None
+) -> FileChange:
+    """Plan the change of a valid controld.toml; see `with_device` for the arguments.
+
+    Raises:
+        Failure: it cannot be read or edited.
+        ConfigError: the result would not be valid.
+    """
+
+    def edit(old: str) -> str:
+        new = with_device(plain(old), device, replaces, settings)
+        parse(new, path)
+        return old if new == plain(old) else new.replace("\n", "\r\n" if "\r\n" in old else "\n")
+
+    return edit_file(path, edit)
+
+
+def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False) -> bool:
+    """Show the changes, ask, and make them in order. Returns False after a dry run.
+
+    Raises:
+        Failure: the operator declines or cannot be asked, or a change fails. Those before it stay.
+    """
+    due = [each for each in changes if isinstance(each, Command) or each.text != each.old_text]
+    for each in due:
+        common.answer("\n".join(_describe(each)) + "\n")
+    if not due:
+        common.answer("Nothing needs to change on this node.")
+    if dry_run:
+        return False
+    if due and not yes:
+        _confirm()
+    for each in due:
+        if isinstance(each, FileChange) and _content(each.path) != each.before:
+            raise Failure(f"{each.path} has changed in the meantime, so nothing was done: run this again")
+    for each in due:
+        common.answer(clean(_run(each) if isinstance(each, Command) else _write(each)))
+    return True
+
+
+def _describe(change: Change) -> list[str]:
+    if isinstance(change, Command):
+        return [clean(f"{change.purpose}:"), f"  {clean(shlex.join(change.words))}"]
+    diff = difflib.unified_diff(change.old_text.splitlines(), change.text.splitlines(), n=1, lineterm="")
+    lines = [
+        f"  {line[0]} {shown(line[1:], len(line))}".rstrip() for line in list(diff)[2:] if not line.startswith("@@")
+    ]
+    return [clean(f"{'Create' if change.before is None else 'Change'} {change.path}:"), *lines]
+
+
+def _confirm() -> None:
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise Failure("cannot ask for confirmation, because stdin is not a terminal: use --yes. Nothing was changed")
+    with suppress(EOFError):
+        if input("Make these changes? [y/N] ").strip().lower() in {"y", "yes"}:
+            return
+    raise Failure("nothing was changed")
+
+
+def _content(path: Path) -> bytes | None:
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise Failure(f"cannot read {path}: {error.strerror}") from None
+
+
+def _run(command: Command) -> str:
+    result = execute(command.words[0], command.words, COMMAND_SECONDS)
+    if not result.ok:
+        raise Failure(f"`{shlex.join(command.words)}` failed: {result.text}; correct that, and run this again")
+    return f"Ran {shlex.join(command.words)}"
+
+
+def _write(change: FileChange) -> str:
+    path = change.path.resolve()  # a link to a cluster-wide file stays a link
+    content = change.text.encode("utf-8", "surrogateescape")
+    try:
+        if change.before is None:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            _replace(path, content, None)
+            return f"Created {change.path}"
+        status = path.stat()
+        backup = next(each for n in count(1) if not (each := Path(f"{path}.~{n}~")).exists())
+        _replace(backup, change.before, status)
+        _replace(path, content, status)
+    except OSError as error:
+        advice = "; run this as root" if isinstance(error, PermissionError) else ""
+        raise Failure(f"cannot write {change.path}, which stays as it was: {error.strerror}{advice}") from None
+    return f"Changed {change.path}; its old content is in {backup}"
+
+
+def _replace(path: Path, content: bytes, like: os.stat_result | None) -> None:
+    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(content)
+            file.flush()
+            with suppress(PermissionError):  # Proxmox VE's /etc/pve has fixed modes and owners
+                os.fchmod(descriptor, stat.S_IMODE(like.st_mode) if like else 0o644)
+                if like:
+                    os.fchown(descriptor, like.st_uid, like.st_gid)
+            os.fsync(descriptor)
+        Path(name).replace(path)
+    finally:
+        Path(name).unlink(missing_ok=True)

@@ -1,0 +1,54 @@
+import tomllib
+
+import pytest
+
+from libo2cb.fence.setup.config_edit import with_device
+from libo2cb.tools.common import Failure
+
+NEW = {"agent": "fence_scsi", "options": {"devices": '/dev/a "ü\\', "aptpl": True}}
+POWER = {"node": "n1", "agent": "fence_pve", "options": {"ssl-insecure": True}}
+POWER_TEXT = (
+    '[[fencing.device]]\nnode = "n1"\nagent = "fence_pve"  # rack 2\n[fencing.device.options]\nssl-insecure = true\n'
+)
+OLD_TEXT = '[[fencing.device]]\nnode = "n1"\nagent = "fence_scsi"\n[fencing.device.options]\ndevices = "/dev/x"\n'
+
+
+def edited(text, settings=None):
+    return with_device(text, NEW, lambda table: table["agent"] == "fence_scsi", settings)
+
+
+@pytest.mark.parametrize(
+    ("text", "fencing"),
+    [
+        ("", {}),
+        ("[log]\nlevel = 'info'  # no line end", {}),
+        ("[fencing]\n# why\nkind = 'manual'\nretry = 2\n\n[log]\nlevel = 'info'\n", {"retry": 2}),
+        ("[ fencing ]  # here\nretry = 2\n", {"retry": 2}),
+        ("[fencing]\nkind = 'command'\ncommand = [\n  '/bin/x',  # ]\n  '[y]',\n]\n[log]\n", {}),
+        ("fencing.kind = 'manual'\nfencing.retry = 2\nlog.level = 'info'\n", {"retry": 2}),
+        ("fencing = { kind = 'manual', retry = 2 }\n[log]\n", {"retry": 2}),
+        (f"[fencing]\nkind = 'agents'\n{OLD_TEXT}{OLD_TEXT}[log]\n", {}),
+        (f"[fencing]\nkind = 'agents'\n{POWER_TEXT}", {"device": [POWER, NEW | {"level": 2}]}),
+        (f"{OLD_TEXT}{POWER_TEXT}[fencing]\nkind = 'agents'\n", {"device": [POWER, NEW]}),
+        (
+            "[fencing]\nkind='agents'\ndevice = [{ node = 'n1', agent = 'fence_pve', options.ssl-insecure = true }]\n",
+            {"device": [POWER, NEW | {"level": 2}]},
+        ),
+    ],
+)
+def test_however_the_file_is_written_it_gets_the_device_and_keeps_every_line(text, fencing):
+    result = edited(text)
+    assert tomllib.loads(result) == tomllib.loads(text) | {"fencing": {"kind": "agents", "device": [NEW]} | fencing}
+    lines = iter(result.splitlines())
+    assert all(any(new in {old, f"# {old}"} for new in lines) for old in text.splitlines())
+    assert edited(result) == result
+
+
+def test_a_setting_goes_where_the_old_one_stood():
+    result = edited("[fencing]\n# long\ntimeout = 5\ndelay = 1\n", {"timeout": 90, "delay": None})
+    assert result.startswith('[fencing]\nkind = "agents"\n# long\n# timeout = 5\ntimeout = 90\n# delay = 1\n\n[[')
+
+
+def test_no_level_is_left():
+    with pytest.raises(Failure, match="level 9"):
+        edited("[fencing]\nkind = 'agents'\n[[fencing.device]]\nagent = 'fence_pve'\nlevel = 9\n")
