@@ -14,7 +14,7 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory
+    from libo2cb.daemon import cli, dlm_claim, memory, parking
     from libo2cb.daemon.last_end import LastEnd
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
@@ -97,7 +97,7 @@ def _with_dlm(config: Config, ports: Ports, logger: Logger, claim: int) -> Ports
     from libo2cb.kernel.dlm.nodes import DlmNodes  # noqa: PLC0415 (likewise)
 
     fs = choose.choose_dlm(config)
-    lockspaces = DlmLockspaces(fs)
+    lockspaces = DlmLockspaces(fs, parking.handed_back())
     presence = Presence(lockspaces, ports.locks, logger.write, claim)
     hands = DlmHands(ports.hands.kernel, lockspaces, DlmNodes(fs), config.cluster.port, presence.pause)
     return replace(ports, hands=hands, dlm=presence)

@@ -6,6 +6,9 @@ import os
 import socket
 import struct
 import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from unittest.mock import patch
 
 import pytest
 
@@ -620,6 +623,57 @@ def test_a_daemon_that_comes_later_finds_what_waits(dlm: DlmLab) -> None:
         dlm.lockspaces.answer("F", errno.EPERM)
     successor.close()
     dlm.left("G")
+
+
+def successor_of(dlm: DlmLab, kept: dict[str, int]) -> DlmLockspaces:
+    """A new daemon that gets copies of parked descriptors, and finds the kernel's log overwritten up to now."""
+    log = dlm.fs.open_log()
+    log.read()
+    with patch.object(dlm.fs, "open_log", lambda: log):
+        return DlmLockspaces(dlm.fs, {name: os.dup(descriptor) for name, descriptor in kept.items()})
+
+
+@contextmanager
+def parked(daemon: DlmLockspaces) -> Iterator[dict[str, int]]:
+    kept = {name: os.dup(descriptor) for name, descriptor in daemon.to_keep().items()}
+    yield kept
+    for descriptor in kept.values():
+        os.close(descriptor)
+
+
+@pytest.mark.parametrize("was_read", [False, True], ids=["sent while no daemon ran", "read by the predecessor"])
+def test_no_event_is_lost_with_the_kernels_log(dlm: DlmLab, was_read: bool) -> None:
+    dlm.up()
+    dlm.joined("G")
+    for name, waits, begin in (("F", Waits.JOIN, dlm.join), ("G", Waits.LEAVE, dlm.leave)):
+        first = DlmLockspaces(dlm.fs)
+        with parked(first) as kept:
+            program = begin(name)
+            dlm.event(name, waits)
+            if was_read:
+                assert first.waiting() == (name, waits)
+            first.close()
+            with closing(successor_of(dlm, {})) as without:
+                assert without.waiting() is None
+            successor_of(dlm, kept).close()  # it crashes at its start
+            with closing(successor_of(dlm, kept)) as successor:
+                assert successor.waiting() == (name, waits)
+                if waits is Waits.LEAVE:
+                    successor.stop(name)
+                    successor.unlink(name, 1)
+                successor.answer(name, errno.EPERM if waits is Waits.JOIN else 0)
+            with closing(successor_of(dlm, kept)) as last:
+                assert last.waiting() is None, "it would be answered twice"
+            assert program.answer() == ("EPERM" if waits is Waits.JOIN else "ok")
+
+
+def test_events_that_an_older_release_has_answered_meanwhile_do_not_wait(dlm: DlmLab) -> None:
+    dlm.up()
+    with closing(DlmLockspaces(dlm.fs)) as first, parked(first) as kept:
+        for happens in (dlm.joined, dlm.left):
+            happens("F")
+            with closing(successor_of(dlm, kept)) as successor:
+                assert successor.waiting() is None
 
 
 def test_the_loop_hears_of_each_event(dlm: DlmLab) -> None:

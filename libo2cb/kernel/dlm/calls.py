@@ -36,6 +36,13 @@ class KernelMessages(Protocol[T_co]):
         """Hear no more. May be called twice."""
 
 
+class KernelEvents(KernelMessages[tuple[str, str]], Protocol):
+    """The events of lockspaces: ("online", "add", ...; the lockspace's name)."""
+
+    def to_keep(self) -> int:
+        """A descriptor through which a successor reads on where we stopped. It stays ours."""
+
+
 class DlmFs(Protocol):
     """The calls; all raise OSError."""
 
@@ -60,8 +67,8 @@ class DlmFs(Protocol):
     def is_monitor(self, descriptor: int) -> bool:
         """Whether a descriptor that somebody kept is one of it."""
 
-    def open_events(self) -> KernelMessages[tuple[str, str]]:
-        """The events of lockspaces from now on: ("online", "add", ...; the lockspace's name)."""
+    def open_events(self, kept: int | None = None) -> KernelEvents:
+        """The events of lockspaces from now on, or from the first that a predecessor did not read."""
 
     def open_log(self) -> KernelMessages[str]:
         """The kernel's log, a text for each message, from the oldest that there is."""

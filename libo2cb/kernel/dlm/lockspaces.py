@@ -8,14 +8,15 @@ import select
 import threading
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
 from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, Kind, NotEmpty, NotThere, Pinned
 from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
+from libo2cb.kernel.dlm.handover import NOTE, SOCKET, EventNote
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
-from libo2cb.kernel.dlm.told import Told
+from libo2cb.kernel.dlm.told import ACTIONS, Told
 from libo2cb.kernel.tree import path_to
 
 DONE: Final = 0x40
@@ -38,20 +39,42 @@ class DlmLockspaces:
 
     Args:
         fs: the primitive calls.
+        kept: descriptors by name, among them those that a predecessor's `to_keep` gave. These become ours.
     """
 
-    def __init__(self, fs: DlmFs) -> None:
+    def __init__(self, fs: DlmFs, kept: Mapping[str, int] | None = None) -> None:
+        kept = kept or {}
         self._calls = Calls(fs)
         self._told = Told()
         self._lock = threading.RLock()
         """Of what was told. Nobody waits under it."""
-        self._events = self._calls.run("open", Kind.OTHER, "uevents", fs.open_events)
+        self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
         self._log = self._calls.run("open", Kind.OTHER, "kmsg", fs.open_log)
         self._made: dict[tuple[str, int], DlmNode] = {}
         """The links that we have made, with their nodes. A link pins its node, so neither has to be read again."""
         self._monitor: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed: Callable[[str], object] | None = None
+        self._note = EventNote(kept.get(NOTE))
+        if SOCKET in kept:
+            self._take_over()
+
+    # From one run of the daemon to the next.
+
+    def to_keep(self) -> dict[str, int]:
+        """Descriptors, by name, with which a successor misses no event. They stay ours."""
+        return {SOCKET: self._events.to_keep(), NOTE: self._note.descriptor}
+
+    def _take_over(self) -> None:
+        """Find the event that the predecessor left unanswered. The kernel sends none while another one waits."""
+        queued = [(name, ACTIONS[action]) for action, name in self._events.read()[0] if action in ACTIONS]
+        event = queued[-1] if queued else self._note.event
+        if event is None or event[0] not in self._calls.directories(*LOCKSPACES):
+            return
+        # A release that knows nothing of the socket may have run meanwhile, and answered what is queued in it.
+        if event == self._note.event or event[1] is Waits.LEAVE or not self._id(event[0]):
+            self._told.expect(event)
+            self._note.set(event)
 
     # What there is.
 
@@ -134,6 +157,7 @@ class DlmLockspaces:
             self._told.heard_all()
             texts, all_texts = self._log.read()
             heard += [self._told.logged(text) for text in texts]
+            self._note.set(self._told.waits)
             names = [event[0] for event in heard if event is not None]
             if not (all_events and all_texts):
                 names = self._calls.directories(*LOCKSPACES)
@@ -259,6 +283,8 @@ class DlmLockspaces:
             if waits is Waits.LEAVE or errno:
                 with contextlib.suppress(NotEmpty, NotThere):  # left by a daemon that was killed after its last unlink
                     self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
+            # In this order: an event that is forgotten is still in the log, while a second answer does harm.
+            self._note.set(None)
             self._calls.write(-errno, *LOCKSPACES, lockspace, "event_done")
             self._told.answered(-errno)
 
@@ -296,4 +322,5 @@ class DlmLockspaces:
             if self._loop is not None and not self._loop.is_closed():
                 self._loop.remove_reader(source.fileno())
             source.close()
+        self._note.close()
         self._loop = self._changed = None

@@ -200,6 +200,9 @@ class DlmLockspacesPort(Protocol):
         leave is answered that was not stopped.
         """
 
+    def to_keep(self) -> dict[str, int]:
+        """Descriptors, by name, with which a successor misses no event. They stay ours."""
+
     def hold_monitor(self, kept: int | None = None) -> int:
         """Tell the kernel that its daemon lives: open /dev/dlm-monitor, and hold it until close_monitor.
 

@@ -42,9 +42,9 @@ class RealDlm(RealFs):
         """Whether a descriptor is one of it."""
         return os.fstat(descriptor).st_rdev == os.stat(MONITOR).st_rdev  # noqa: PTH116 (beside its fstat)
 
-    def open_events(self) -> "Uevents":
-        """The events of lockspaces from now on."""
-        return Uevents()
+    def open_events(self, kept: int | None = None) -> "Uevents":
+        """The events of lockspaces from now on, or those in a predecessor's socket."""
+        return Uevents(kept)
 
     def open_log(self) -> "KernelLog":
         """The kernel's log, from the oldest message that there is."""
@@ -54,7 +54,12 @@ class RealDlm(RealFs):
 class Uevents:
     """The kernel's events of its lockspaces, as netlink brings them."""
 
-    def __init__(self) -> None:
+    def __init__(self, kept: int | None = None) -> None:
+        if kept is not None:
+            self._socket = socket.socket(fileno=kept)
+            self._socket.setblocking(False)
+            self._socket.set_inheritable(False)
+            return
         kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         self._socket = socket.socket(socket.AF_NETLINK, kind, _UEVENT)
         try:
@@ -66,6 +71,10 @@ class Uevents:
 
     def fileno(self) -> int:
         """Readable when there is something new."""
+        return self._socket.fileno()
+
+    def to_keep(self) -> int:
+        """The socket: events queue up in it for as long as anybody has it open."""
         return self._socket.fileno()
 
     def read(self) -> tuple[list[tuple[str, str]], bool]:

@@ -1,8 +1,8 @@
 """What fs/dlm says of its lockspaces, in events and in its log, and what follows from it: pure.
 
-Neither says all. An event is sent once, to whoever listens; a daemon that was away has not heard it. Whether an event
-was answered, and whether a START was taken up, stands in the log alone. It lasts, unless others say so much that the
-kernel overwrites it.
+Neither says all. An event is sent once, to whoever listens; without a service manager (handover.py), a daemon that was
+away has not heard it. Whether an event was answered, and whether a START was taken up, stands in the log alone. It
+lasts, unless others say so much that the kernel overwrites it.
 
 A kernel lets one join or leave through at a time, over all lockspaces: so it sends an event, logs "joining" or
 "leaving", waits, and logs "done", before anything of the next one.
@@ -25,7 +25,7 @@ _LINE: Final = re.compile(
     r"(?P<event>joining|leaving) the lockspace group\.\.\."
     r"|group event done (?P<result>-?\d+)"
     r"|dlm_recover \d+(?P<done> generation .*)?"
-    r"|\w+ \d+ (?P<failed>error -?\d+|interrupted .*)"
+    r"|(?:do_ls_recovery|dlm_recover) \d+ (?P<failed>error -?\d+|interrupted .*)"
     r"|(?P<unused>unused recovery .*)"
     r")",
     re.DOTALL,
@@ -82,9 +82,13 @@ class Told:
         if event in self._unheard:
             del self._unheard[: self._unheard.index(event) + 1]
             return None
+        self.expect(event)
+        return event
+
+    def expect(self, event: Event) -> None:
+        """This event waits, unless the log tells otherwise."""
         self._unlogged.append(event)
         self._begin(event)
-        return event
 
     def heard_all(self) -> None:
         """All events were read that the kernel had sent. What is still awaited was sent before we listened, or lost."""

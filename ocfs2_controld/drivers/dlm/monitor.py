@@ -71,6 +71,9 @@ class Presence:
                 os.close(parked[name])  # the manager keeps its own
             else:
                 await in_thread(partial(parking.park, name, descriptor), "park")
+        for name, descriptor in self._spaces.to_keep().items():
+            if name not in parked:
+                await in_thread(partial(parking.park, name, descriptor), "park")
 
         def changed(_: str) -> None:
             self._stirred = True
@@ -108,7 +111,7 @@ class Presence:
     def _withdraw(self) -> None:
         try:
             if all(space.waits is Waits.JOIN and not space.links for space in self._spaces.lockspaces()):
-                parking.unpark(MONITOR, SERVICE, CLAIM)
+                parking.unpark(MONITOR, SERVICE, CLAIM, *self._spaces.to_keep())
                 self._spaces.close_monitor()
         finally:
             if (event := self._spaces.waiting()) is not None and event[1] is Waits.JOIN:

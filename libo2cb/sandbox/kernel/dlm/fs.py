@@ -2,7 +2,7 @@
 
 import os
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 from libo2cb.kernel.inotify import DirectoryWatch
 from libo2cb.kernel.tree import Listed, What
@@ -11,6 +11,7 @@ from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.journal import effects, read_from
 
 T = TypeVar("T")
+_NUMBER_BYTES: Final = 8
 
 
 def _names(path: str) -> tuple[str, ...]:
@@ -66,9 +67,9 @@ class SandboxDlm:
         """Whether a descriptor is one of it."""
         return os.path.samestat(os.fstat(descriptor), self._home.monitor.stat())
 
-    def open_events(self) -> "JournalMessages[tuple[str, str]]":
-        """The events of lockspaces from now on."""
-        return JournalMessages(self._home, "events", self._home.load().number)
+    def open_events(self, kept: int | None = None) -> "JournalEvents":
+        """The events of lockspaces from now on, or from where a predecessor stopped reading."""
+        return JournalEvents(self._home, kept)
 
     def open_log(self) -> "JournalMessages[str]":
         """What the kernel has said in this life."""
@@ -109,3 +110,35 @@ class JournalMessages(Generic[T]):
     def close(self) -> None:
         """Hear no more."""
         self._watch.close()
+
+
+class JournalEvents(JournalMessages[tuple[str, str]]):
+    """The events. What stands for the socket's queue is a file in memory that says how far the journal was read."""
+
+    def __init__(self, home: DlmHome, kept: int | None) -> None:
+        self._place = os.memfd_create("events") if kept is None else kept
+        os.set_inheritable(self._place, False)
+        since = home.load().number if kept is None else int.from_bytes(os.pread(kept, _NUMBER_BYTES, 0))
+        super().__init__(home, "events", since)
+        self._note_place()
+
+    def _note_place(self) -> None:
+        os.pwrite(self._place, self._since.to_bytes(_NUMBER_BYTES), 0)
+
+    def to_keep(self) -> int:
+        """The descriptor of that file."""
+        return self._place
+
+    def read(self) -> tuple[list[tuple[str, str]], bool]:
+        """All that is new, and whether nothing was lost."""
+        before, found = self._since, super().read()
+        if self._since != before:
+            self._note_place()
+        return found
+
+    def close(self) -> None:
+        """Hear no more."""
+        super().close()
+        if self._place >= 0:
+            os.close(self._place)
+            self._place = -1

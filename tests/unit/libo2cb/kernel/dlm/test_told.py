@@ -106,7 +106,10 @@ def test_an_answer_counts_before_the_log_tells_of_it() -> None:
         ("dlm_recover 3 generation 2 done: 16 ms", False),
         ("do_ls_recovery 3 interrupted and should be queued to run again", False),
         ("do_ls_recovery 3 error -22", False),
+        ("dlm_recover 3 error -4", False),
         ("dlm_recover_members error -4", True),
+        ("receive_unlock_reply 10003 error -22", True),
+        ("receive_cancel_reply 2 error -22", True),
         ("dlm_recover_members 2 nodes", True),
     ],
 )
