@@ -4,7 +4,7 @@
 # make test    every part once, in some ten minutes; as root on Debian it installs what it needs, and asks first
 # make long    what takes longer: half an hour. tests/README.md has the commands of what takes longer still
 # make bench   timings beside their floor, as JSON
-# make deb     the package for this machine's Debian release, in dist/
+# make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
 # make clean   removes .venv and all that was made
 

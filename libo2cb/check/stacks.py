@@ -50,6 +50,9 @@ def _pacemaker(root: Path) -> Iterator[CheckLine]:
             delete = f"pcs resource delete {name} (or: crm configure delete {name})"
             do = f"stop the resources that need it; {delete}; {_THEN}"
             yield wrong("stacks", f"Pacemaker has the DLM resource {name}, which starts dlm_controld", do)
+        elif (resource.get("class"), resource.get("type")) == ("ocf", "lvmlockd"):
+            what = f"Pacemaker has the resource {resource.get('id')}, whose agent fails without dlm_controld"
+            yield wrong("stacks", what, "replace it by the resources systemd:lvmlockd and systemd:lvmlocks")
 
 
 def _dlm_controld() -> Iterator[CheckLine]:

@@ -18,7 +18,10 @@ from tests.real.vm.lab import VmLab
 from tests.real.vm.system import PATIENCE, System
 from tests.unit.test_real_cluster import corosync_key, snippets, typed
 
-_BOTH: Final = (*(name for name in debian.PACKAGES if name != "dlm-controld"), "lvm2-lockd", "libdlmcontrol3")
+_BOTH: Final = (
+    *(name for name in debian.PACKAGES if name != "dlm-controld"),
+    *("lvm2-lockd", "libdlmcontrol3", "corosync-qdevice", "corosync-qnetd"),
+)
 PACKAGES: Final = {
     "bookworm": _BOTH,
     "trixie": (*_BOTH, "python3-cffi-backend", "python3-psutil", "python3-pydantic", "python3-structlog"),

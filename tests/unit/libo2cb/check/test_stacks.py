@@ -14,3 +14,11 @@ def test_the_service_o2cb(tmp_path, link, enabled, found):
     (tmp_path / link).parent.mkdir(parents=True)
     (tmp_path / link).symlink_to("elsewhere")
     assert len(in_the_way("classic", tmp_path)) == found
+
+
+@pytest.mark.parametrize(("kind", "found"), [('class="ocf" provider="heartbeat"', True), ('class="systemd"', False)])
+def test_the_agent_for_lvmlockd_is_found_and_its_unit_is_not(tmp_path, kind, found):
+    cib = tmp_path / "var/lib/pacemaker/cib/cib.xml"
+    cib.parent.mkdir(parents=True)
+    cib.write_text(f'<cib><clone><primitive id="locks" {kind} type="lvmlockd"/></clone></cib>')
+    assert any("resource locks" in line.what for line in in_the_way("dlm", tmp_path)) == found

@@ -1,0 +1,184 @@
+"""The package's shell scripts, among stand-ins for systemd, LVM and the kernel's files."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.real.vm.machine import SOURCE
+
+DEBIAN = SOURCE / "debian"
+UUID = "88F01F12DEBF421BAD7206A702A50BB2"
+PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/dev/$path")
+
+
+class Node:
+    """A directory that stands for a machine. Each program of it records its call."""
+
+    def __init__(self, root):
+        self.root = root
+        self.program("systemctl")
+        self.program("findmnt", "exit 1")
+        self.program("/usr/lib/ocfs2-controld/serves-dlm")
+        self.file("/run/systemd/system/.keep")
+
+    def file(self, path, text=""):
+        file = self.root / path.removeprefix("/")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
+
+    def program(self, name, body=""):
+        record = f'echo "${{0##*/}} $*" >>{self.root}/calls'
+        self.file(name if "/" in name else f"/bin/{name}", f"#!/bin/sh\n{record}\n{body}\n").chmod(0o755)
+
+    def run(self, script, *arguments, **environ):
+        text = re.sub("|".join(map(re.escape, PLACES)), rf"{self.root}\g<0>", (DEBIAN / script).read_text())
+        self.file("/script", text).chmod(0o755)
+        self.file("/calls")
+        environ = {"PATH": f"{self.root}/bin:{os.environ['PATH']}", "PATIENCE": "0", "PAUSE": "0", **environ}
+        command = [self.root / "script", *arguments]
+        return subprocess.run(
+            command, cwd=self.root, env=environ, capture_output=True, text=True, check=False, timeout=60
+        )
+
+    def calls(self, program):
+        lines = (self.root / "calls").read_text().splitlines()
+        return [line.partition(" ")[2] for line in lines if line.startswith(f"{program} ")]
+
+
+@pytest.fixture
+def node(tmp_path):
+    return Node(tmp_path)
+
+
+@pytest.mark.parametrize("mounted_on_the_host", [True, False])
+def test_a_volume_that_only_a_container_holds_is_busy(node, mounted_on_the_host):
+    node.file("/table", "/dev/sdb /srv/a\\x20b ocfs2 rw,cluster_stack=cman\n" if mounted_on_the_host else "")
+    node.program("findmnt", "cat table")
+    node.program("systemctl", ": >table")
+    node.file(f"/sys/kernel/dlm/{UUID}/id")
+    done = node.run("unmount")
+    assert done.returncode == 1
+    assert f"still busy after 0 s: {UUID}" in done.stderr
+    assert node.calls("systemctl") == ["stop -- /srv/a b"] * mounted_on_the_host
+
+
+def test_the_unmount_ends_when_the_lockspace_does(node):
+    node.file(f"/sys/kernel/dlm/{UUID}/id")
+    node.program("sleep", "rm -r sys")
+    assert node.run("unmount", PATIENCE="60").returncode == 0
+    assert node.calls("sleep")
+
+
+@pytest.mark.parametrize(("answer", "code"), [("exit 0", 1), ("exit 1", 0), ("exit 127", 1)])
+def test_lockspaces_are_left_alone_only_if_they_are_known_to_be_anothers(node, answer, code):
+    node.file(f"/sys/kernel/dlm/{UUID}/id")
+    node.program("/usr/lib/ocfs2-controld/serves-dlm", answer)
+    assert node.run("unmount").returncode == code
+
+
+@pytest.mark.parametrize(
+    ("python", "code"), [("echo dlm", 0), ("echo classic", 1), ("exit 1", 0), ("kill -9 $$", 0), ("exit 127", 0)]
+)
+def test_the_dlm_is_ours_unless_the_configuration_says_otherwise(node, python, code):
+    node.program("/usr/lib/ocfs2-controld/bin/python3", python)
+    assert node.run("serves-dlm").returncode == code
+
+
+@pytest.mark.parametrize("daemons", ["active", "failed", ""], ids=["running", "down", "systemd does not answer"])
+@pytest.mark.parametrize("use", [f"dlm/{UUID}", f"config/cluster/prod/heartbeat/{UUID}"])
+def test_a_removal_is_refused_while_the_kernel_has_a_volume(node, daemons, use):
+    node.program("systemctl", f"echo {daemons}; echo {daemons}")
+    node.program("deb-systemd-invoke")
+    node.file(f"/sys/kernel/{use}/id")
+    done = node.run("ocfs2-controld.prerm", "remove")
+    assert (done.returncode, node.calls("deb-systemd-invoke")) == (1, [])
+    assert f"{UUID} is in use" in done.stderr
+    shutil.rmtree(node.root / "sys")
+    assert node.run("ocfs2-controld.prerm", "remove").returncode == 0
+
+
+@pytest.mark.parametrize("driver", ["dlm", "dml"])
+def test_an_update_restarts_the_daemons_only_if_the_new_ones_can_start(node, driver):
+    config = node.file("/controld.toml", (DEBIAN / "controld.toml").read_text().replace('"dlm"', f'"{driver}"'))
+    elsewhere = f"import libo2cb.config, pathlib; libo2cb.config.DEFAULT_PATH = pathlib.Path('{config}')"
+    node.program("/usr/lib/ocfs2-controld/bin/python3", f'exec {sys.executable} -c "{elsewhere}$3"')
+    for program in ("py3compile", "deb-systemd-helper", "deb-systemd-invoke"):
+        node.program(program)
+    done = node.run("ocfs2-controld.postinst", "configure", "0.1")
+    assert done.returncode == 0
+    assert len(node.calls("deb-systemd-invoke")) == (2 if driver == "dlm" else 0)
+    assert ("kernel.driver" in done.stderr) == (driver != "dlm")
+
+
+def test_a_late_disk_and_a_volume_that_cannot_be_shared_block_no_other(node):
+    node.program("findmnt", f"echo {node.root}/late")
+    node.program("systemd-notify", "echo lvm READY >>calls")
+    node.program(
+        "lvm",
+        """case $* in
+          *--lock-start*) [ $(grep -c lock-start calls) -gt 2 ] ;;
+          vgchange*) exit 5 ;;
+          lvs*) printf '  vg/thin\\n  vg/late\\n' ;;
+          *vg/late) [ $(grep -c 'sy vg/late' calls) -gt 1 ] && touch late ;;
+          *) exit 5 ;;
+        esac""",
+    )
+    assert node.run("lvm-group", "start", "vg").returncode == 0
+    steps = [call.split()[-1] for call in node.calls("lvm") if not call.startswith("lvs")]
+    assert steps == ["vg"] * 4 + ["READY"] + ["vg/thin", "vg/late"] * 2
+
+
+def test_a_volume_group_that_stays_open_fails_its_stop(node):
+    node.program("/usr/lib/ocfs2-controld/unmount")
+    node.program("lvm", "exit 5")
+    assert node.run("lvm-group", "stop", "vg").returncode == 5
+
+
+@pytest.mark.parametrize(("job", "stops"), [("restart", False), ("stop", True)])
+def test_a_restart_of_lvmlocks_stops_no_lockspace(node, job, stops):
+    node.program("systemctl", f"echo 71 lvmlocks.service {job} running")
+    node.program("lvmlockctl")
+    assert node.run("lvm-stop", "lvmlocks").returncode == 0
+    assert bool(node.calls("lvmlockctl")) == ("stop ocfs2-lvm@*.service" in node.calls("systemctl")) == stops
+
+
+def test_what_lvmlockd_cannot_adopt_stops_nothing_and_is_kept_for_the_next_start(node):
+    for path in ("/sys/kernel/dlm/lvm_bad/id", "/sys/kernel/dlm/lvm_good/id", "/dev/good/lv"):
+        node.file(path)
+    node.program("lvm", "case $* in *bad) exit 5 ;; lvs*) echo '  good/lv' ;; esac")
+    node.file("/run/lvm/lvmlockd.adopt", "VG: u1 bad dlm x\nVG: u2 good dlm x\nLV: u2 l1 x ex 0\n")
+    node.run("lvm-adopt", "before")
+    assert node.run("lvm-adopt", "after").returncode == 1
+    assert node.calls("lvm")[-1] == "lvchange --activate ey --lockopt adoptlv good/lv"
+
+    node.file("/run/lvm/lvmlockd.adopt", "VG: u2 good dlm x\nLV: u2 l1 x sh 0\n")
+    node.program("lvm", "echo good/lv")
+    node.run("lvm-adopt", "before")
+    assert node.run("lvm-adopt", "after").returncode == 0
+    assert [call.split()[-1] for call in node.calls("lvm") if "adopt" in call] == ["good", "bad", "good/lv"]
+    assert not [*(node.root / "run" / "lvm").iterdir()]
+
+
+@pytest.mark.skipif(not shutil.which("systemd-escape"), reason="there is no systemd (Debian: systemd)")
+def test_guests_wait_for_the_mounts_but_not_without_end(node):
+    node.program("findmnt", r"printf '%s\n' /srv/other '/srv/my\x20vm'")
+    node.program("systemctl", r"[ -e mounted ] || printf '%s\n' '9 srv-my\x20vm.mount start waiting'")
+    assert r"not mounted after 0 s: srv-my\x20vm.mount" in node.run("wait-for-mounts").stderr
+    node.program("sleep", "touch mounted")
+    done = node.run("wait-for-mounts", PATIENCE="60")
+    assert (done.returncode, done.stderr, len(node.calls("sleep"))) == (0, "", 1)
+
+
+@pytest.mark.skipif(not shutil.which("perl"), reason="there is no perl")
+def test_needrestart_leaves_corosync_and_the_mounts_alone():
+    spared = ["corosync.service", "corosync-qdevice.service", "lvmlockd.service", "ocfs2-lvm@vg.service"]
+    rule = (
+        'do shift or $@ and die $@; for $s (@ARGV) { print "$s\n" if grep { $s =~ $_ } keys %{$nrconf{override_rc}} }'
+    )
+    command = ["perl", "-e", rule, DEBIAN / "needrestart.conf", *spared, "ssh.service", "ocfs2_controld.service"]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == spared

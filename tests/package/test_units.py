@@ -1,0 +1,129 @@
+"""The order of our units among the real ones of Debian's packages, as systemd computes it for a boot.
+
+A shutdown has the same order backwards. Order holds only between units that have a job, so only those count here.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+import pytest
+
+from tests.real.vm import cache
+from tests.real.vm.machine import SOURCE
+
+SYSTEMD = Path("/lib/systemd/systemd")
+PACKAGES = (
+    *("corosync", "corosync-qdevice", "sbd", "pacemaker", "open-iscsi", "multipath-tools", "nvme-cli"),
+    *("lvm2", "lvm2-lockd", "libvirt-daemon-system"),
+)
+# Proxmox VE is not in Debian. These have the order of its units, as far as it can touch ours.
+PROXMOX = {
+    "pve-storage.target": "After=remote-fs.target iscsi.service",
+    "pve-cluster.service": "Wants=corosync.service\nBefore=corosync.service",
+    "pve-ha-lrm.service": "Wants=pve-storage.target\nAfter=corosync.service pve-cluster.service pve-storage.target",
+    "pve-guests.service": "After=pve-ha-lrm.service pve-storage.target",
+}
+GUESTS = ("pve-ha-lrm.service", "pve-guests.service", "libvirt-guests.service")
+VOTES = ("corosync.service", "corosync-qdevice.service", "sbd.service")
+DISKS = ("open-iscsi.service", "iscsid.service", "multipathd.service", "nvmf-autoconnect.service")
+ENABLED = (*VOTES, *DISKS, *GUESTS, "pve-cluster.service", "pacemaker.service", "blk-availability.service")
+FSTAB = """
+/dev/sdb /srv/vm ocfs2 _netdev,nofail,x-systemd.requires=ocfs2-cluster.service 0 0
+/dev/vg/db /srv/db ocfs2 _netdev,nofail,x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@vg.service 0 0
+"""
+UNMOUNT, GROUP = "ocfs2-unmount.service", "ocfs2-lvm@vg.service"
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not SYSTEMD.exists(), reason="there is no systemd (Debian: systemd)"),
+]
+
+
+def fetch(new):
+    download = ("apt-get", *cache.APT, "download", *PACKAGES)
+    try:
+        cache.run(*download, cwd=new)
+    except cache.Unavailable:  # there are no lists yet, or old ones
+        cache.run("apt-get", *cache.APT, "update")
+        cache.run(*download, cwd=new)
+    for package in [*new.glob("*.deb")]:
+        cache.run("dpkg", "-x", str(package), str(new))
+        package.unlink()
+
+
+def started_before(*more):
+    """For each unit that a boot starts, with these in addition, all units whose start it waits for."""
+    try:
+        theirs = cache.entry(f"units-{cache.digest(PACKAGES)}", fetch)
+    except cache.Unavailable as why:
+        pytest.skip(str(why))
+    with tempfile.TemporaryDirectory() as name:
+        units = Path(name)
+        for directory in (*theirs.glob("**/lib/systemd/system"), SOURCE / "debian" / "system"):
+            shutil.copytree(directory, units, symlinks=True, dirs_exist_ok=True)
+        for unit in (SOURCE / "libo2cb" / "daemon" / "units").glob("*.service"):
+            shutil.copy(unit, units)
+        for unit, order in PROXMOX.items():
+            service = "[Service]\nExecStart=/bin/true\n" if unit.endswith(".service") else ""
+            (units / unit).write_text(f"[Unit]\n{order}\n{service}")
+        (units / "iscsi.service").symlink_to("open-iscsi.service")
+        wanted = " ".join((*ENABLED, "remote-fs.target", "ocfs2_controld.service", *more))
+        (units / "boot.target").write_text(f"[Unit]\nDefaultDependencies=no\nWants=multi-user.target {wanted}\n")
+        (units / "fstab").write_text(FSTAB)
+        environ = {"SYSTEMD_FSTAB": f"{units}/fstab", "SYSTEMD_UNIT_PATH": f"{units}:/lib/systemd/system"}
+        generator = "/lib/systemd/system-generators/systemd-fstab-generator"
+        subprocess.run([generator, units, units, units], env={**environ, "SYSTEMD_PROC_CMDLINE": ""}, check=True)
+        units.chmod(0o755)
+        done = subprocess.run(
+            [SYSTEMD, "--test", "--system", "--no-pager", "--log-target=console", "--unit=boot.target"],
+            env=environ,
+            user="nobody" if os.geteuid() == 0 else None,
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+    assert "ordering cycle" not in done.stderr
+    assert not re.findall(r".*/(?:ocfs2|o2cb)[^/:]*:\d+: .*", done.stderr), "systemd does not understand a line of ours"
+    jobs = set(re.findall(r"Action: (\S+) -> start", done.stdout))
+    sections = dict(re.findall(r"-> Unit (\S+):\n(.*?)(?=\n\t-> Unit |\Z)", done.stdout, re.DOTALL))
+    after = {unit: jobs & set(re.findall(r"^\s*After: (\S+)", sections[unit], re.MULTILINE)) for unit in jobs}
+    for unit in TopologicalSorter(after).static_order():
+        after[unit] = after[unit].union(*(after[earlier] for earlier in after[unit]))
+    return after
+
+
+@pytest.fixture(scope="module")
+def before():
+    return started_before()
+
+
+@pytest.mark.parametrize("needed", [*VOTES, *DISKS, "o2cb_controld.service", "ocfs2_controld.service"])
+def test_what_an_unmount_needs_outlasts_the_volumes(before, needed):
+    for unit in (UNMOUNT, "srv-vm.mount", "srv-db.mount", "lvmlocks.service"):
+        assert needed in before[unit], unit
+
+
+@pytest.mark.parametrize("user", [*GUESTS, "pacemaker.service"])
+def test_users_stop_before_the_last_unmount_and_never_wait_for_quorum(before, user):
+    assert UNMOUNT in before[user]
+    assert "ocfs2-cluster.service" not in before[user]
+
+
+def test_the_boot_does_not_wait_for_quorum(before):
+    assert not {"ocfs2-cluster.service", "ocfs2-mounts.service"} & before["multi-user.target"]
+
+
+@pytest.mark.parametrize("guests", GUESTS)
+def test_guests_start_after_the_bounded_wait_for_the_mounts(before, guests):
+    assert "ocfs2-mounts.service" in before[guests]
+
+
+def test_a_volume_group_that_is_active_outlasts_the_guests():
+    before = started_before("ocfs2-lvm-users@vg.target")
+    for guests in GUESTS:
+        assert {GROUP, "lvmlocks.service", "lvmlockd.service"} <= before[guests]
