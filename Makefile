@@ -32,6 +32,8 @@ DEBIAN += qemu-system-x86 busybox-static kmod gcc-12 xz-utils iproute2
 DEBIAN += mmdebstrap e2fsprogs qemu-utils
 # What a real cluster needs: corosync, which brings the libraries that we load, and namespaces to run it in.
 DEBIAN += corosync iproute2 util-linux hostname
+# What judges our monitoring: promtool, and the program that writes a journal for `ocfs2_ctl history` to read.
+DEBIAN += prometheus systemd-journal-remote
 
 venv: $(STAMP)
 

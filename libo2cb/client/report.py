@@ -6,6 +6,8 @@ Unanswered, which says what happened and what to do: status prints it instead of
 
 import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from libo2cb.choose import in_sandbox
@@ -70,10 +72,23 @@ def ask_report(
         Unanswered: it gave none that we can read.
     """
     daemon = str(kind.model_fields["daemon"].default)
+    with _asking(daemon, name, uids, timeout) as connection:
+        return parse(_document(connection, client.Report(), timeout, max_bytes), kind)
+
+
+def ask_dump(daemon: str, name: str, uids: frozenset[int], timeout: float = TIMEOUT) -> str:
+    """A daemon's log buffer. Arguments and errors are as for `ask_report`."""
+    with _asking(daemon, name, uids, timeout) as connection:
+        return _document(connection, client.Dump(), timeout, MAX_REPORT)
+
+
+@contextmanager
+def _asking(daemon: str, name: str, uids: frozenset[int], timeout: float) -> Iterator[Connection]:
+    """A connection on which every failure becomes Unanswered."""
     begun = time.monotonic()
     try:
         with Connection(name, uids, daemon=daemon) as connection:
-            return parse(_document(connection, timeout, max_bytes), kind)
+            yield connection
     except O2cbError as error:
         raise Unanswered.from_error(daemon, error, begun, timeout) from error
     except _EndlessError as error:
@@ -86,12 +101,12 @@ class _EndlessError(Exception):
     """More came than any report can be."""
 
 
-def _document(connection: Connection, timeout: float, max_bytes: int) -> str:
+def _document(connection: Connection, question: client.Report | client.Dump, timeout: float, max_bytes: int) -> str:
     reader = client.ListReader()
     deadline = time.monotonic() + timeout
-    connection.send(client.encode(client.Report()))
+    connection.send(client.encode(question))
     for _ in range(max_bytes // RECORD):
-        message = connection.wait("REPORT", max(0.0, deadline - time.monotonic()))
+        message = connection.wait(question.word, max(0.0, deadline - time.monotonic()))
         items = reader.feed(message)
         if items is not None:
             return "".join(items)

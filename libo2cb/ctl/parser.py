@@ -13,6 +13,7 @@ Only the module of the subcommand being run is imported, so one subcommand never
 """
 
 import argparse
+import re
 import sys
 import textwrap
 from collections.abc import Sequence
@@ -32,6 +33,8 @@ SUBCOMMANDS: Final = {
     "grow": "grow a shared logical volume and its filesystem",
     "convert": "translate the configuration of another cluster stack",
     "replace": "make the daemons exit for an update, keeping all mounts",
+    "history": "list past failures and recoveries, and where the time went",
+    "report": "write one archive for a bug report",
 }
 """The summary of each subcommand. A name that begins other names is a group: it comes first and has no module."""
 
@@ -68,6 +71,13 @@ def nonempty(text: str) -> str:
     if not text:
         raise argparse.ArgumentTypeError("must not be empty")
     return text
+
+
+def positive(text: str) -> int:
+    """An argument type for a count."""
+    if not re.fullmatch(r"[1-9][0-9]{0,3}", text):
+        raise argparse.ArgumentTypeError(f'"{text}" is not a number from 1 to 9999')
+    return int(text)
 
 
 def add_json(parser: "argparse._ActionsContainer") -> None:

@@ -1,0 +1,108 @@
+"""Write one archive for a bug report.
+
+It holds status, check, history, configuration, logs, versions and kernel
+state. It works while a volume is frozen or a daemon is dead: whatever does not
+answer in time is noted in index.txt and skipped. Run it as root on each node.
+
+Passwords and keys are left out or masked. Host names, addresses, and the names
+of disks and mount points are not.
+"""
+
+import argparse
+import io
+import os
+import re
+import socket
+import tarfile
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import IO, Final
+
+from libo2cb import choose
+from libo2cb.bug_report import contents
+from libo2cb.bug_report.collect import run_all
+from libo2cb.bug_report.secrets import Censor
+from libo2cb.client.report import Unanswered, ask_dump, server_uids
+from libo2cb.config import Config, ConfigError, find_config, load
+from libo2cb.ctl.parser import COMMAND, nonempty, positive
+from libo2cb.status.human import clean
+from libo2cb.tools import common
+from libo2cb.tools.salvage import without_mistakes
+
+EXAMPLES: Final = """\
+ocfs2_ctl report
+ocfs2_ctl report --days 30 -o /root/n1.tar.gz"""
+DIRECTORY: Final = Path("/var/tmp")  # noqa: S108 (the file is created exclusively)
+"""Not the working directory, which may be on the frozen volume."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument(
+        "-o", "--output", metavar="FILE", type=nonempty, help=f"default: {DIRECTORY}/ocfs2-report-HOST-TIME.tar.gz"
+    )
+    parser.add_argument("--days", metavar="N", type=positive, default=7, help="days of logs (default: %(default)s)")
+    parser.add_argument(
+        "--timeout", metavar="SECONDS", type=positive, default=60, help="how long to wait (default: %(default)s)"
+    )
+
+
+def run(options: argparse.Namespace) -> int:
+    """Write the archive and print its path."""
+    host = re.sub(r"[^\w.-]", "_", socket.gethostname())
+    name = f"ocfs2-report-{host}-{time.strftime('%Y%m%d-%H%M%S')}"
+    path = Path(options.output or DIRECTORY / f"{name}.tar.gz")
+    if os.geteuid():
+        common.say(COMMAND, "not running as root, so the logs and the kernel's state may be missing")
+    try:
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    except FileExistsError:
+        raise common.Failure(f"{path} already exists: name a new file with -o") from None
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            _write(file, name, _gather(find_config(options.config).absolute(), options.days, options.timeout))
+    except BaseException:
+        path.unlink()
+        raise
+    common.answer(clean(str(path)))
+    return 0
+
+
+def _gather(config_path: Path, days: int, timeout: int) -> dict[str, str]:
+    """The name and text of each file of the archive."""
+    try:
+        config: Config | None = load(config_path)
+    except ConfigError as error:
+        config = without_mistakes(error)
+    commands = contents.own_commands(config_path)
+    if config is not None and choose.in_sandbox(config):
+        commands |= contents.sandbox_commands(choose.sandbox_home(config))
+    else:
+        commands |= contents.system_commands(days)
+    files = dict(_log_buffers(config)) if config is not None else {}
+    outputs = run_all(commands, timeout)
+    files |= {name: output.text for name, output in outputs.items()}
+    files["index.txt"] = "".join(f"{name}: {it.outcome}\n    {commands[name]}\n" for name, it in outputs.items())
+    censor = Censor(config_path)
+    files["config/controld.json"] = f"{censor.configuration}\n"
+    return {name: censor.apply(text) for name, text in files.items()}
+
+
+def _log_buffers(config: Config) -> Iterator[tuple[str, str]]:
+    """Each daemon keeps its latest log lines in memory, of every level."""
+    for daemon, name in ((common.O2CB, config.sockets.ordering), (common.OCFS2, config.sockets.clients)):
+        try:
+            text = ask_dump(daemon, name, server_uids(config), common.REPORT_TIMEOUT)
+        except Unanswered as silence:
+            text = f"{silence}\n"
+        yield f"logs/buffer-{daemon}.log", text
+
+
+def _write(file: IO[bytes], directory: str, files: Mapping[str, str]) -> None:
+    with tarfile.open(fileobj=file, mode="w:gz", compresslevel=6) as archive:
+        for name, text in sorted(files.items()):
+            data = text.encode("utf-8", "backslashreplace")
+            member = tarfile.TarInfo(f"{directory}/{name}")
+            member.size, member.mtime, member.mode = len(data), int(time.time()), 0o600
+            archive.addfile(member, io.BytesIO(data))

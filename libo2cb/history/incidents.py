@@ -1,0 +1,215 @@
+"""Merges the outages of several nodes into incidents, and splits each node's time into phases. Pure."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Final
+
+from libo2cb.history import outages
+from libo2cb.history.logs import Entry
+from libo2cb.history.outages import Outage
+from libo2cb.status.human import counted
+from libo2cb.status.lockspaces import is_volume
+
+MIN_STALL: Final = 5.0
+"""Seconds from which a stop without a failure, as for a mount on another node, is an incident too."""
+CLOCK_SKEW: Final = 1.0
+"""Seconds by which the nodes' clocks may differ."""
+_PROBLEM: Final = "kernel_problem"
+_PROBLEM_ENDED: Final = "kernel_problem_ended"
+EVENTS: Final = outages.EVENTS | {_PROBLEM, _PROBLEM_ENDED}
+
+
+class Step(StrEnum):
+    """The phases of a recovery in their order, and the wait of a node that takes no part in one."""
+
+    DETECTION = "detection"
+    STOP = "stop"
+    FENCE = "fence"
+    REMOVAL = "node removal"
+    LOCK_RECOVERY = "lock recovery"
+    JOURNAL_REPLAY = "journal replay"
+    WAITING = "waiting"
+
+
+@dataclass(frozen=True)
+class Phase:
+    """A span of time on one node, in seconds since the epoch."""
+
+    step: Step
+    start: float
+    end: float
+
+    @property
+    def seconds(self) -> float:
+        """Its duration."""
+        return self.end - self.start
+
+
+@dataclass(frozen=True)
+class Lane:
+    """One node's part in an incident.
+
+    Attributes:
+        node: its name.
+        phases: in order; none if its log was not given or shows nothing.
+        ended: False if its log does not show the end of the last phase.
+        failed: when it failed, if it did.
+        fenced: when it was fenced, if it was.
+    """
+
+    node: str
+    phases: tuple[Phase, ...] = ()
+    ended: bool = True
+    failed: float | None = None
+    fenced: float | None = None
+
+
+@dataclass(frozen=True)
+class Incident:
+    """A failure and the recovery from it.
+
+    Attributes:
+        summary: what happened.
+        start: seconds since the epoch.
+        end: the same; if it has not ended, its last log entry.
+        ended: whether the logs show its end.
+        lockspaces: those that were affected.
+        lanes: by node name.
+        notes: further facts, one sentence each.
+    """
+
+    summary: str
+    start: float
+    end: float
+    ended: bool
+    lockspaces: tuple[str, ...]
+    lanes: tuple[Lane, ...]
+    notes: tuple[str, ...] = ()
+
+
+def incidents(entries: Sequence[Entry]) -> list[Incident]:
+    """The incidents in these log entries, oldest first."""
+    by_node: defaultdict[str, list[Entry]] = defaultdict(list)
+    for entry in entries:
+        by_node[entry.node].append(entry)
+    seen = [outage for node, own in by_node.items() for outage in outages.outages(node, own) if _matters(outage)]
+    return sorted([*map(_incident, _overlapping(seen)), *_kernel_problems(entries)], key=lambda found: found.start)
+
+
+def short_name(lockspace: str) -> str:
+    """The start of an OCFS2 volume's UUID, or the whole name of any other lockspace."""
+    return lockspace[:8] if is_volume(lockspace) else lockspace
+
+
+def _matters(outage: Outage) -> bool:
+    if outage.fenced or outage.attempts or outage.isolation == "reset itself":
+        return True
+    # At every cluster start, the nodes that are not up yet count as lost until they appear.
+    return bool(outage.lockspaces and (outage.lost or outage.isolation or outage.last - outage.noticed >= MIN_STALL))
+
+
+def _overlapping(seen: list[Outage]) -> Iterator[list[Outage]]:
+    group: list[Outage] = []
+    end = 0.0
+    for outage in sorted(seen, key=lambda outage: outage.noticed):
+        if group and outage.noticed > end + CLOCK_SKEW:
+            yield group
+            group = []
+        end = max(end, outage.last) if group else outage.last
+        group.append(outage)
+    if group:
+        yield group
+
+
+def _phases(outage: Outage) -> Iterator[Phase]:
+    fenced = max(outage.fenced.values(), default=None)
+    recovered = max(filter(None, (outage.finished, *outage.recovered.values())), default=None)
+    ends = {Step.DETECTION: outage.noticed if outage.failed else None, Step.STOP: outage.stopped}
+    if fenced:
+        ends |= {Step.FENCE: fenced, Step.REMOVAL: outage.started}
+    else:
+        awaits_fence = outage.lost and not outage.isolation and not outage.ended
+        ends[Step.FENCE if awaits_fence else Step.WAITING] = outage.started or outage.last
+    ends[Step.LOCK_RECOVERY] = recovered if outage.started else None
+    at = min(outage.failed or outage.noticed, outage.noticed)
+    for step, end in ends.items():
+        if end is not None:
+            yield Phase(step, at, at := max(at, end))
+    if outage.replays:
+        starts, replayed = zip(*outage.replays, strict=True)
+        yield Phase(Step.JOURNAL_REPLAY, min(starts), max(replayed))
+
+
+def _incident(seen: list[Outage]) -> Incident:
+    fenced = {name: time for outage in seen for name, time in outage.fenced.items()}
+    # A node without quorum takes all others for lost, so only the others are believed.
+    lost = {name for outage in seen if not outage.isolation for name in outage.lost} | fenced.keys()
+    lanes = {name: Lane(name) for name in lost}
+    for outage in seen:
+        earlier = lanes.get(outage.node, Lane(outage.node)).phases
+        lanes[outage.node] = Lane(outage.node, (*earlier, *_phases(outage)), outage.ended)
+    start = min(phase.start for lane in lanes.values() for phase in lane.phases)
+    for name in lost:
+        lanes[name] = _of_failed_node(lanes[name], start, fenced.get(name))
+    end = max(phase.end for lane in lanes.values() for phase in lane.phases)
+    ended = all(lane.ended for lane in lanes.values())
+    return Incident(
+        _summary(seen, lost, set(fenced), ended=ended),
+        start,
+        end,
+        ended,
+        tuple(sorted({name for outage in seen for name in outage.lockspaces})),
+        tuple(lanes[name] for name in sorted(lanes)),
+        tuple(_notes(seen)),
+    )
+
+
+def _of_failed_node(lane: Lane, start: float, fenced: float | None) -> Lane:
+    """A fenced node's log just breaks off: it was waiting until the fence."""
+    if fenced is not None and not lane.ended:
+        *earlier, last = lane.phases
+        lane = Lane(lane.node, (*earlier, Phase(Step.WAITING, last.start, max(last.start, fenced))))
+    return replace(lane, failed=start, fenced=fenced)
+
+
+def _summary(seen: list[Outage], lost: set[str], fenced: set[str], *, ended: bool) -> str:
+    parts = [f"{name} failed and was fenced" for name in sorted(fenced)]
+    outcome = "was unreachable and came back" if ended else "failed and was not fenced"
+    parts += [f"{name} {outcome}" for name in sorted(lost - fenced)]
+    parts = parts or sorted({f"{outage.node} {outage.isolation}" for outage in seen if outage.isolation})
+    return "; ".join(parts) or f"I/O was stopped: {seen[0].cause}"
+
+
+def _notes(seen: list[Outage]) -> Iterator[str]:
+    for outage in sorted(seen, key=lambda outage: outage.node):
+        if outage.isolation and any(not other.isolation or other.fenced for other in seen):
+            yield f"{outage.node} {outage.isolation}"
+        if outage.attempts:
+            yield f"{outage.node} ran the fence ({counted(outage.attempts, 'attempt')})"
+        yield from (f"a fence attempt on {outage.node} failed: {error}" for error in outage.errors)
+        yield from (
+            f"an operator confirmed on {outage.node} that {name} was off" for name in sorted(outage.acknowledged)
+        )
+
+
+def _kernel_problems(entries: Sequence[Entry]) -> Iterator[Incident]:
+    """Each problem is an incident of its own: it may last for days, and would swallow the failures of that time."""
+    current: dict[tuple[str, ...], Entry] = {}
+    for entry in entries:
+        key = (entry.node, entry.get("kind"), entry.get("fs"), entry.get("peer"))
+        if entry.event == _PROBLEM:
+            if key in current:  # the daemon was restarted in between
+                yield _kernel_problem(current[key], None)
+            current[key] = entry
+        elif entry.event == _PROBLEM_ENDED and key in current:
+            yield _kernel_problem(current.pop(key), entry.time)
+    yield from (_kernel_problem(entry, None) for entry in current.values())
+
+
+def _kernel_problem(entry: Entry, end: float | None) -> Incident:
+    phase = Phase(Step.WAITING, entry.time, end or entry.time)
+    lane = Lane(entry.node, (phase,), ended=end is not None)
+    lockspaces = (entry.get("fs"),) if entry.get("fs") else ()
+    return Incident(f"{entry.node}: {entry.get('cause')}", phase.start, phase.end, lane.ended, lockspaces, (lane,))
