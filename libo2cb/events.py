@@ -70,6 +70,8 @@ class Event(StrEnum):
     AWAY = "away"  # life: its daemon left the channel, the node has not left the engine
     LIFE_LOST = "life_lost"  # fs, life, cause
     LIFE_FENCED = "life_fenced"  # life, cause
+    SELF_FENCED = "self_fenced"  # cause: another node has removed this one's reservation key
+    FENCE_REQUESTED = "fence_requested"  # life, uid: an operator asks for a fence
     FENCE_BEGUN = "fence_begun"  # life, attempt
     FENCE_FAILED = "fence_failed"  # life, attempt, cause, retry (seconds)
     FENCE_ANSWERED = "fence_answered"  # life, code, output, seconds, cause: what came of a fence command

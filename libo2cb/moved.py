@@ -76,7 +76,7 @@ MOVED: Final = {
     "ocfs2_controld.devices": "ocfs2_controld.runtime.mount_table",
     "ocfs2_controld.dlm": "ocfs2_controld.drivers.dlm",
     "ocfs2_controld.dlm.admission": "ocfs2_controld.drivers.dlm.admission",
-    "ocfs2_controld.dlm.echo": "ocfs2_controld.drivers.dlm.echo",
+    "ocfs2_controld.dlm.echo": "ocfs2_controld.group.echo",
     "ocfs2_controld.dlm.forgetting": "ocfs2_controld.drivers.dlm.recovery",
     "ocfs2_controld.dlm.hands": "ocfs2_controld.drivers.dlm.kernel",
     "ocfs2_controld.dlm.lockspaces": "ocfs2_controld.drivers.dlm.lockspaces",

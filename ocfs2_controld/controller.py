@@ -30,16 +30,19 @@ from ocfs2_controld.core.events import (
     DeviceAnswer,
     Event,
     FenceDone,
+    FencingReadiness,
     Garbled,
     Heard,
     KernelDone,
     KernelFound,
+    KeysRead,
     LockspaceWaits,
     MountsRead,
     OrderingDown,
     OrderingSaid,
     OrderingUp,
     ProcessEnded,
+    SelfFenced,
     ServiceAnswer,
     SignalCame,
     Tick,
@@ -51,8 +54,8 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery
 from ocfs2_controld.drivers.links import holders
 from ocfs2_controld.drivers.links.mounts import dispatch
-from ocfs2_controld.fence import coordinator
-from ocfs2_controld.group import delivery, eviction, kernel_calls, node_locks, phases, views
+from ocfs2_controld.fence import coordinator, storage
+from ocfs2_controld.group import delivery, eviction, kernel_calls, node_locks, phases, stop, views
 from ocfs2_controld.group.membership import (
     announce_identity,
     expel_silent_members,
@@ -139,6 +142,12 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             phases.service_answered(s, event.held)
         case FenceDone():
             coordinator.answered(s, event)
+        case SelfFenced():
+            storage.self_fenced(s, event.why)
+        case FencingReadiness():
+            storage.readiness_reported(s, event)
+        case KeysRead():
+            storage.keys_read(s, event)
         case Acknowledged():
             clients.acknowledged(s, event)
         case Barred():
@@ -224,6 +233,7 @@ def _process_ended(s: Step, event: ProcessEnded) -> None:
 def _settle(s: Step, events: Sequence[Event]) -> None:
     """Look at everything that the events concern, until nothing follows any more."""
     if s.state.ending is None:
+        stop.reset_if_fenced(s)
         views.send_statement(s)
         announce_identity(s)
         report_lost_nodes(s)

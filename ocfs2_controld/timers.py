@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
+from ocfs2_controld.fence import storage
 from ocfs2_controld.group import views
 from ocfs2_controld.status.waits import waiting_since
 
@@ -18,6 +19,8 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     yield from _filesystem_deadlines(state)
     if state.view is not None and state.channel.change is None:
         yield state.channel.since + grace
+    if (due := storage.statement_due(state)) is not None:
+        yield due
     if state.join is not None:
         yield state.join.deadline
     yield from (mounter.deadline for mounter in state.mounters.values())

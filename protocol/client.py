@@ -1,12 +1,12 @@
 """What clients and ocfs2_controld say to each other: mount.ocfs2, ocfs2_hb_ctl, fsck, debugfs and our own tools.
 
-Grammar and oddities as measured on ocfs2-tools 1.8.7 and on both upstream daemons. REPORT, FENCED and REPLACE are
-ours. A message is its word and its fields, in their order:
+Grammar and oddities as measured on ocfs2-tools 1.8.7 and on both upstream daemons. REPORT, FENCE, FENCED and REPLACE
+are ours. A message is its word and its fields, in their order:
 
     MOUNT fstype uuid cluster device service      MRESULT fstype uuid code service      UNMOUNT fstype uuid service
     STATUS code text                              ITEMCOUNT count                       ITEM text
     LISTFS fstype cluster                         LISTMOUNTS fstype uuid                LISTCLUSTERS
-    DUMP        REPORT        REPLACE             FENCED node life
+    DUMP        REPORT        REPLACE             FENCED node life                      FENCE node
 
 A request that needs a list is answered ITEMCOUNT n, n times ITEM, STATUS 0; every other, and any error at any time, by
 STATUS. Codes are positive errnos; 114 (EALREADY) tells a mounter to go on and mount. The client closes.
@@ -163,6 +163,18 @@ class Fenced:
 
 
 @frozen
+class Fence:
+    """An operator's request to fence a node now. It is answered when the fence has succeeded or failed.
+
+    Attributes:
+        node: its name, which may hold blanks.
+    """
+
+    word: ClassVar[str] = "FENCE"
+    node: str
+
+
+@frozen
 class Replace:
     """Exit at once and leave everything standing, for a successor."""
 
@@ -181,6 +193,7 @@ ClientMessage: TypeAlias = (
     | Item
     | Dump
     | Report
+    | Fence
     | Fenced
     | Replace
 )
@@ -325,6 +338,9 @@ def _text(message: ClientMessage) -> bytes:
             if " " in life:
                 raise BadMessage(f"FENCED cannot carry the life {shown(to_bytes(life))}: a boot id holds no blank")
             return spell(message.word, f"{node} {life}")
+        case Fence(node):
+            _check_some(node, "FENCE needs the name of a node")
+            return spell(message.word, node)
         case Unmount() | ListFs() | ListMounts() | ListClusters() | Dump() | Report() | Replace():
             return spell(message.word, *astuple(message))
         case _:
@@ -368,6 +384,11 @@ def _status(code: str, text: str) -> Status:
     if value is None:
         raise BadMessage(f"STATUS needs a number of 32 bits for its code, not {shown(to_bytes(code))}")
     return Status(value, text)
+
+
+def _fence(node: str) -> Fence:
+    _check_some(node, "FENCE needs the name of a node")
+    return Fence(node)
 
 
 def _fenced(rest: str) -> Fenced:
@@ -420,6 +441,7 @@ _FORMS: Final[Mapping[bytes, tuple[int, Callable[..., ClientMessage]]]] = {
     b"ITEM": (1, Item),
     b"DUMP": (0, Dump),
     b"REPORT": (0, Report),
+    b"FENCE": (1, _fence),
     b"FENCED": (1, _fenced),
     b"REPLACE": (0, Replace),
 }

@@ -109,8 +109,8 @@ PROGRAM: Final = magic_of(Mode.OPTIONAL, 1)
 LONGEST_PROGRAM: Final = 32
 PROTOCOL_VERSION: Final = Version(1, 0)
 GROUP_VERSION: Final = Version(1, 3)
-_DLM_NEEDS: Final = Version(1, 1)
-"""Of the group protocol: 1.0 has no word for a member that runs on while its daemon is away."""
+_DLM_NEEDS: Final = Version(1, 2)
+"""Of the group protocol. Older versions do not acknowledge a join, and no release had them with this driver."""
 
 _UPDATE: Final = "run the same version of the daemons on both"
 _CONFIGURE: Final = "it must be the same on every node of the cluster"

@@ -108,6 +108,7 @@ class Channel:
         change: the name of the complete change; None while we collect.
         refused: members whose handshake blocks do not fit: the change cannot be completed with them.
         doubt: we were in a ring without which the others could have had a quorum.
+        minority: this ring has no majority, and none of its changes is complete yet.
         count: statements said so far; makes nonces.
         since: when this collection began.
         why: why the engine admits this daemon to no channel; empty while it does.
@@ -123,6 +124,7 @@ class Channel:
     change: str | None = None
     refused: FrozenMap[int, str] = EMPTY
     doubt: bool = False
+    minority: bool = False
     count: int = 0
     since: float = 0.0
     why: str = field(default="", compare=False)
@@ -173,6 +175,8 @@ class Fence:
         text: what it last said, or the proof.
         due: when it is tried (again).
         since: when it was first needed.
+        requested: an operator has asked for the present attempt.
+        connection: the operator's client, until it is answered.
     """
 
     phase: FencePhase
@@ -180,6 +184,8 @@ class Fence:
     text: str = ""
     due: float = 0.0
     since: float = 0.0
+    requested: bool = False
+    connection: int | None = None
 
 
 @frozen

@@ -50,6 +50,16 @@ class Service:
     named: bool = True
 
 
+@frozen
+class Echo:
+    """The START, change and members for which a joiner has asked for an acknowledgement, and who has given it."""
+
+    start: StartName
+    change: str | None
+    members: tuple[Life, ...]
+    by: frozenset[int] = frozenset()
+
+
 @dataclass(slots=True, unsafe_hash=True)
 class Local:
     """One filesystem on this node.
@@ -84,6 +94,7 @@ class Local:
         owed: phase, START and answers for which `owed_since` counts.
         owed_since: since when everybody could answer and somebody has not.
         needs: identities whose lock this filesystem needs now.
+        echo: the acknowledgements that this node's join waits for.
         space: with the driver dlm, what its next START has to wait for.
     """
 
@@ -116,6 +127,7 @@ class Local:
     owed: tuple[object, ...] | None = None
     owed_since: float | None = None
     needs: frozenset[NodeIdentity] = frozenset()
+    echo: Echo | None = None
     space: SinceStart = NEW
 
     @property

@@ -37,6 +37,7 @@ class Settings:
         join_seconds: a join that has waited for so long inside the kernel is refused.
         survivor: name of the one of two nodes that survives a cut; empty for the lower number.
         fence_delay_seconds: how long the other one waits before it fences it.
+        restart_seconds: how long a fence waits for a corosync that may only be restarting.
     """
 
     boot: str
@@ -57,3 +58,4 @@ class Settings:
     join_seconds: float = 10.0
     survivor: str = ""
     fence_delay_seconds: float = 0.0
+    restart_seconds: float = 0.0

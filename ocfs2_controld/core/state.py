@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from ocfs2_controld.core.cluster import Channel, Engine, Eviction, Fence, Locks, Present
 from ocfs2_controld.core.events import Barred
+from ocfs2_controld.core.fencing import FencingState, Hold
 from ocfs2_controld.core.filesystem import IDLE, Local, Session
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.table import bound
@@ -41,6 +42,7 @@ class State:
         sessions: client connections.
         locks: our side of the ordering protocol.
         fences: fencings under way here.
+        fencing: what decides whether and when this node may fence.
         evictions: nodes that have to go.
         clean: nodes whose daemon has said goodbye, and that have not come back since.
         service: the service lock: True held, False refused or not asked, None asked.
@@ -76,6 +78,7 @@ class State:
     sessions: FrozenMap[int, Session] = EMPTY
     locks: Locks = field(default_factory=Locks)
     fences: FrozenMap[Life, Fence] = EMPTY
+    fencing: FencingState = field(default_factory=FencingState)
     evictions: FrozenMap[int, Eviction] = EMPTY
     clean: frozenset[int] = frozenset()
     service: bool | None = False
@@ -155,6 +158,15 @@ class State:
     def acts(self) -> bool:
         """Whether that is this node, and it may act now."""
         return self.complete and self.good and self.actor == self.engine.local
+
+    @property
+    def fencer(self) -> int:
+        """The node that fences: the lowest of the change that stays and is able to; 0 for none."""
+        return min((n for n in self.present if n not in self.evictions and n not in self.fencing.unable), default=0)
+
+    def hold_on(self, node: int) -> Hold | None:
+        """The hold on the fence of a node outside the ring. One in the ring has the grace time instead."""
+        return None if node in self.engine.members else self.fencing.holds.get(node)
 
     def group(self, fs: str) -> Group:
         """A group of the table; an empty one when there is none."""

@@ -23,6 +23,7 @@ from libo2cb.daemon.machine import Move, Table
 from protocol.frozen import FrozenMap, replace
 from protocol.group import (
     NOBODY,
+    CanFence,
     FenceBegun,
     Fenced,
     FenceFailed,
@@ -44,7 +45,7 @@ from protocol.group import (
 )
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 
-TaggedWord: TypeAlias = GroupWord | Fenced | FenceBegun | FenceFailed | Lost | Identify | Goodbye
+TaggedWord: TypeAlias = GroupWord | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye
 """A word that is said in a change."""
 Rule: TypeAlias = Callable[[Group, Life, TaggedWord], Group]
 _LOST = attrgetter("lost")
@@ -399,7 +400,7 @@ def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedWord) -> Grou
     """
     before = table
     match word:
-        case Goodbye() | Identify():
+        case Goodbye() | Identify() | CanFence():
             return table
         case Fenced():
             dead = [x for x in proven_dead(word.life) if x not in table.fenced]

@@ -1,6 +1,24 @@
-"""Nodes that have to go and are still here: which of them the engine is asked to evict now. Pure."""
+"""What depends on the votes: whether quorum is a real majority, and which nodes can be evicted. Pure."""
 
+from collections.abc import Iterable
+
+from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.state import State
+
+
+def is_majority(engine: Engine, nodes: Iterable[int], *, with_device: bool = True) -> bool:
+    """Whether these nodes have quorum by the configured votes, if a quorum device votes for them."""
+    return engine.two_node or engine.votes.suffice(nodes, (n.number for n in engine.nodes), with_device=with_device)
+
+
+def lowered(state: State) -> bool:
+    """Whether there is quorum only because an operator has lowered the expected votes (`pvecm expected 1`).
+
+    With last_man_standing corosync lowers them itself, but only in the one partition that has kept its quorum.
+    """
+    engine = state.engine
+    by_hand = state.fencing.forced_quorum or not engine.votes.shrinking
+    return engine.quorate and by_hand and not is_majority(engine, engine.members)
 
 
 def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:

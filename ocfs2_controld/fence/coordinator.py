@@ -1,43 +1,53 @@
-"""Fencing: which lost lives are made sure to be off, by whom, and when. Pure.
+"""Fencing: which lost lives are fenced, and by whom. Pure.
 
-That a life is fenced is a replicated fact, and that its fence is begun is another. One node acts, the lowest number in
-the quorate channel: it says to all that it begins, and has the device act when it has heard that itself, if it is still
-needed then. So nobody begins a second time while the first is at work, also when there is a new lowest; and a life that
-is being fenced does not go on when the network is healed meanwhile. When the one that acts is lost its successor begins
-anew, and a device that finds the node off already says so at once. Only a verified answer of the device, an operator's
-word, or a newer life of the node counts (law 11).
+That a life is fenced is a replicated fact, and that its fence has begun is another. One node acts: the lowest in the
+quorate partition that is able to. It announces the fence, and calls the fence method once its own announcement has been
+delivered, if the fence is still needed then. So nobody begins a second time while the first is at work, and a life that
+is being fenced does not go on when the network heals. If the acting node is lost, its successor begins again. Only a
+method's proof, an operator's acknowledgement or a newer life of the node counts (invariant 11).
+
+A node that is fenced itself fences nobody (invariant 23). Neither does a partition that has quorum only from lowered
+expected votes, unless an operator asks: it may be a single isolated node, and would power off the majority.
+
+timing.py says when a fence is due, and storage.py what is different when the target keeps running.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import Enum, auto
+from errno import EIO
 from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
-from libo2cb.fence.two_nodes import survivor
-from ocfs2_controld.core.actions import RunFence
+from ocfs2_controld.core import votes
+from ocfs2_controld.core.actions import Answer, Evict, RunFence
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import FenceDone, Proof
+from ocfs2_controld.core.fencing import FENCING_MINOR
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
-from protocol.group import NOBODY, FenceBegun, Fenced, FenceFailed
+from ocfs2_controld.fence import storage, timing
+from protocol.frozen import replace
+from protocol.group import NOBODY, CanFence, FenceBegun, Fenced, FenceFailed, Statement
+from protocol.handshake import Handshake
 from protocol.identity import Life
 
-MOST_DOUBLINGS = 64
-"""Of the pause between two tries. A power switch is away for a weekend: after 1025 tries no float would be so long."""
+MAX_DOUBLINGS = 64
+"""Of the pause between two attempts. A power switch can be away for a weekend, and 2**1024 is not a float."""
 
 
 class Prod(Enum):
-    """What moves a fencing on."""
+    """What moves a fence on."""
 
     DUE = auto()  # its time has come, and this node acts
-    HEARD = auto()  # this node has heard its own word that it begins
+    HEARD = auto()  # this node's announcement has been delivered
+    REQUESTED = auto()  # an operator asks for it
     TAKEN = auto()  # another node acts
-    OFF = auto()  # the device says: verified off
-    FAILURE = auto()  # the device could not
-    NEEDLESS = auto()  # nobody asks for it any more
+    OFF = auto()  # the method has proved that the node cannot write
+    FAILURE = auto()  # the method has failed
+    NEEDLESS = auto()  # no group waits for it any more
 
 
 def _announce(s: Step, life: Life, _: str) -> None:
@@ -55,21 +65,34 @@ def _begin(s: Step, life: Life, _: str) -> None:
     fence, node = s.fence(life), s.state.engine.known(life.node)
     fence.phase = FencePhase.RUNNING
     fence.attempts += 1
+    storage.fence_begins(s, life.node)
     s.do(log(Event.FENCE_BEGUN, "warning", life=str(life), attempt=fence.attempts))
     s.do(RunFence(life, node.name, node.address) if node is not None else RunFence(life, "", ""))
 
 
 def _off(s: Step, life: Life, text: str) -> None:
-    fence = s.fence(life)
+    fence, name = s.fence(life), s.state.engine.name(life.node)
     fence.phase, fence.text = FencePhase.DONE, text
+    _answer_request(s, fence, 0, f"{name} is fenced")
+    if fence.requested and life.node in s.state.engine.members and s.state.good and _is_member(s.state, life):
+        # A member that has only lost the storage still holds its locks, and may never notice.
+        why = "it was fenced on request"
+        s.do(log(Event.NODE_PUT_OUT, "warning", peer=name, cause=why), Evict(life.node, why))
 
 
 def _retry(s: Step, life: Life, text: str) -> None:
     fence, settings = s.fence(life), s.state.settings
-    doublings = min(fence.attempts - 1, MOST_DOUBLINGS)
+    doublings = min(fence.attempts - 1, MAX_DOUBLINGS)
     pause = min(settings.fence_retry_most, settings.fence_retry_seconds * 2**doublings)
     s.do(log(Event.FENCE_FAILED, "error", life=str(life), attempt=fence.attempts, cause=text, retry=pause))
-    fence.phase, fence.text, fence.due = FencePhase.FAILED, text, s.now + pause
+    fence.phase, fence.text, fence.due, fence.requested = FencePhase.FAILED, text, s.now + pause, False
+    _answer_request(s, fence, EIO, text)
+
+
+def _answer_request(s: Step, fence: Fence, code: int, text: str) -> None:
+    if fence.connection is not None and fence.connection in s.state.sessions:
+        s.do(Answer(fence.connection, code, text))
+    fence.connection = None
 
 
 def _drop(s: Step, life: Life, _: str) -> None:
@@ -77,7 +100,7 @@ def _drop(s: Step, life: Life, _: str) -> None:
 
 
 def _keep(_s: Step, _life: Life, _: str) -> None:
-    """A device that acts cannot be called back; its answer is heard out."""
+    """A call that is running cannot be taken back, so its answer is awaited."""
 
 
 def _nothing(_s: Step, _life: Life, _: str) -> None:
@@ -99,6 +122,7 @@ FENCING: Table[FencePhase, Prod, Rule] = Table.of(
             },
         ),
         _D.HEARD: Row(_nothing, {_P.ANNOUNCED: to(_begin, _P.RUNNING)}),
+        _D.REQUESTED: Row(_nothing, {p: to(_begin, _P.RUNNING) for p in (_P.WAITING, _P.ANNOUNCED, _P.FAILED)}),
         _D.TAKEN: Row(_drop, {_P.RUNNING: to(_keep), _P.DONE: to(_nothing)}),
         _D.OFF: Row(_nothing, {p: to(_off, _P.DONE) for p in _P if p is not _P.DONE}),
         _D.FAILURE: Row(_nothing, {_P.RUNNING: to(_retry, _P.FAILED)}),
@@ -112,120 +136,146 @@ def _prod(s: Step, life: Life, prod: Prod, text: str = "") -> None:
 
 
 def answered(s: Step, event: FenceDone) -> None:
-    """The device's answer. It acted on the node, so it speaks for each life that was being fenced there."""
+    """Take a method's answer. It acted on the node, so it counts for each life that was being fenced there."""
+    if event.proof is Proof.SELF_FENCED:
+        storage.self_fenced(s, event.text)
+    elif event.proof is Proof.STORAGE_LOST:
+        storage.key_removed(s, event.number)
+    proved = event.proof in (Proof.OFF, Proof.STORAGE_LOST)
     for life, fence in s.state.fences.items():
         if life.node == event.number and fence.phase is FencePhase.RUNNING:
-            _prod(s, life, Prod.OFF if event.proof in (Proof.OFF, Proof.STORAGE_LOST) else Prod.FAILURE, event.text)
+            _prod(s, life, Prod.OFF if proved else Prod.FAILURE, event.text)
     settle(s)
 
 
-def due_at(state: State, life: Life, now: float) -> float:
-    """When this life may be fenced at the earliest.
-
-    A device acts on a node, not on a life. B dies and boots again; its new life is in the engine, and its daemon is
-    about to say that the old one is over. To power B off now would kill the wrong life: such a node is given the grace
-    time from its appearance. An unknown life is given the join delay: the node may only be slow to come up.
-    """
-    due = now
-    if life.node in state.engine.members and life.node not in state.present:
-        due = max(due, state.engine.appeared.get(life.node, now) + state.settings.grace_seconds)
-    if life.unknown and state.engine.quorate_since is not None:
-        due = max(due, state.engine.quorate_since + state.settings.join_delay_seconds)
-    return max(due, _after_delay(state, life, now))
+def request(s: Step, life: Life, connection: int) -> None:
+    """Fence a life at once, and answer this client with the result."""
+    is_new = life not in s.state.fences
+    fence = s.fence(life)
+    fence.requested, fence.connection = True, connection
+    if is_new:
+        fence.since = s.now
+    _prod(s, life, Prod.REQUESTED)
 
 
-def _after_delay(state: State, life: Life, now: float) -> float:
-    """When the survivor's head start is over; now for every other node.
+def change_completed(s: Step, statements: Iterable[Statement]) -> None:
+    """Update what is known of the members of a new membership change."""
+    state, fencing = s.state, s.state.fencing
+    older = fencing.older_peers - set(state.present)
+    if state.minor < FENCING_MINOR:
+        older |= {x.life.node for x in statements if Handshake(()).lowest([x.blocks]) < FENCING_MINOR}
+    state.fencing = replace(fencing, holds=timing.remaining_holds(state), unable=frozenset(), older_peers=older)
 
-    The cable between A and B goes. With two_node each has quorum and switches the other off, and both are off. So B
-    waits. If A lives, B is off before the wait ends. It counts from when A may begin, so it follows the join delay.
-    """
-    engine, settings = state.engine, state.settings
-    if not (settings.fence_delay_seconds and engine.two_node) or life.node in engine.members:
-        return now
-    if life.node != survivor({n.number: n.name for n in engine.nodes}, settings.survivor):
-        return now
-    fence = state.fences.get(life)
-    begins = max(now if fence is None else fence.since, engine.gone_at.get(life.node, 0.0))
-    if life.unknown and engine.quorate_since is not None:
-        begins = max(begins, engine.quorate_since + settings.join_delay_seconds)
-    return begins + settings.fence_delay_seconds
+
+def ability_announced(s: Step, node: int, message: CanFence) -> None:
+    """Note whether a member can fence."""
+    unable = s.state.fencing.unable
+    s.state.fencing = replace(s.state.fencing, unable=unable - {node} if message.able else unable | {node})
 
 
 def settle(s: Step) -> None:
-    """Begin what this node has to fence, say what is proven, drop what nobody asks for."""
+    """Begin the fences that are due, announce what is proved, and drop what no group waits for."""
     state = s.state
     asked = needs_fence(state.table) if state.table is not None else ()
     if not asked and not state.fences:
         return
     for life, fence in state.fences.items():
-        if life not in asked and (state.complete or fence.phase is FencePhase.RUNNING):
+        if life not in asked and state.complete and not _needed_later(state, life, fence):
             _prod(s, life, Prod.NEEDLESS)
     if not state.complete or state.table is None:
         return
+    _announce_ability(s)
+    acts = state.good and state.fencer == state.engine.local
     for life in s.state.fences:
-        if _elsewhere(state, life) or (state.good and not state.acts and not _ours(state, life)):
+        if _elsewhere(state, life) or (state.good and not acts and not _ours(state, life)):
             _prod(s, life, Prod.TAKEN)
-    if state.acts:
+    if acts and _may_fence(state):
         _begin_due(s, asked)
     for life, fence in s.state.fences.items():
         _follow(s, life, fence, asked)
 
 
+def _may_fence(state: State) -> bool:
+    return state.fencing.fence_obstacle is None and not votes.lowered(state)
+
+
+def _announce_ability(s: Step) -> None:
+    """A has rebooted and is not unfenced yet when C fails. A is the lowest node, but B has to fence C."""
+    state = s.state
+    able = state.fencing.fence_obstacle is None
+    if state.minor >= FENCING_MINOR and able == (state.engine.local in state.fencing.unable):
+        s.say(CanFence(able))
+
+
+def _needed_later(state: State, life: Life, fence: Fence) -> bool:
+    """Whether a fence on request has succeeded before any group waits for it."""
+    return fence.requested and fence.phase is FencePhase.DONE and (_is_member(state, life) or _is_unseen(state, life))
+
+
+def _is_member(state: State, life: Life) -> bool:
+    return state.table is not None and any(life in g.members for g in state.table.groups.values())
+
+
+def _is_unseen(state: State, life: Life) -> bool:
+    return state.table is not None and life in state.table.unseen
+
+
 def _ours(state: State, life: Life) -> bool:
-    """Whether this daemon has said that it begins. What was dropped with its change was said to nobody."""
+    """Whether this daemon has announced the fence. An announcement that was dropped with its change does not count."""
     by = state.table.begun.get(life) if state.table is not None else None
     return by == state.member or FenceBegun(life, state.member) in state.said
 
 
 def _elsewhere(state: State, life: Life) -> bool:
-    """Whether another daemon has the device act already."""
+    """Whether another daemon is fencing this life already."""
     by = state.table.begun.get(life, NOBODY) if state.table is not None else NOBODY
     return by not in (NOBODY, state.member)
 
 
 def _spared(state: State, life: Life) -> bool:
-    """B has never been seen by A's daemon because it runs dlm_controld. It is well, and A may join nothing anyway."""
+    """A's daemon has never seen B, because B runs dlm_controld. B is healthy, and A may join nothing anyway."""
     return life.unknown and state.barred is not None
 
 
 def _follow(s: Step, life: Life, fence: Fence, asked: tuple[Life, ...]) -> None:
-    """What is said of one fencing, until all have heard it; and the look just before the device acts."""
+    """Send the state of one fence until it is delivered, and check once more just before the method is called."""
     state = s.state
     heard = state.table is not None and state.table.begun.get(life) == state.member
     match fence.phase:
+        case FencePhase.ANNOUNCED if heard and not _may_fence(state):
+            s.say(FenceFailed(life))
         case FencePhase.ANNOUNCED if heard and state.good and not _spared(state, life):
-            due = due_at(state, life, s.now)
-            if due <= s.now and life.node not in _busy(s, besides=life):
+            due = timing.due_at(state, life, s.now)
+            if due <= s.now and life.node not in busy_nodes(state, besides=life):
                 _prod(s, life, Prod.HEARD)
             else:
                 s.fence(life).due = due
         case FencePhase.RUNNING if not heard and life in asked and not _elsewhere(state, life):
-            # It was not asked for any more, and is again: the node came back, and is lost once more.
+            # It runs on request; or the node came back meanwhile, and is lost once more.
             s.say(FenceBegun(life, state.member))
         case FencePhase.FAILED if heard:
             s.say(FenceFailed(life))
-        case FencePhase.DONE if life in asked:
+        case FencePhase.DONE if life in asked or _is_unseen(state, life):
             s.say(Fenced(life, fence.text))
         case _:
             pass
 
 
-def _busy(s: Step, besides: Life | None = None) -> set[int]:
-    """Nodes on which a device acts, one at a time over the whole cluster, or has acted: all are about to hear of it."""
+def busy_nodes(state: State, besides: Life | None = None) -> set[int]:
+    """Nodes that some member is fencing, or that this one has fenced and is about to announce."""
     acting = (FencePhase.RUNNING, FencePhase.DONE)
-    here = {x.node for x, f in s.state.fences.items() if f.phase in acting and x != besides}
-    begun = s.state.table.begun if s.state.table is not None else {}
-    return here | {x.node for x in begun if _elsewhere(s.state, x)}
+    here = {x.node for x, f in state.fences.items() if f.phase in acting and x != besides}
+    begun = state.table.begun if state.table is not None else {}
+    return here | {x.node for x in begun if _elsewhere(state, x)}
 
 
 def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
-    busy = _busy(s)
-    # Known lives first: a node that was seen off has no unknown life either.
+    busy = busy_nodes(s.state)
+    # Known lives first: their fence covers the unknown life of the same node too.
     for life in sorted(asked, key=lambda x: (x.unknown, x)):
         if _elsewhere(s.state, life) or _spared(s.state, life):
             continue
-        due = due_at(s.state, life, s.now)
+        due = timing.due_at(s.state, life, s.now)
         is_new = life not in s.state.fences
         fence = s.fence(life)
         if is_new:
@@ -234,6 +284,8 @@ def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
             fence.due = due
         if fence.phase is FencePhase.ANNOUNCED and _ours(s.state, life):
             continue
+        if due > s.now:  # an announcement dooms its target, so none is repeated while a hold lasts
+            fence.due = max(fence.due, due)
         if fence.due <= s.now and life.node not in busy:
             _prod(s, life, Prod.DUE)
             busy.add(life.node)

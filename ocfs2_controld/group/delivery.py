@@ -10,12 +10,14 @@ from ocfs2_controld.core.events import Heard
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import TaggedWord, apply, bound
-from ocfs2_controld.drivers.dlm import echo
+from ocfs2_controld.fence import coordinator
+from ocfs2_controld.group import echo
 from ocfs2_controld.group.eviction import handle_expel
 from ocfs2_controld.group.log import affected_groups, log_table_change
 from ocfs2_controld.group.views import handle_statement
 from protocol.frozen import replace
 from protocol.group import (
+    CanFence,
     Expel,
     Goodbye,
     Identify,
@@ -62,11 +64,13 @@ def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: Tagged
             s.state.standing = word.identity
     if isinstance(word, Goodbye):
         s.state.clean |= {sender.node}
+    if isinstance(word, CanFence):
+        coordinator.ability_announced(s, sender.node, word)
     if channel.ring is None:
         return
     after = apply(table, channel.ring, present.life, word)
     if after is table:
-        if s.state.settings.dlm and isinstance(word, Stopped | Started):
+        if isinstance(word, Stopped | Started):
             echo.heard(s, present.life, word)
         fs = getattr(word, "fs", None)
         s.dirty.update(() if fs is None else (fs,))

@@ -87,6 +87,7 @@ def run(s: Step, fs: str, g: Group) -> None:
         stopped = None if local.stopped_at is None else s.now - local.stopped_at
         state.last_death = (state.last_death[0], state.last_death[1], stopped)
     local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
+    local.echo = None
     members = {x.node: x for x in g.members}
     local.links = FrozenMap({n: members[n] for n in local.links})
     s.do(

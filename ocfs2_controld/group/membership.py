@@ -14,12 +14,14 @@ from libo2cb.engine.port import (
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.kernel.limits import LAST_NODE
+from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.fence import timing
 from ocfs2_controld.group import eviction, stop
 from ocfs2_controld.mount.requests import Details, MountEvent
 from ocfs2_controld.status.reasons import wrong_cluster
@@ -92,6 +94,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         notes=event.notes,
         votes=event.votes,
     )
+    timing.corosync_returned(s)
     if s.state.member in s.state.channel.expelled:
         # The word was heard before this daemon knew its own number, and so not taken to be about itself.
         stop.reset_node(s, "it was expelled before it could answer")
@@ -125,6 +128,8 @@ def _members(s: Step, event: Members) -> None:
         gone_at=FrozenMap({n: engine.gone_at.get(n, s.now) for n in gone}),
         quorate_since=since,
     )
+    timing.members_changed(s, engine)
+    _note_forced_quorum(s, engine)
     if s.state.evictions:
         stay = set(event.members) - set(event.left)
         s.state.evictions = FrozenMap({n: out for n, out in s.state.evictions.items() if n in stay})
@@ -141,6 +146,15 @@ def _members(s: Step, event: Members) -> None:
     if not event.quorate:
         stop.stop_all(s, "quorum is lost")
     s.dirty.update(s.state.locals)
+
+
+def _note_forced_quorum(s: Step, before: Engine) -> None:
+    """Tell an operator's lowering of the expected votes from that of last_man_standing, which never restores quorum."""
+    engine, fencing = s.state.engine, s.state.fencing
+    if engine.votes.shrinking:
+        forced = fencing.forced_quorum or (engine.ring == before.ring and not before.quorate)
+        lacking = engine.quorate and not votes.is_majority(engine, engine.members)
+        s.state.fencing = replace(fencing, forced_quorum=forced and lacking)
 
 
 def why_in_use(state: State) -> str:

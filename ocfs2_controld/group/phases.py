@@ -15,6 +15,7 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import lockspaces, recovery
 from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.group import echo
 from ocfs2_controld.group.eviction import expel
 from ocfs2_controld.group.kernel_calls import RETRY_FIRST, ask_kernel, run, take_down
 from ocfs2_controld.group.stop import stop_group
@@ -128,7 +129,7 @@ def _wish(s: Step, fs: str, local: Local, g: Group) -> None:
     waits = me in g.queue or (g.joiner == me and g.phase is not Phase.RECOVER)
     match local.usage:
         case Usage.JOINING if not known and not local.region and state.service is True:
-            if Withdraw(fs) not in state.said and s.say(Join(fs)):
+            if state.fencing.join_obstacle is None and Withdraw(fs) not in state.said and s.say(Join(fs)):
                 s.do(log(Event.JOIN_ASKED, fs=fs))
         case Usage.WITHDRAWING if waits or Join(fs) in state.said:
             s.say(Withdraw(fs))
@@ -242,7 +243,7 @@ def _start(s: Step, fs: str, g: Group) -> None:
         if ready:
             # The kernel wants to see itself alive before the others.
             ask_kernel(s, fs, KernelCall.LINK, *sorted(ready, key=lambda n: (n != state.engine.local, n)))
-    if missing or not local.region:
+    if missing or not local.region or echo.awaited(s, fs):
         return
     if state.settings.dlm:
         lockspaces.start(s, fs)

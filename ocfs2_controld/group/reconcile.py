@@ -12,6 +12,7 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
 from libo2cb.engine.votes import ONE_EACH, Votes
+from ocfs2_controld.core.fencing import FENCING_MINOR
 from ocfs2_controld.core.table import advance, settled
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
@@ -120,6 +121,7 @@ class _Known:
     fenced: set[Life]
     begun: frozenset[Life]
     doubted: set[Life]
+    before_first_mount: set[Life]
     away: frozenset[int]
     minor: int
     dlm: bool
@@ -173,12 +175,32 @@ def _unseen(
     return {x for x in set.intersection(*sets) if x.node in absent}
 
 
-def _begun(view: View, tables: Sequence[GroupTable]) -> FrozenMap[Life, ViewMember]:
-    """Fences under way on any side, each with the lowest daemon that began it and is here."""
+def _doubts(
+    statements: Sequence[Statement], unseen: set[Life], before: GroupTable, absent: set[int], minor: int
+) -> tuple[set[Life], set[Life]]:
+    """The unknown lives whose fence every group has to wait for, and those that a first mount has to wait for.
+
+    Rule `minority`: A and B are cut apart, and neither has quorum. On each an operator lowers the expected votes, and
+    both would mount F as its first member. A group that has a member here need not wait: the others must fence that.
+    So a group may not be waiting for a node that is unseen already, and a new doubt names all of them again.
+    """
+    if minor < FENCING_MINOR:
+        return unseen - set(before.unseen), set()
+    doubted = unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)
+    return doubted, _unknown(absent) if any(s.minority for s in statements) else doubted
+
+
+def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap[Life, ViewMember]:
+    """Fences under way on any side, each with the lowest daemon that began it and is here.
+
+    Rule `keyless`: a fence is left out if its target states that it has its reservation key, and the caller has none.
+    """
     by: dict[Life, set[ViewMember]] = {}
-    for table in tables:
-        for life, member in table.begun.items():
-            by.setdefault(life, set()).add(member)
+    keyless = {s.life.node: s.keyless for s in statements if minor >= FENCING_MINOR}
+    for s in statements:
+        for life, member in s.table.begun.items() if s.table else ():
+            if member.node not in keyless.get(life.node, ()):
+                by.setdefault(life, set()).add(member)
     return FrozenMap({x: min(found & {*view.members}, default=NOBODY) for x, found in by.items()})
 
 
@@ -294,6 +316,8 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
     lost |= _still_writing(g, out, known)
     if g.members or g.lost or g.queue or members:
         lost |= {x for x in known.doubted if x.node not in known.at}
+    if (g.joiner or g.queue or g.lost) and set(members) <= {g.joiner}:
+        lost |= known.before_first_mount
     after = replace(
         g,
         members=tuple(sorted(members)),
@@ -390,16 +414,28 @@ def reconcile(view: View, statements: Sequence[Statement], *, dlm: bool = False)
         unseen = _unseen(tables, knows, absent)
         base = max(tables, key=lambda item: (knows[item[0].life], -item[0].life.node))
         fenced = {x for _, t in speakers for x in t.fenced}
-        begun = _begun(view, [t for _, t in tables])
-        doubted = unseen - set(base[1].unseen)
+        begun = _begun(view, statements, minor)
+        doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], absent, minor)
+        unseen = unseen | before_first_mount
         away = frozenset(base[0].away)
         named = max(t.named for _, t in speakers)
     else:
         # A cluster that starts without knowing: each configured node that it has not seen may be writing (law 11).
         unseen = doubted = _unknown(absent)
-        fenced, away, named = set(), frozenset(), NO_START
+        fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
         begun = EMPTY
-    known = _Known(said, claims, at, fenced - doubted, frozenset(begun), doubted, away, minor, dlm)
+    known = _Known(
+        said,
+        claims,
+        at,
+        fenced - doubted - before_first_mount,
+        frozenset(begun),
+        doubted,
+        before_first_mount,
+        away,
+        minor,
+        dlm,
+    )
     names = sorted({*claims, *(fs for _, t in speakers for fs in t.groups)})
     groups: dict[str, Group] = {}
     void: set[Life] = set()

@@ -61,3 +61,10 @@ def reset_node(s: Step, cause: str) -> None:
         s.do(Reset(cause))
     else:
         s.do(LeaveChannel(), Exit(1, cause))
+
+
+def reset_if_fenced(s: Step) -> None:
+    """A node that has lost the storage cannot unmount, and its cache is stale. One without a mount may stay up."""
+    why = s.state.fencing.self_fenced
+    if why and any(local.region for local in s.state.locals.values()):
+        reset_node(s, f"this node is fenced: {why}")

@@ -9,10 +9,12 @@ from collections.abc import Iterable
 from libo2cb.engine.port import ChannelMember, ChannelMembers, ChannelRing, Reason
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import LAST_NODE
+from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import Eviction, Present
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.fence import coordinator, storage, timing
 from ocfs2_controld.group import node_locks
 from ocfs2_controld.group.log import log_table_change
 from ocfs2_controld.group.reconcile import RUNS_ON, in_doubt, reconcile
@@ -67,6 +69,7 @@ def members_changed(s: Step, event: ChannelMembers) -> None:
                 stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: its daemon is away")
             if m.node != state.engine.local:
                 state.away = state.away.put(m.node, s.now)
+                timing.daemon_left(s, m.node)
         out = state.evictions.get(m.node)
         if out is not None and (out.daemon or why is Reason.NODEDOWN):
             state.evictions = state.evictions.without(m.node)
@@ -86,8 +89,11 @@ def ring_changed(s: Step, event: ChannelRing) -> None:
     engine, channel = s.state.engine, s.state.channel
     configured = [n.number for n in engine.nodes if n.number not in s.state.clean]
     doubt = channel.doubt or in_doubt(event.nodes, configured, two_node=engine.two_node, votes=engine.votes)
+    minority = not set(configured) <= set(event.nodes) and not votes.is_majority(engine, event.nodes)
     early = channel.early if channel.ring is None else EMPTY
-    s.state.channel = replace(channel, ring=event.ring, expelled=frozenset(), ignoring=frozenset(), doubt=doubt)
+    s.state.channel = replace(
+        channel, ring=event.ring, expelled=frozenset(), ignoring=frozenset(), doubt=doubt, minority=minority
+    )
     begin_exchange(s)
     for sender, statement in sorted(early.items()):
         handle_statement(s, sender, statement)
@@ -147,6 +153,8 @@ def send_statement(s: Step) -> None:
     identity = state.identity
     if identity is None or is_checking_devices(state, s.now):
         return
+    if (due := storage.statement_due(state)) is not None and s.now < due:
+        return
     state.standing = identity
     if channel.doubt:
         stop_all(s, "the other nodes could have had a quorum without this one")
@@ -159,10 +167,12 @@ def send_statement(s: Step) -> None:
         blocks=state.settings.blocks,
         # Number 300 can be no node of OCFS2. It has never written, and is never fenced before a first mount.
         configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= LAST_NODE),
-        table=state.table,
+        table=storage.stated_table(state),
         claims=_claims(state),
         away=tuple(sorted(state.away)),
         doubt=channel.doubt,
+        minority=channel.minority,
+        keyless=tuple(sorted(state.fencing.keyless or ())),
     )
     state.channel = replace(channel, told=True, count=channel.count + 1)
     s.words.append(statement)
@@ -240,7 +250,8 @@ def _complete_change(s: Step, view: View) -> None:
     state.clean -= set(state.present)
     still = {x.node for g in outcome.table.groups.values() for x in g.away}
     state.away = FrozenMap({n: state.away.get(n, s.now) for n in sorted(still)})
-    state.channel = replace(state.channel, change=outcome.change, doubt=False)
+    state.channel = replace(state.channel, change=outcome.change, doubt=False, minority=False)
+    coordinator.change_completed(s, statements)
     why = "others have recovered it, or have it switched off"
     must_go = {life.node: Eviction(s.now + EVICT_SECONDS, why, daemon=False) for life in outcome.void}
     state.evictions = FrozenMap({**{n: out for n, out in state.evictions.items() if n not in state.present}, **must_go})

@@ -19,10 +19,11 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.drivers.dlm import admission
 from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.fence.requests import fence_now
 from ocfs2_controld.mount.limits import no_room
 from ocfs2_controld.mount.requests import Details, MountEvent, answer_unmount
 from ocfs2_controld.status.reasons import wrong_cluster
-from protocol.client import ClientMessage, Fenced, Mount, MountResult, Replace, Unmount
+from protocol.client import ClientMessage, Fence, Fenced, Mount, MountResult, Replace, Unmount
 from protocol.group import Fenced as FencedWord
 from protocol.identity import Life
 
@@ -38,6 +39,7 @@ class Cue(Enum):
     MOUNT = auto()
     RESULT = auto()
     UNMOUNT = auto()
+    FENCE = auto()
     FENCED = auto()
     REPLACE = auto()
     WRONG = auto()  # a word that only the daemon says
@@ -49,10 +51,11 @@ _REQUESTS: dict[type[ClientMessage], Cue] = {
     Mount: Cue.MOUNT,
     MountResult: Cue.RESULT,
     Unmount: Cue.UNMOUNT,
+    Fence: Cue.FENCE,
     Fenced: Cue.FENCED,
     Replace: Cue.REPLACE,
 }
-_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCED, Cue.REPLACE})
+_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCE, Cue.FENCED, Cue.REPLACE})
 """Requests that change something, and need root (law 14)."""
 
 
@@ -176,12 +179,22 @@ def _unmount(s: Step, event: Said) -> None:
         _happen(s, MountEvent.UNMOUNT, uuid, details)
 
 
+def _fence(s: Step, event: Said) -> None:
+    if isinstance(m := _message(event), Fence):
+        fence_now(s, event.connection, m.node)
+
+
+def _unfenced(state: State) -> tuple[Life, ...]:
+    """The lives that a group waits for, or that the next first mount will."""
+    return tuple(sorted({*needs_fence(state.table), *state.table.unseen})) if state.table else ()
+
+
 def _lost_lives(state: State, node: str, life: str) -> list[Life]:
-    """The lives that an operator means, of those for which some group waits.
+    """The lives that an operator means, of those that are not fenced yet.
 
     A name goes before a number: one node's name may be the number of another.
     """
-    asked = needs_fence(state.table) if state.table else ()
+    asked = _unfenced(state)
     named = {n.number for n in state.engine.nodes if n.name == node}
     lives = [x for x in asked if x.node in named or (not named and node in (state.engine.name(x.node), str(x.node)))]
     return lives if life in ("", "-", "*") else [x for x in lives if life in (str(x), x.boot)]
@@ -205,7 +218,7 @@ def _fenced(s: Step, event: Said) -> None:
 
 def acknowledged(s: Step, event: Acknowledged) -> None:
     """The same by a node's number, from a tool that reads no answer."""
-    asked = needs_fence(s.state.table) if s.state.table and s.state.complete else ()
+    asked = _unfenced(s.state) if s.state.complete else ()
     lives = [x for x in asked if x.node == event.node]
     if not lives:
         why = "no group waits for its fence" if s.state.complete else "the members change: say it again in a moment"
@@ -256,6 +269,7 @@ SESSIONS: Table[Role, Cue, Rule] = Table.of(
         Cue.MOUNT: Row(_mount_twice, {_F: to(_mount, _W, _T)}),
         Cue.RESULT: Row(_not_attached, {_W: to(_too_early), _T: to(_result, _F)}),
         Cue.UNMOUNT: Row(_unmount),
+        Cue.FENCE: Row(_fence),
         Cue.FENCED: Row(_fenced),
         Cue.REPLACE: Row(_replace),
         Cue.WRONG: Row(_not_a_clients),

@@ -7,11 +7,13 @@ import re
 from collections.abc import Iterable, Iterator
 
 from libo2cb.wording import shown
-from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.drivers.dlm import echo, recovery
+from ocfs2_controld.drivers.dlm import recovery
+from ocfs2_controld.group import echo
+from ocfs2_controld.status.fencing import held
 from protocol.frozen import frozen
 from protocol.group import NOBODY, Group, Phase
 from protocol.identity import Life
@@ -120,7 +122,7 @@ def unfenced(state: State, lost: Iterable[Life]) -> tuple[Life, ...]:
 def who_fences(state: State, life: Life) -> int:
     """Whose device acts on this life, or will; 0 for nobody's."""
     by = state.table.begun.get(life, NOBODY) if state.table is not None else NOBODY
-    return state.actor if by == NOBODY else by.node
+    return state.fencer if by == NOBODY else by.node
 
 
 def fence_wait(state: State, life: Life, now: float) -> str:
@@ -128,16 +130,24 @@ def fence_wait(state: State, life: Life, now: float) -> str:
     name = named(state, life)
     silent = f"ocfs2_controld on {name} does not answer, and {name} may still write"
     unseen = silent if life.unknown else f"{name} is lost"
+    if (reason := held(state, life, now)) is not None:
+        return f"{name} is not fenced yet: {reason.why}"
     if not state.good:
         return f"{unseen}; fencing waits for quorum"
     if state.settings.fencing is FencingKind.MANUAL:
         return f"{unseen}; fencing is manual: an operator must say that it is off"
     actor = who_fences(state, life)
-    if actor != state.engine.local:
+    if not actor:
+        return f"{unseen}; no node is able to fence it"
+    if actor != state.engine.local and not (life in state.fences and state.fences[life].requested):
         return f"{unseen}; {state.engine.name(actor)} fences it, and its log says how that goes"
     fence = state.fences.get(life)
     if fence is None:
         return f"{unseen}, and is not fenced yet"
+    return _own_fence_wait(fence, life, name, unseen, now)
+
+
+def _own_fence_wait(fence: Fence, life: Life, name: str, unseen: str, now: float) -> str:
     match fence.phase:
         case FencePhase.ANNOUNCED:
             return f"{unseen}; its fence begins as soon as the others have heard of that"
@@ -254,6 +264,9 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
 
 def _cluster_wait(state: State, now: float) -> str:
     """What every join waits for."""
+    obstacle = state.fencing.join_obstacle
+    if obstacle is not None and state.fencing.self_fenced:
+        return obstacle.why
     if state.barred is not None:
         return state.barred.why
     if silent := collection_wait(state):
@@ -263,7 +276,7 @@ def _cluster_wait(state: State, now: float) -> str:
     if not state.good:
         votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
         return f"quorum ({votes} nodes are here)"
-    return ""
+    return "" if obstacle is None else obstacle.why
 
 
 def admission_wait(state: State, fs: str, now: float) -> str:

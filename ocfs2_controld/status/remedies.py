@@ -6,8 +6,9 @@ from libo2cb.engine.advice import for_quorum
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.drivers.dlm import echo
 from ocfs2_controld.drivers.dlm.recovery import unforgotten
+from ocfs2_controld.group import echo
+from ocfs2_controld.status.fencing import held
 from ocfs2_controld.status.reasons import named, unfenced, unheard
 from protocol.identity import Life, NodeIdentity
 
@@ -36,8 +37,10 @@ def for_channel(state: State, now: float) -> str:
     return state.settings.setup.revive_engine if hangs else ""
 
 
-def for_fence(state: State, life: Life) -> str:
+def for_fence(state: State, life: Life, now: float) -> str:
     """While a lost life is not fenced."""
+    if (reason := held(state, life, now)) is not None:
+        return reason.do
     if not state.good:
         return for_engine(state)
     if life.unknown and state.barred is not None:
@@ -56,10 +59,12 @@ def for_group(state: State, fs: str, now: float) -> str:
     if unheard(state, now) is not None:
         return state.settings.setup.revive_engine
     if owed := unfenced(state, state.group(fs).lost):
-        return for_fence(state, owed[0])
+        return for_fence(state, owed[0], now)
     if do := for_engine(state):
         return do
     local, locks = state.local(fs), state.locks
+    if (obstacle := state.fencing.join_obstacle) is not None and state.me not in state.group(fs).members:
+        return obstacle.do
     asks = any(state.sessions[connection].fs == fs for connection in state.mounters)
     if not locks.connected and (local.needs or asks or (state.settings.dlm and unforgotten(state, fs))):
         return state.settings.setup.start("o2cb_controld")

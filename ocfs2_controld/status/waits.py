@@ -60,6 +60,8 @@ def waiting_since(state: State) -> Iterator[float]:
         yield state.channel.since
     if state.said:
         yield state.said_at
+    if state.fencing.join_obstacle is not None:
+        yield state.fencing.blocked_since
     yield from (fence.since for fence in state.fences.values())
     if state.table is not None and lost_lives(state.table):
         yield state.channel.since
@@ -98,10 +100,12 @@ def _of_the_engine(state: State, now: float) -> Iterator[Wait]:
 
 
 def _fences(state: State, now: float) -> Iterator[Wait]:
+    if (obstacle := state.fencing.join_obstacle) is not None:
+        yield Wait("every new mount on this node", state.fencing.blocked_since, obstacle.why, obstacle.do)
     for life in one_a_node(needs_fence(state.table)) if state.table is not None else ():
         fence = state.fences.get(life)
         since = fence.since if fence is not None else state.channel.since
-        why, do = fence_wait(state, life, now), remedies.for_fence(state, life)
+        why, do = fence_wait(state, life, now), remedies.for_fence(state, life, now)
         yield Wait(f"fencing of {named(state, life)}", since, why, do, "", life.node)
 
 

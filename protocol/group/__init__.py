@@ -21,7 +21,13 @@ Version 1.2 has the same words and fields. It differs in what a change makes of 
 turns out to be a member (ocfs2_controld/group/reconcile.py).
 
 Version 1.3 is spoken in a change only if all of its members speak it. Older daemons ignore a field that they do not
-know, but expel the sender of an unknown message, so new messages are sent only in such a change.
+know, but expel the sender of an unknown message, so new messages are sent only in such a change. In 1.3:
+
+- CanFence lets the next member fence in place of one that cannot.
+- A statement's `minority` makes first mounts wait for a fence of the absent nodes.
+- A statement's `keyless` voids the pending fences of nodes that have lost the storage.
+- Joins are acknowledged with every driver, not only with dlm (ocfs2_controld/group/echo.py).
+- A daemon holds the fence of a node whose corosync was stopped.
 """
 
 from protocol.group.codec import (
@@ -37,6 +43,7 @@ from protocol.group.codec import (
     encode,
 )
 from protocol.group.messages import (
+    CanFence,
     Claim,
     Envelope,
     Expel,
@@ -72,6 +79,7 @@ __all__ = [
     "PIECE",
     "Assembler",
     "BadEnvelope",
+    "CanFence",
     "Claim",
     "Envelope",
     "Expel",

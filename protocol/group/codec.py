@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from protocol.frozen import FrozenMap
 from protocol.group.messages import (
+    CanFence,
     Claim,
     Envelope,
     Expel,
@@ -111,7 +112,7 @@ def _packed(t: GroupTable) -> str:
     return json.dumps(_table(t), separators=(",", ":"), sort_keys=True)
 
 
-def _word(w: Word) -> dict[str, Json]:  # noqa: C901 (one case a word, each a line)
+def _word(w: Word) -> dict[str, Json]:  # noqa: C901, PLR0912 (one case a word, each a line)
     match w:
         case Statement():
             return {
@@ -126,6 +127,8 @@ def _word(w: Word) -> dict[str, Json]:  # noqa: C901 (one case a word, each a li
                 "claims": {fs: [c.inside.value, c.running, _start(c.started)] for fs, c in sorted(w.claims.items())},
                 "away": list(w.away),
                 "doubt": w.doubt,
+                **({"minority": True} if w.minority else {}),
+                **({"keyless": list(w.keyless)} if w.keyless else {}),
             }
         case Expel():
             return {"view": _view(w.view), "member": [w.member.node, w.member.pid], "cause": w.cause}
@@ -143,6 +146,8 @@ def _word(w: Word) -> dict[str, Json]:  # noqa: C901 (one case a word, each a li
             return {"life": _life(w.life), "by": [w.by.node, w.by.pid]}
         case FenceFailed():
             return {"life": _life(w.life)}
+        case CanFence():
+            return {"able": w.able}
         case Lost():
             return {"life": _life(w.life), "cause": w.cause}
         case Identify():
@@ -275,6 +280,8 @@ def _to_statement(v: Mapping[str, Json]) -> Statement:
         claims=FrozenMap({fs: _to_claim(c) for fs, c in _few(_is_map(v["claims"]), "claims", MOST_GROUPS).items()}),
         away=tuple(_is_int(n) for n in _few(_is_list(v["away"]), "nodes", MOST_LIVES)),
         doubt=_is_bool(v["doubt"]),
+        minority=_is_bool(v.get("minority", False)),
+        keyless=tuple(_is_int(n) for n in _few(_is_list(v.get("keyless", [])), "nodes", MOST_LIVES)),
     )
 
 
@@ -291,6 +298,7 @@ _READERS: dict[str, Callable[[Mapping[str, Json]], Word]] = {
     "fenced": lambda v: Fenced(_to_life(v["life"]), _is_text(v["how"])),
     "fencebegun": lambda v: FenceBegun(_to_life(v["life"]), _to_member(v["by"])),
     "fencefailed": lambda v: FenceFailed(_to_life(v["life"])),
+    "canfence": lambda v: CanFence(_is_bool(v["able"])),
     "lost": lambda v: Lost(_to_life(v["life"]), _is_text(v["cause"])),
     "identify": lambda v: Identify(_to_identity(v["identity"])),
     "goodbye": lambda _: Goodbye(),

@@ -55,6 +55,8 @@ class Statement:
         away: nodes whose daemon it has seen go while the node did not.
         doubt: since its last complete change it was in a ring without which the other nodes could have had a quorum:
             what they did there it does not know.
+        minority: its ring is new, and has no majority of the configured votes. From 1.3 on.
+        keyless: nodes whose reservation key it has seen gone, while its own was there. From 1.3 on.
     """
 
     view: View
@@ -68,6 +70,8 @@ class Statement:
     claims: FrozenMap[str, Claim]
     away: tuple[int, ...]
     doubt: bool
+    minority: bool = False
+    keyless: tuple[int, ...] = ()
 
 
 @frozen
@@ -171,6 +175,13 @@ class FenceFailed:
 
 
 @frozen
+class CanFence:
+    """Whether the sender is able to fence. In each change all members are, until they say otherwise. From 1.3 on."""
+
+    able: bool
+
+
+@frozen
 class Lost:
     """This life, whose daemon was away, has left the engine or stayed silent for the grace time."""
 
@@ -203,6 +214,7 @@ Word: TypeAlias = (
     | Fenced
     | FenceBegun
     | FenceFailed
+    | CanFence
     | Lost
     | Identify
     | Goodbye

@@ -188,7 +188,7 @@ class Judged(Lawful):
     def _is_recovered(self, life: Life, fs: str) -> bool:
         """Only if it goes on with the filesystem mounted, or as good as mounted: else a join was undone."""
         node = self.nodes[life.node]
-        told = any(uuid(c.fs) == fs and {0, 114} & set(c.answered) for c in node.clients.values())
+        told = any(c.mounts and uuid(c.fs) == fs and {0, 114} & set(c.answered) for c in node.clients.values())
         return node.life == life and (told or node.writes(fs))
 
     def _has_made(self, node: SimNode, fs: str, start: StartName) -> bool:

@@ -18,6 +18,7 @@ MIND = "ocfs2_controld/controller.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 SESSIONS = "ocfs2_controld/mount/clients.py"
 FENCING = "ocfs2_controld/fence/coordinator.py"
+TIMING = "ocfs2_controld/fence/timing.py"
 EXPLAIN = "ocfs2_controld/status/reasons.py"
 EVICTIONS = "ocfs2_controld/core/votes.py"
 NODES = "o2cb_controld/changes.py"
@@ -561,8 +562,8 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "fence-a-node-that-is-coming-up",
         "law 11",
-        FENCING,
-        "        due = max(due, state.engine.appeared.get(life.node, now) + state.settings.grace_seconds)",
+        TIMING,
+        "        due = max(due, engine.appeared.get(life.node, now) + settings.grace_seconds)",
         "        pass",
     ),
     _m(
@@ -583,7 +584,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "no-look-before-the-device-acts",
         "law 11",
         FENCING,
-        "            due = due_at(state, life, s.now)\n            if due <= s.now and",
+        "            due = timing.due_at(state, life, s.now)\n            if due <= s.now and",
         "            due = s.now\n            if due <= s.now and",
     ),
     _m(
@@ -704,7 +705,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "anybody-may-mount",
         "law 14",
         SESSIONS,
-        "_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCED, Cue.REPLACE})",
+        "_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCE, Cue.FENCED, Cue.REPLACE})",
         "_CHANGES = frozenset({Cue.REPLACE})",
     ),
     _m(

@@ -4,7 +4,7 @@ from tests.mutation.edit import Mutation
 
 STOP = "ocfs2_controld/group/stop.py"
 ADMISSION = "ocfs2_controld/drivers/dlm/admission.py"
-ECHO = "ocfs2_controld/drivers/dlm/echo.py"
+ECHO = "ocfs2_controld/group/echo.py"
 FORGETTING = "ocfs2_controld/drivers/dlm/recovery.py"
 LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
@@ -351,14 +351,14 @@ OF_DLM = (
         "a-joiner-asks-once",
         "law 11, rule echo",
         ECHO,
-        "if local.space.echo is None or replace(local.space.echo, by=frozenset()) != echo:",
-        "if local.space.echo is None:",
+        "if local.echo is None or replace(local.echo, by=frozenset()) != echo:",
+        "if local.echo is None:",
     ),
     Mutation(
         "a-joiner-is-expelled-for-a-missing-echo",
         "law 11, rule echo",
         ECHO,
-        "min(state.join.deadline, s.now + state.settings.grace_seconds / 2)",
+        "min(state.join.deadline, deadline)",
         "state.join.deadline",
     ),
     Mutation(

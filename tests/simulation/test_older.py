@@ -34,7 +34,7 @@ def test_old_and_new_daemons_make_the_same_table(tmp_path: Path, monkeypatch: py
 
 def test_beside_a_daemon_of_1_1_its_rules_hold(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     both = beside(1, tmp_path, monkeypatch)
-    for run in (*map(Run, range(5)), *map(DlmRun, range(5))):
+    for run in map(Run, range(10)):
         run.world.versions = {1: Version(1, 1)}
         run.go()
     assert both.changes > 20

@@ -43,6 +43,7 @@ from protocol.client import (
     Status,
     Unmount,
 )
+from protocol.client import Fence as FenceNow
 from protocol.frozen import FrozenMap
 from protocol.group import (
     Claim,
@@ -398,6 +399,7 @@ def test_every_request_leads_a_connection_where_the_table_says(spies: dict[str, 
                 MountResult(r.choice(("ocfs2", "ext4")), fs, r.choice((0, 5)), service),
                 Unmount("ocfs2", fs, service),
                 Fenced("n2", "*"),
+                FenceNow("n2"),
                 Replace(),
                 Status(0, "OK"),
             )

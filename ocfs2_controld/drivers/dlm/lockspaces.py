@@ -22,9 +22,9 @@ from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import echo, recovery
+from ocfs2_controld.drivers.dlm import recovery
 from ocfs2_controld.drivers.dlm.state import NEW, RefusedJoin, SinceStart, WaitingJoin
-from ocfs2_controld.group import kernel_calls
+from ocfs2_controld.group import echo, kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import no_room
 from ocfs2_controld.mount.requests import set_usage
@@ -72,7 +72,7 @@ def settle_join(s: Step) -> None:
         return
     if hopeless := _hopeless(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None:
+    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None and state.fencing.join_obstacle is None:
         set_usage(s, join.fs, Usage.JOINING)
 
 
@@ -81,6 +81,8 @@ def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | 
     engine = state.engine
     if state.barred is not None and state.barred.sure:
         return EBUSY, state.barred.why
+    if state.fencing.self_fenced:
+        return EIO, why_mount_waits(state, join.fs, now)
     if not engine.up and state.table is not None:
         return ENOTCONN, f"the cluster engine is lost: {engine.why}"
     if engine.ring is not None and not engine.quorate:
@@ -120,8 +122,6 @@ def takes_part(state: State, fs: str) -> bool:
 
 def start(s: Step, fs: str) -> None:
     """START, with all members linked and stopped."""
-    if echo.awaited(s, fs):
-        return
     if not recovery.unforgotten(s.state, fs):
         kernel_calls.ask_kernel(s, fs, Call.START)
 

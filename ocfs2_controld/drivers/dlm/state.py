@@ -3,18 +3,7 @@
 from typing import Final
 
 from protocol.frozen import frozen
-from protocol.group import StartName
 from protocol.identity import Life
-
-
-@frozen
-class Echo:
-    """For which START a joiner has asked, in which change and among which members; and the nodes that have answered."""
-
-    start: StartName
-    change: str | None
-    members: tuple[Life, ...]
-    by: frozenset[int] = frozenset()
 
 
 @frozen
@@ -24,12 +13,10 @@ class SinceStart:
     Attributes:
         inherited: the nodes that it linked when this daemon found it, while nobody can say whom it has lost.
         forgotten: lives whose entry o2cb_controld has removed for it.
-        echo: what this node's join has asked for.
     """
 
     inherited: frozenset[int] = frozenset()
     forgotten: frozenset[Life] = frozenset()
-    echo: Echo | None = None
 
 
 NEW: Final = SinceStart()

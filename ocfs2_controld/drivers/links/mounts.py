@@ -28,6 +28,7 @@ from ocfs2_controld.core.actions import CheckDevice, HoldService, KeepRefs, Watc
 from ocfs2_controld.core.filesystem import Local, Role, Service, ServiceKind, Session, Usage
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.holders import ended, hands, holders, kind_of, mounts
+from ocfs2_controld.group import echo
 from ocfs2_controld.mount.requests import (
     ALREADY,
     NO_DETAILS,
@@ -348,7 +349,8 @@ def _deadline_over(s: Step, fs: str) -> str:
     """Log that a MOUNT has waited for long enough, and for what; the sentence for its client."""
     why = why_mount_waits(s.state, fs, s.now)
     s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
-    return f"gave up after {s.state.settings.mount_seconds:.0f} s: {why}"
+    after = "" if echo.owing(s.state, fs) else f" after {s.state.settings.mount_seconds:.0f} s"
+    return f"gave up{after}: {why}"
 
 
 def _put_services(s: Step, fs: str, services: FrozenMap[str, Service]) -> None:

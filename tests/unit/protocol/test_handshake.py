@@ -69,7 +69,7 @@ EVERYWHERE = "; it must be the same on every node of the cluster"
 ONE_DRIVER = "; write the same kernel.driver into controld.toml on every node: two lock managers corrupt a volume"
 TOO_OLD = (
     "group protocol version: node A has 1.3, but node B has 1.0; "
-    'with kernel.driver "dlm" every node needs 1.1 and that driver: update node B, or change the driver'
+    'with kernel.driver "dlm" every node needs 1.2 and that driver: update node B, or change the driver'
 )
 HAS = "lock manager: node A has dlm tcp 7777, but node B has "
 
@@ -82,6 +82,7 @@ HAS = "lock manager: node A has dlm tcp 7777, but node B has "
         pytest.param(LINKS, f"{HAS}one other than dlm{ONE_DRIVER}", id="links"),
         pytest.param(USED, TOO_OLD, id="cd970a4"),
         pytest.param(changed(DLM, {GROUP: bytes(Version(1, 0))}), TOO_OLD, id="dlm-of-1.0"),
+        pytest.param(changed(DLM, {GROUP: bytes(Version(1, 1))}), TOO_OLD.replace("1.0", "1.1"), id="dlm-of-1.1"),
     ],
 )
 def test_a_node_with_the_driver_dlm_refuses_who_locks_otherwise(other: bytes, says: str) -> None:

@@ -1,0 +1,66 @@
+"""What decides whether and when this node may fence, apart from the fences themselves."""
+
+from enum import Enum, auto
+from typing import Final
+
+from ocfs2_controld.core.events import FencingReadiness
+from protocol.frozen import EMPTY, FrozenMap, frozen
+
+FENCING_MINOR: Final = 3
+"""The first minor version of the group protocol with CanFence, void storage fences and the hold during a restart."""
+
+
+class HoldCause(Enum):
+    """Why an absent node is expected back."""
+
+    PEER_RESTART = auto()  # its corosync was stopped
+    OWN_RESTART = auto()  # ours was restarted, and is alone at first
+    QUORUM_REGAINED = auto()  # it was lost together with quorum, and other nodes have just returned
+
+
+@frozen
+class Hold:
+    """The time before which a node is not fenced automatically, and the reason."""
+
+    until: float
+    cause: HoldCause
+
+
+@frozen
+class FencingState:
+    """This node's view of fencing.
+
+    Attributes:
+        holds: by nodeid.
+        self_fenced: how this node knows that it is fenced; empty while it does not.
+        unready: the reports of fence methods that are not ready, by method.
+        blocked_since: since when one of these two keeps the node from joining mount groups.
+        keyless: nodes whose reservation key was gone at the last read, while ours was there. None without reservations.
+        unable: members of the present change that have sent CanFence(False).
+        older_peers: nodes whose last statement was of a version that fences a node whose corosync restarts.
+        forced_quorum: with last_man_standing, quorum came without a change of members, so an operator has given it.
+    """
+
+    holds: FrozenMap[int, Hold] = EMPTY
+    self_fenced: str = ""
+    unready: FrozenMap[str, FencingReadiness] = EMPTY
+    blocked_since: float = 0.0
+    keyless: frozenset[int] | None = None
+    unable: frozenset[int] = frozenset()
+    older_peers: frozenset[int] = frozenset()
+    forced_quorum: bool = False
+
+    @property
+    def join_obstacle(self) -> FencingReadiness | None:
+        """What keeps this node from joining a mount group."""
+        if self.self_fenced:
+            do = "reboot this node, and leave the others running"
+            return FencingReadiness("", f"this node is fenced: {self.self_fenced}", do)
+        # One that forbids fencing too comes first.
+        return min(self.unready.values(), key=lambda report: (report.may_fence, report.method), default=None)
+
+    @property
+    def fence_obstacle(self) -> FencingReadiness | None:
+        """What keeps this node from fencing another."""
+        obstacle = self.join_obstacle
+        return None if obstacle is None or obstacle.may_fence else obstacle

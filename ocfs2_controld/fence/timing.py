@@ -1,0 +1,123 @@
+"""When a lost node may be fenced at the earliest. Pure.
+
+To wait is always safe for the data: the node's mount groups are stopped meanwhile, as in a partition that may heal.
+Each wait here spares a healthy node, and each is bounded. `fence ack` and `fence now` wait for none of them.
+"""
+
+from collections.abc import Iterable
+
+from libo2cb.fence.two_nodes import survivor
+from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.core.fencing import Hold, HoldCause
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from protocol.frozen import FrozenMap, replace
+from protocol.identity import Life
+
+
+def daemon_left(s: Step, node: int) -> None:
+    """Hold the fence of a node whose daemon has left the CPG group while the node was in the ring.
+
+    A corosync that stops in order ends its clients' membership before it leaves the ring. A node that loses power or
+    its network never does that, and is fenced without this delay.
+    """
+    _hold_for_restart(s, (node,), s.state.settings.restart_seconds, HoldCause.PEER_RESTART)
+
+
+def corosync_returned(s: Step) -> None:
+    """Hold the fence of all known nodes, because a new corosync is alone at first.
+
+    With two_node, the survivor gives up its head start. A's corosync is restarted, and the network fails before it has
+    met B again. B fences A after its delay, counted from a moment that A does not know. To be sure that their fences do
+    not cross, A waits until B's would be over.
+    """
+    state, settings = s.state, s.state.settings
+    seconds = settings.restart_seconds
+    if seconds and _has_head_start(state, state.engine.local):
+        seconds += 2 * settings.fence_delay_seconds
+    here = state.present if state.complete else ()
+    peers = (node for node in state.spoke if node != state.engine.local and node not in here)
+    _hold_for_restart(s, peers, seconds, HoldCause.OWN_RESTART)
+
+
+def _hold_for_restart(s: Step, nodes: Iterable[int], seconds: float, cause: HoldCause) -> None:
+    """A hold is not renewed, or a corosync that restarts again and again would keep the volumes frozen."""
+    if seconds:
+        _hold(s, [node for node in nodes if node not in s.state.fencing.holds], Hold(s.now + seconds, cause))
+
+
+def members_changed(s: Step, before: Engine) -> None:
+    """Hold the fence of the nodes that were lost together with quorum, when returning nodes have restored it.
+
+    The switch between A, B and C reboots. A and B meet first and have quorum, and C's port is up a second later.
+    Quorum that a quorum device restores says nothing about other nodes, and holds no fence.
+    """
+    state, engine, seconds = s.state, s.state.engine, s.state.settings.join_delay_seconds
+    if not (seconds and engine.quorate and not before.quorate and before.members and engine.members - before.members):
+        return
+    hold, holds = Hold(s.now + seconds, HoldCause.QUORUM_REGAINED), state.fencing.holds
+    absent = (n.number for n in engine.nodes if n.number not in engine.members)
+    together = (node for node in absent if not _left_a_quorum(state, node))
+    _hold(s, [node for node in together if node not in holds or holds[node].until < hold.until], hold)
+
+
+def _left_a_quorum(state: State, node: int) -> bool:
+    left, spoke = state.engine.left_at.get(node), state.spoke.get(node)
+    return left is not None and spoke is not None and left > spoke
+
+
+def _hold(s: Step, nodes: list[int], hold: Hold) -> None:
+    if nodes:
+        fencing = s.state.fencing
+        s.state.fencing = replace(fencing, holds=fencing.holds.merge(dict.fromkeys(nodes, hold)))
+
+
+def remaining_holds(state: State) -> FrozenMap[int, Hold]:
+    """The holds after a membership change: a node's statement ends its own."""
+    return FrozenMap({node: hold for node, hold in state.fencing.holds.items() if node not in state.present})
+
+
+def due_at(state: State, life: Life, now: float) -> float:
+    """When this life may be fenced at the earliest.
+
+    A device acts on a node, not on a life. B fails and boots again; its new life is in the ring, and its daemon is
+    about to state that the old one is over. To power B off now would kill the wrong life, so it gets the grace time
+    from its return. An unknown life gets the join delay: the node may only be slow to start.
+    """
+    engine, settings = state.engine, state.settings
+    due = now
+    if life.node in engine.members and life.node not in state.present:
+        due = max(due, engine.appeared.get(life.node, now) + settings.grace_seconds)
+    if life.unknown and engine.quorate_since is not None:
+        due = max(due, engine.quorate_since + settings.join_delay_seconds)
+    if (hold := state.hold_on(life.node)) is not None:
+        due = max(due, hold.until)
+    return max(due, _after_delay(state, life, now))
+
+
+def _has_head_start(state: State, node: int) -> bool:
+    engine, settings = state.engine, state.settings
+    if not (settings.fence_delay_seconds and engine.two_node):
+        return False
+    return node == survivor({n.number: n.name for n in engine.nodes}, settings.survivor)
+
+
+def _after_delay(state: State, life: Life, now: float) -> float:
+    """When the survivor's head start is over; now for every other node.
+
+    The link between A and B fails. With two_node each has quorum and powers the other off, and both are off. So B
+    waits. If A is alive, B is off before the wait ends. The wait counts from the latest moment at which A may begin.
+    """
+    engine, settings = state.engine, state.settings
+    if life.node in engine.members or not _has_head_start(state, life.node):
+        return now
+    fence = state.fences.get(life)
+    begins = max(now if fence is None else fence.since, engine.gone_at.get(life.node, 0.0))
+    if (hold := state.hold_on(life.node)) is not None:
+        begins = max(begins, hold.until)
+    if life.unknown and engine.quorate_since is not None:
+        begins = max(begins, engine.quorate_since + settings.join_delay_seconds)
+    if life.node not in state.spoke and engine.quorate_since is not None and state.locals:
+        # This daemon has just started. A may have seen its predecessor leave, and be holding our fence.
+        begins = max(begins, engine.quorate_since + settings.restart_seconds)
+    return begins + settings.fence_delay_seconds

@@ -1,0 +1,63 @@
+"""Why a lost node is not being fenced although there is quorum, and what an operator does about it. Pure."""
+
+import shlex
+
+from ocfs2_controld.core import votes
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.fencing import Hold, HoldCause
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
+from protocol.frozen import frozen
+from protocol.identity import Life
+
+
+@frozen
+class Held:
+    """Why a fence is held back, and what to do; `do` is empty when waiting is enough."""
+
+    why: str
+    do: str = ""
+
+
+def held(state: State, life: Life, now: float) -> Held | None:
+    """What holds the fence of this life back; None if it is under way, or waits only for its usual turn."""
+    name, obstacle = state.engine.name(life.node), state.fencing.fence_obstacle
+    if obstacle is not None and state.fencing.self_fenced:
+        return Held(obstacle.why, obstacle.do)
+    if not state.good or _under_way(state, life):
+        return None
+    manual = state.settings.fencing is FencingKind.MANUAL
+    hold = state.hold_on(life.node)
+    # The join delay has sentences of its own, and never delays the request for an acknowledgement.
+    join_delay = hold is not None and hold.cause is HoldCause.QUORUM_REGAINED and (manual or life.unknown)
+    if hold is not None and hold.until > now and not join_delay:
+        return Held(_hold_reason(state, life, hold, now))
+    if manual:
+        return None
+    if votes.lowered(state):
+        why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
+        do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
+        if state.settings.fencing is FencingKind.COMMAND:
+            do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
+        return Held(why, do)
+    if obstacle is not None and state.fencer in (0, state.engine.local):
+        return Held(f"this node cannot fence {name}: {obstacle.why}", obstacle.do)
+    return None
+
+
+def _under_way(state: State, life: Life) -> bool:
+    acting = (FencePhase.RUNNING, FencePhase.DONE)
+    here = any(x.node == life.node and fence.phase in acting for x, fence in state.fences.items())
+    return here or (state.table is not None and any(x.node == life.node for x in state.table.begun))
+
+
+def _hold_reason(state: State, life: Life, hold: Hold, now: float) -> str:
+    name, fence = state.engine.name(life.node), state.fences.get(life)
+    cause = {
+        HoldCause.PEER_RESTART: f"{name}'s corosync was stopped",
+        HoldCause.OWN_RESTART: f"{name} has not been seen since corosync was restarted here",
+        HoldCause.QUORUM_REGAINED: f"{name} was lost together with quorum",
+    }[hold.cause]
+    left = max(hold.until, 0.0 if fence is None else fence.due) - now
+    verb = "has to be fenced" if state.settings.fencing is FencingKind.MANUAL else "is fenced"
+    return f"{cause}; it {verb} in {left:.0f} s unless it comes back first"
