@@ -7,10 +7,13 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
+from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from libo2cb.config import Config
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelPort, MembershipPort
 from libo2cb.errors import ConfigurationError, NotThere
 from libo2cb.kernel.alive import DiskHeartbeat
@@ -35,8 +38,8 @@ _CLUSTERS: Final = "cluster"
 
 def in_sandbox(config: Config) -> bool:
     """Whether a directory stands for the kernel: with the driver sandbox, and with dlm where kernel.root is said."""
-    driver: str = config.kernel.driver
-    return driver == "sandbox" or (driver == "dlm" and config.kernel.root is not None)
+    driver = traits(config.kernel.driver)
+    return driver.simulated or (driver.lockspaces and config.kernel.root is not None)
 
 
 def choose_kernel(config: Config, *, may_reset: bool = False) -> TreeKernel:
@@ -50,7 +53,7 @@ def choose_kernel(config: Config, *, may_reset: bool = False) -> TreeKernel:
     if in_sandbox(config):
         home = sandbox_home(config)
         return TreeKernel(SandboxFs(home, _power_switch(home) if may_reset else None))
-    real = may_reset and config.engine.kind == "corosync"
+    real = may_reset and engine_kind(config.engine.kind).real_machines
     return TreeKernel(RealFs(str(config.kernel.tree / _CLUSTERS), real=real))
 
 
@@ -89,8 +92,7 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
         config: the configuration.
         kernel: the tree of o2cb, which is not used with the driver dlm.
     """
-    driver: str = config.kernel.driver
-    if driver == "dlm":
+    if traits(config.kernel.driver).lockspaces:
         from libo2cb.kernel.dlm.node_tree import DlmTree  # noqa: PLC0415 (no other driver needs it)
 
         return DlmTree(choose_dlm(config), config.cluster.port)
@@ -110,13 +112,12 @@ def choose_dlm(config: Config) -> "DlmFs":
 
 def lock_protocol(config: Config) -> str:
     """By which protocol the kernels' lock managers talk, as choose_tree sets them up; empty where others drive them."""
-    driver: str = config.kernel.driver
-    return "tcp" if driver == "dlm" else ""
+    return "tcp" if traits(config.kernel.driver).lockspaces else ""
 
 
 def choose_heartbeat(config: Config) -> DiskHeartbeat | None:
     """Who tells which nodes beat on disk, with the classic driver; None where links say who lives."""
-    return DiskHeartbeat() if config.kernel.driver == "classic" else None
+    return DiskHeartbeat() if traits(config.kernel.driver).disk_heartbeat else None
 
 
 def sandbox_home(config: Config) -> Path:
@@ -129,7 +130,7 @@ def choose_setup(config: Config, environ: Mapping[str, str] = os.environ) -> Set
     home = Path(config.engine.hub or "").parent
     ours = os.path.expanduser("~/.o2cb_sandbox")  # noqa: PTH111 (that of Path refuses a user without a home)
     known = Path(environ.get("O2CB_SANDBOX_HOME") or ours)
-    named = config.engine.kind == "sandbox" and home != known
+    named = engine_kind(config.engine.kind).in_sandbox and home != known
     return Setup(config.kernel.driver, config.engine.kind, config.engine.node or "", str(home) if named else "")
 
 
@@ -155,21 +156,15 @@ def membership(config: Config, listener: str) -> MembershipPort:
     Raises:
         LibraryMissing: the engine's client libraries are not installed.
     """
-    if config.engine.kind == "sandbox":
-        from libo2cb.sandbox.engine.ports import SandboxMembership  # noqa: PLC0415 (the other engine may not be installed)
-
-        return SandboxMembership(config.engine.hub or "", config.engine.node or "", listener)
-    from libo2cb.engine.corosync.membership import CorosyncMembership  # noqa: PLC0415 (as above)
-
-    return CorosyncMembership(listener)
+    return cast("MembershipPort", _engine_port(config, engine_kind(config.engine.kind).membership, listener))
 
 
 def channel(config: Config, listener: str) -> ChannelPort:
     """The channel of the daemons of this name, not started. Arguments and errors as for membership()."""
-    if config.engine.kind == "sandbox":
-        from libo2cb.sandbox.engine.ports import SandboxChannel  # noqa: PLC0415 (as above)
+    return cast("ChannelPort", _engine_port(config, engine_kind(config.engine.kind).channel, listener))
 
-        return SandboxChannel(config.engine.hub or "", config.engine.node or "", listener)
-    from libo2cb.engine.corosync.channel import CorosyncChannel  # noqa: PLC0415 (as above)
 
-    return CorosyncChannel(listener)
+def _engine_port(config: Config, where: str, listener: str) -> object:
+    module, _, name = where.partition(":")
+    values = [getattr(config.engine, key) for key in engine_kind(config.engine.kind).keys]
+    return getattr(import_module(module), name)(*values, listener)

@@ -24,13 +24,6 @@ moment later with another address.
 
 Rule 3: while an answer is due, only that answer moves the change on.
 
-With the classic driver nothing links, and the kernels alone say who is alive, by heartbeat on disk. Then the list under
-the lock is of the regions in which the node beats, and it pins in the same way:
-
-    C is taken out of the configuration while it has F mounted; the network between A and C is cut as well. A's kernel
-    has closed its connection to C, so its rmdir would be allowed, and A would forget a node that writes to F. A's own
-    heartbeat thread still reads C's beats from F: the change waits until C has unmounted, or is silent.
-
 A configured node with a new address is the same: its old identity has left the configuration, and goes once the kernel
 holds it for dead.
 """
@@ -45,7 +38,7 @@ from libo2cb.events import Event, Log, log
 from libo2cb.kernel.port import StandingNode
 from libo2cb.wording import errno_words
 from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, Say, TryLock, Unlock
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import Answer, CallFailed, LinksListed, LockBusy, LockTaken, Made, Removed
 from o2cb_controld.state import AT_REST, IN_FLIGHT, KEPT_BACK, Cause, Node, Pin, State, Step
 from o2cb_controld.status.reasons import of_cause, what, why
@@ -95,7 +88,7 @@ def bar(s: Step, number: int, *_: object) -> None:
 
 def lock(s: Step, number: int, *_: object) -> None:
     """Try for the exclusive lock."""
-    dlm.looking(s, number)
+    DRIVERS[s.state.driver].listing_links(s, number)
     s.slot(number).phase = Node.LOCKING
     s.do(TryLock(number))
 
@@ -151,7 +144,7 @@ def change(s: Step, number: int, *_: object) -> None:
         slot.phase = Node.REMOVING
         s.do(RemoveNode(number, need.name))
     elif isinstance(need, Make):
-        dlm.making(s, number)
+        DRIVERS[s.state.driver].creating(s, number)
         slot.phase = Node.MAKING
         s.do(MakeNode(need.identity, local=number == s.state.engine.local))
 
@@ -159,7 +152,7 @@ def change(s: Step, number: int, *_: object) -> None:
 def refused(s: Step, number: int, _: Cue, cause: Cause) -> None:
     """The kernel said no. That is an answer: look again later, with growing pauses."""
     slot = s.slot(number)
-    dlm.refused(s, number)
+    DRIVERS[s.state.driver].change_failed(s, number)
     _unlock(s, number)
     if cause != slot.cause:
         name, words = _name(s.state, number), errno_words(cause.errno)
@@ -300,7 +293,7 @@ def answered(s: Step, answer: Answer) -> None:
             unknown = StandingNode(name, number, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
             gone = next((x for x in s.state.standing if x.name == name), unknown)
             s.state.standing = tuple(x for x in s.state.standing if x.name != name)
-            dlm.removed(s, number)
+            DRIVERS[s.state.driver].removed(s, number)
             called = s.state.called(name)
             s.do(log(Event.NODE_REMOVED, number=gone.number, name=called, address=gone.address, port=gone.port))
             tell(s, number, Cue.REMOVED)
@@ -313,18 +306,14 @@ def answered(s: Step, answer: Answer) -> None:
 
 
 def _listed(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> None:
-    """The regions in which a node is linked, or beats."""
-    if not regions and dlm.keeps_local(s.state, number):
-        tell(s, number, Cue.LINKED, Cause(Pin.MONITOR))
-        return
-    classic = s.state.driver == "classic"
-    if not regions or (classic and isinstance(s.state.need(number), Make)):
-        # A kernel heeds no beat of a node that it does not have: there is nothing to undo.
+    """Handle the list of regions in which a node is linked, or heartbeats."""
+    cause = DRIVERS[s.state.driver].pin(s.state, number, tuple(sorted(regions)), blind=blind)
+    if cause is None:
         tell(s, number, Cue.FREE)
         return
-    s.linked = number
-    kind = Pin.LINK if not classic else Pin.BLIND if blind else Pin.BEAT
-    tell(s, number, Cue.LINKED, Cause(kind, tuple(sorted(regions))))
+    if regions:
+        s.linked = number
+    tell(s, number, Cue.LINKED, cause)
 
 
 def reconcile(s: Step) -> None:

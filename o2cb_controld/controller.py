@@ -13,7 +13,7 @@ from libo2cb.kernel.limits import about_names
 from libo2cb.wording import shown
 from o2cb_controld import changes, cluster, lock_requests, shutdown
 from o2cb_controld.actions import Action, Exit, NotReady, ReadKernel, Ready, WakeAt
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import (
     Asked,
     CallFailed,
@@ -70,7 +70,7 @@ def step(state: State, now: float, event: MindEvent) -> tuple[State, tuple[Actio
         changes.reconcile(s)
         changes.hurry(s)
         shutdown.advance(s)
-        dlm.answer(s)
+        DRIVERS[s.state.driver].settle(s)
         lock_requests.answer_all(s)
         _readiness(s)
         _name_waits(s)
@@ -160,7 +160,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         reason="",
         do="",
     )
-    dlm.unheard(s)
+    DRIVERS[state.driver].engine_connected(s)
     if first:
         state.tree = Tree.READING
     if state.tree in (Tree.READING, Tree.STANDS):
@@ -233,7 +233,7 @@ def _members(s: Step, event: Members) -> None:
     state.engine = replace(state.engine, members=event.members, quorate=event.quorate, ring=event.ring)
     # Who left has ended its life, also when it is in members again: what comes back is new, and may be elsewhere.
     state.readdressed -= {*event.left}
-    dlm.arrived(s, event.joined)
+    DRIVERS[state.driver].nodes_joined(s, event.joined)
     _want(s)
 
 
@@ -243,8 +243,9 @@ def _want(s: Step) -> None:
     if engine.members is None:
         return
     old = {w.number: w for w in state.wanted}
-    wanted = wanted_nodes(state.driver, state.port, engine.configured, engine.members, engine.local)
-    state.wanted = dlm.directories(state, wanted)
+    driver = DRIVERS[state.driver]
+    numbers = driver.wanted_numbers(engine.configured, engine.members)
+    state.wanted = driver.directories(wanted_nodes(state.port, engine.configured, numbers, engine.local))
     new = {w.number for w in state.wanted}
     state.readdressed &= new
     for number in sorted(old.keys() - new):

@@ -15,7 +15,7 @@ from libo2cb.events import Event, Log, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
 from libo2cb.wording import errno_words, shown
 from o2cb_controld.actions import Drop, Grant, Say
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import Asked, Cancelled, ForgetAsked, GrantSent, GrantUndeliverable
 from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
 from o2cb_controld.status.reasons import BEING_CHANGED, standing_back, what, why
@@ -65,7 +65,7 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     if wanted is None:
         return Later(f"{asked} is not a member of the cluster engine here, or not yet")
     slot = state.slots.get(number)
-    if dlm.keeps_local(state, number) and not difference.stands(wanted):
+    if DRIVERS[state.driver].keeps_local(state, number) and not difference.stands(wanted):
         return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.begin_anew}")
     if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
         # B's address was changed by a reload while B lives and is linked: its kernel still talks from the old one, and
@@ -90,8 +90,8 @@ def _impossible(state: State, asked: NodeIdentity) -> Never | None:
         return Never(EINVAL, why_unfit(asked, state.remedies) or "")
     if state.leaving:
         return Never(ESHUTDOWN, "o2cb_controld is ending: start it again, then mount")
-    if state.driver == "classic":
-        return Never(EINVAL, "kernel.driver is classic here: nodes are linked nowhere, and no lock is granted")
+    if reason := DRIVERS[state.driver].refuses_locks():
+        return Never(EINVAL, reason)
     if asked.port != state.port:
         return Never(EINVAL, f"{asked} asks with port {asked.port}, and cluster.port here is {state.port}")
     if state.engine.up and all(c.number != asked.number for c in state.engine.configured):
@@ -206,11 +206,9 @@ def ask(s: Step, asked: Asked) -> None:
 
 
 def forget(s: Step, asked: ForgetAsked) -> None:
-    """Take a FORGET in; lives.answer answers it."""
-    if why := dlm.why_not(s.state, asked):
+    """Hand a FORGET to the driver, which answers it later."""
+    if why := DRIVERS[s.state.driver].forget(s, asked):
         _violated(s, asked.connection, why)
-    else:
-        dlm.forget(s, asked)
 
 
 def tell(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> None:
@@ -249,7 +247,7 @@ def answer_all(s: Step) -> None:
 
 def _answer(s: Step, r: Request) -> None:
     found = verdict(s.state, r.identity)
-    if isinstance(found, Now) and (reason := dlm.keeps_back(s, r)):
+    if isinstance(found, Now) and (reason := DRIVERS[s.state.driver].delays_lock(s, r)):
         found = Later(reason)
     match found:
         case Never(errno, reason):
@@ -269,7 +267,7 @@ def closed(s: Step, connection: int) -> None:
     """The connection is gone; so are its requests, and whatever it held was closed by the kernel."""
     state = s.state
     state.requests = Requests({key: r for key, r in state.requests.items() if r.connection != connection})
-    dlm.closed(s, connection)
+    DRIVERS[state.driver].connection_closed(s, connection)
     state.peers -= {connection}
     state.granted = frozenset(g for g in state.granted if g[0] != connection)
 

@@ -17,6 +17,7 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from libo2cb.wording import errno_words, shown
 from o2cb_controld.actions import AnswerShutdown, ClaimService, Exit, LookForUse, ReleaseService, RemoveCluster
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Ending, State, Step, Tree, Wish
 from o2cb_controld.status.reasons import of_cause
 from protocol.frozen import replace
@@ -239,12 +240,8 @@ def wish(s: Step, wish: Wish) -> None:
 
 
 def looks_unlocked(state: State) -> bool:
-    """Whether to look for uses though the service lock is busy.
-
-    With the driver dlm ocfs2_controld holds it for its whole run, since any program can make a lockspace meanwhile.
-    That keeps the nodes standing. The engine is needed by lockspaces alone: without it a join is refused.
-    """
-    return state.lives is not None and state.ending is Ending.CLAIMING
+    """Whether to look for users of the kernel's tree although the service lock is busy."""
+    return state.ending is Ending.CLAIMING and not DRIVERS[state.driver].service_lock_means_use()
 
 
 def look_for_use(s: Step) -> None:

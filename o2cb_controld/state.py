@@ -12,15 +12,16 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from libo2cb.daemon import machine
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import ONE_EACH, Votes
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import ANYWHERE, REMEDIES, Remedies
+from libo2cb.kernel.limits import Remedies
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld.actions import Action
-from o2cb_controld.drivers.dlm import Lives
-from o2cb_controld.topology import Difference, Need, difference
+from o2cb_controld.topology import Difference, Lives, Need, difference
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import NodeIdentity, Ring
 
@@ -261,7 +262,7 @@ class State:
         peers: connections that have spoken the ordering protocol.
         ending: whether we end.
         wishes: who asked for it and is not answered.
-        lives: of the entries, with the driver dlm; None with others (lives.py).
+        lives: what the driver remembers of the entries; None if an entry serves every boot of its node.
         errno: why the cluster cannot be made, read or removed, while it is tried again.
         because: the same in a sentence, where more is known than the errno.
         retrying: whether that is under way at this moment.
@@ -319,7 +320,7 @@ class State:
     @property
     def remedies(self) -> Remedies:
         """What an operator does about a value that cannot be used."""
-        return REMEDIES.get(self.setup.engine, ANYWHERE)
+        return engine_kind(self.setup.engine).remedies
 
     def target(self) -> tuple[NodeIdentity, ...]:
         """What should stand now: while we end nothing, but the local node until it stands alone (story 12)."""
@@ -344,19 +345,24 @@ class State:
             return slot.phase
         return Node.ABSENT if self.difference().holder(number) is None else Node.RIGHT
 
+    @property
+    def _by_number(self) -> bool:
+        """Whether directories are named by nodeid, as the DLM's are."""
+        return traits(self.driver).lockspaces
+
     def name_of(self, number: int) -> str:
         """The name by which a person knows this number: by the engine's configuration, else by what stands."""
         configured = (c.name for c in self.engine.configured if c.number == number)
-        standing = (s.name for s in self.standing if number and s.number == number and self.lives is None)
+        standing = (s.name for s in self.standing if number and s.number == number and not self._by_number)
         return next(configured, None) or next(standing, None) or f"nodeid {number}"
 
     def called(self, directory: str) -> str:
         """A node as its directory is called; where directories are called by numbers, as a person knows it."""
-        return directory if self.lives is None else self.name_of(int(directory))
+        return self.name_of(int(directory)) if self._by_number else directory
 
     def known(self, identity: NodeIdentity) -> NodeIdentity:
         """An identity for a person, likewise."""
-        return identity if self.lives is None else replace(identity, name=self.name_of(identity.number))
+        return replace(identity, name=self.name_of(identity.number)) if self._by_number else identity
 
 
 _NEW = Slot(Node.ABSENT)

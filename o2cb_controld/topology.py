@@ -11,9 +11,8 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import ANYWHERE, Remedies, check_identity
 from libo2cb.kernel.port import StandingNode
-from o2cb_controld.drivers.dlm import Lives
-from protocol.frozen import frozen, replace
-from protocol.identity import NodeIdentity
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
+from protocol.identity import Life, NodeIdentity
 
 ORPHANS = 0
 """The slot of directories that have no number yet and whose name nobody wants. No lock is ever granted for 0."""
@@ -73,6 +72,23 @@ class Unfit:
     do: str
 
 
+@frozen
+class Lives:
+    """Which entries belong to the present boot of their node, for a driver whose entries serve one boot only.
+
+    Attributes:
+        made: numbers whose entry this run has made, or is making, since the node's last arrival.
+        forgets: unanswered FORGETs by connection, life and lockspace: whether the entry was removed since.
+    """
+
+    made: frozenset[int] = frozenset()
+    forgets: FrozenMap[tuple[int, Life, str], bool] = EMPTY
+
+    def to_forget(self) -> frozenset[int]:
+        """Numbers whose entry has to go before a lockspace may start."""
+        return frozenset(life.node for (_, life, _), gone in self.forgets.items() if not gone)
+
+
 def identity_of(node: ConfiguredNode, port: int) -> NodeIdentity:
     """The identity that a configured node should have in the tree."""
     return NodeIdentity(node.number, node.address, port, node.name)
@@ -100,19 +116,18 @@ def unfit(nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = ANYWH
 
 
 def wanted_nodes(
-    driver: str, port: int, configured: Iterable[ConfiguredNode], members: Iterable[int], local: int
+    port: int, configured: Iterable[ConfiguredNode], numbers: Iterable[int], local: int
 ) -> tuple[NodeIdentity, ...]:
-    """The nodes that should stand, by number.
+    """The entries that the kernel should have, sorted by number.
 
     Args:
-        driver: "classic" wants the whole configuration (the disk heartbeat says who lives); others the members in it.
         port: the cluster's port.
-        configured: the engine's configuration.
-        members: who is in the engine's membership.
+        configured: the nodelist.
+        numbers: the nodes that the driver wants.
         local: this node's number; it is always wanted.
     """
-    here = {*members, local}
-    identities = (identity_of(n, port) for n in configured if driver == "classic" or n.number in here)
+    here = {*numbers, local}
+    identities = (identity_of(n, port) for n in configured if n.number in here)
     return tuple(sorted(i for i in identities if why_unfit(i) is None))
 
 

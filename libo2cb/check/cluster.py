@@ -7,10 +7,12 @@ from libo2cb import choose
 from libo2cb.check import words
 from libo2cb.check.line import CheckLine, fine, note, wrong
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.engine.advice import BRING_UP, for_quorum
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
-from libo2cb.kernel.limits import REMEDIES, bad_cluster_name, check_identity
+from libo2cb.kernel.limits import bad_cluster_name, check_identity
 from libo2cb.status.facts import Facts
 from libo2cb.status.of_nodes import of_engine, of_unreached
 from libo2cb.status.verdict import Verdict, findings
@@ -49,7 +51,7 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
 
 def of_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
     """Whether the kernel can hold the cluster's name and its nodes."""
-    remedies, kind, found = REMEDIES[config.engine.kind], config.engine.kind, []
+    remedies, kind, found = engine_kind(config.engine.kind).remedies, config.engine.kind, []
     if why := bad_cluster_name(engine.cluster):
         found.append(wrong("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
     elif config.cluster.name not in {None, engine.cluster}:
@@ -76,7 +78,7 @@ def of_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
     if members.quorate:
         return wrong("quorum", f"quorate with {here}", BRING_UP) if missing else fine("quorum", f"quorate with {here}")
     do = for_quorum(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
-    return (note if config.kernel.driver == "classic" else wrong)("quorum", f"no quorum with {here}", do)
+    return (note if traits(config.kernel.driver).disk_heartbeat else wrong)("quorum", f"no quorum with {here}", do)
 
 
 def of_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:

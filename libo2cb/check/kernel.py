@@ -9,21 +9,17 @@ from typing import Final
 
 from libo2cb.check.line import CheckLine, fine, wrong
 from libo2cb.config import Kernel
+from libo2cb.drivers import traits
 
-_MODULES: Final = {
-    "dlm": ("dlm", "ocfs2", "ocfs2_stack_user"),
-    "links": ("ocfs2_nodemanager", "ocfs2"),
-    "classic": ("ocfs2_nodemanager", "ocfs2_stack_o2cb", "ocfs2_dlmfs", "ocfs2"),
-}
 _DEVICES: Final = ("dlm-control", "dlm-monitor", "dlm_plock")
 _RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm trigger --subsystem-match=misc"
 
 
 def of_kernel(kernel: Kernel) -> Iterator[CheckLine]:
     """Whether a real kernel has what this driver needs."""
-    needed = _MODULES[kernel.driver]
+    needed = traits(kernel.driver).modules
     yield from [*_modules(needed), *_filesystems(kernel)] or [fine("kernel", f"{', '.join(needed)} are loaded")]
-    if kernel.driver == "dlm" and Path("/sys/class/misc/dlm-control").exists():
+    if traits(kernel.driver).lockspaces and Path("/sys/class/misc/dlm-control").exists():
         yield from [*_devices()] or [fine("devices", f"{', '.join(_DEVICES)} are there")]
 
 
@@ -48,7 +44,9 @@ def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
 
 
 def _filesystems(kernel: Kernel) -> Iterator[CheckLine]:
-    needed = {"configfs": kernel.tree} | ({"debugfs": Path("/sys/kernel/debug")} if kernel.driver == "classic" else {})
+    needed = {"configfs": kernel.tree} | (
+        {"debugfs": Path("/sys/kernel/debug")} if traits(kernel.driver).disk_heartbeat else {}
+    )
     for name, place in needed.items():
         if not os.path.ismount(place):
             yield wrong("kernel", f"{name} is not mounted", f"mount -t {name} {name} {place}")

@@ -10,6 +10,7 @@ from xml.etree import ElementTree as ET
 import psutil
 
 from libo2cb.check.line import EXIT_WRONG, CheckLine, wrong
+from libo2cb.drivers import traits
 
 _THEN: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 
@@ -22,13 +23,13 @@ def in_the_way(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
         root: of the files that are looked at.
     """
     found = [*_o2cb(driver, root)]
-    if driver == "dlm":
+    if traits(driver).lockspaces:
         found += [*_pacemaker(root)] or _dlm_controld()  # Pacemaker would start its dlm_controld again
     return found
 
 
 def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
-    online = sorted(root.glob("sys/kernel/config/cluster/*/node")) if driver == "dlm" else []
+    online = sorted(root.glob("sys/kernel/config/cluster/*/node")) if traits(driver).lockspaces else []
     wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
     enabled = [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")]
     do = "ocfs2_hb_ctl --convert prints the steps from cluster.conf to corosync"
@@ -36,7 +37,7 @@ def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
         yield wrong("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
     elif wanted and enabled:
         off = "systemctl disable --now ocfs2 o2cb"
-        yield wrong("stacks", "the service o2cb is enabled", f"{off}; {do}" if driver == "dlm" else off)
+        yield wrong("stacks", "the service o2cb is enabled", f"{off}; {do}" if traits(driver).lockspaces else off)
 
 
 def _pacemaker(root: Path) -> Iterator[CheckLine]:

@@ -12,9 +12,8 @@ from typing import Final
 
 from libo2cb.check.line import CheckLine, fine, note, wrong
 from libo2cb.daemon.threads import in_thread
-from libo2cb.kernel.dlm.node_tree import LABELS
+from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import (
-    CLASSIC_STACK,
     Corrupt,
     Superblock,
     SuperblockError,
@@ -28,7 +27,6 @@ from protocol.frozen import frozen
 READ_SECONDS: Final = 20.0
 """For all devices together. One whose paths are down never answers."""
 FSTAB_OPTIONS: Final = "_netdev,nofail,x-systemd.requires=ocfs2-cluster.service"
-_STACKS: Final = {"dlm": LABELS, "classic": (CLASSIC_STACK,)}
 
 Seen = Mapping[str, Superblock | SuperblockError]
 """What each device holds, by path."""
@@ -95,7 +93,7 @@ def of_volumes(
     """
     volumes = {it.uuid: (path, it) for path, it in reversed([*seen.items()]) if isinstance(it, Superblock)}
     used = [it for source in (*mounted, *(line.source for line in fstab)) for it in _named(source, seen)]
-    stacks = _STACKS.get(driver, LABELS[:1])
+    stacks = traits(driver).stacks
     stack = next((it.stack for it in used if it.stack in stacks), "")
     misfits = {uuid: _misfit(it, stacks, stack, cluster) for uuid, (_, it) in volumes.items()}
     for path, it in sorted(volumes.values(), key=lambda pair: pair[0]):
@@ -104,7 +102,7 @@ def of_volumes(
             # One that nobody asks for, beside good ones, may be a guest's disk or another cluster's.
             grade = wrong if it in used or all(misfits.values()) else note
             relabel = relabel_offline_command(path, stack or stacks[0], cluster or "CLUSTER")
-            relabel = relabel.replace(",none", ",local") if driver == "classic" else relabel
+            relabel = relabel.replace(",none", ",local") if traits(driver).disk_heartbeat else relabel
             yield grade("volumes", f"{title} {misfit}", f"if it is this cluster's, unmount it everywhere; {relabel}")
         elif it.local:
             yield note("volumes", f"{title} is a local volume: two nodes that mount it destroy it")
@@ -162,8 +160,9 @@ def _of_line(line: FstabLine, seen: Seen, driver: str) -> Iterator[CheckLine]:
         yield wrong("fstab", f"{where}: {len(found)} volumes have {line.source}", "write UUID=, as blkid shows it")
     elif found[0].local:
         return
-    daemon = "o2cb_controld" if driver == "classic" else "ocfs2_controld"
-    do = f"write the options {FSTAB_OPTIONS if driver == 'dlm' else f'_netdev,x-systemd.after={daemon}.service'}"
+    daemon = traits(driver).daemons[0]
+    options = FSTAB_OPTIONS if traits(driver).lockspaces else f"_netdev,x-systemd.after={daemon}.service"
+    do = f"write the options {options}"
     waits = any(re.match(r"x-systemd\.(after|requires)=(ocfs2|o2cb_)", option) for option in line.options)
     if any(re.match(r"x-systemd\.requires=\w+_controld", option) for option in line.options):
         yield wrong("fstab", f"{where}: systemd would unmount it whenever the daemon is restarted", do)

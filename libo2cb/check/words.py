@@ -13,6 +13,8 @@ from dataclasses import asdict, dataclass, field
 from typing import Final, Self
 
 from libo2cb.config import Config
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.two_nodes import survivor
 
@@ -62,7 +64,8 @@ class CheckWord:
 
 def has_witness(config: Config) -> bool:
     """Whether ocfs2_controld answers the check: where it runs, and kernels talk to each other."""
-    return config.engine.kind == "corosync" and config.kernel.driver in {"dlm", "links"}
+    driver = traits(config.kernel.driver)
+    return engine_kind(config.engine.kind).real_machines and driver.mount_groups and not driver.simulated
 
 
 def nodelist(nodes: Sequence[ConfiguredNode]) -> dict[str, str]:

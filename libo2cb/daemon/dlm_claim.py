@@ -17,6 +17,7 @@ from typing import Final
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.errors import ServiceUnavailable
 
 PID_FILE: Final = Path("/run/dlm_controld/dlm_controld.pid")
@@ -31,7 +32,7 @@ def claimed(config: Config) -> Iterator[int | None]:
     Raises:
         ServiceUnavailable: dlm_controld runs, or the file cannot be locked.
     """
-    if config.kernel.driver != "dlm":
+    if not traits(config.kernel.driver).lockspaces:
         yield None
         return
     descriptor = take(config.sockets.run / PID_FILE.name if in_sandbox(config) else PID_FILE)

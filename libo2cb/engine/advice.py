@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
+from libo2cb.drivers import traits
 from libo2cb.engine.votes import Votes
 
 TWO: Final = 2
@@ -74,7 +75,7 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], dri
         configured: numbers of the configured nodes.
         driver: kernel.driver. With dlm an umount needs locks, and waits for them.
     """
-    umount = "" if driver == "dlm" else "; umount works without quorum"
+    umount = "" if traits(driver).stop_freezes else "; umount works without quorum"
     nodes, members = set(configured), set(here)
     if votes.together and nodes - members and votes.suffice(members, nodes):
         return (

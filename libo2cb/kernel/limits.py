@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Address
 from typing import Final, NamedTuple
 
+from libo2cb.drivers import traits
 from libo2cb.errors import ConfigurationError, InvalidClusterName, InvalidNodeNum
 from libo2cb.wording import shown, unseen
 from protocol.identity import NodeIdentity
@@ -107,13 +108,13 @@ def about_names(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str
     for what, name in (("cluster", cluster), *(("node", node) for node in nodes)):
         if found := unseen(name):
             yield f"the name of {what} {shown(name)} holds a character that cannot be seen, {found}: type it anew"
-    if driver == "classic" and not re.fullmatch("[A-Za-z0-9]*", cluster):
+    if traits(driver).disk_heartbeat and not re.fullmatch("[A-Za-z0-9]*", cluster):
         yield (
             f"mkfs.ocfs2 --cluster-name and o2cluster refuse {shown(cluster)}: for the stack o2cb a cluster's name has"
             " letters and digits alone. Make volumes without --cluster-stack and --cluster-name while o2cb_controld"
             " runs: those mount"
         )
-    if driver != "classic" and "," in cluster:
+    if not traits(driver).disk_heartbeat and "," in cluster:
         yield f"o2cluster --update cannot name {shown(cluster)}, for the comma: relabel volumes with tunefs.ocfs2"
 
 

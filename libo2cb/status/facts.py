@@ -5,6 +5,7 @@ Pure: how it is found out, common.py knows; what is the matter, verdict.py says;
 
 from dataclasses import field
 
+from libo2cb.drivers import traits
 from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
 from libo2cb.status.setup import PLAIN, Setup
@@ -91,12 +92,12 @@ class Facts:
     @property
     def classic(self) -> bool:
         """Whether the kernels say on the disk who lives: without links, quorum and ocfs2_controld."""
-        return self.o2cb is not None and self.o2cb.driver == "classic"
+        return self.o2cb is not None and traits(self.o2cb.driver).disk_heartbeat
 
     @property
     def dlm(self) -> bool:
         """Whether groups are lockspaces."""
-        return (self.ocfs2 or self.o2cb or self.setup).driver == "dlm"
+        return traits((self.ocfs2 or self.o2cb or self.setup).driver).lockspaces
 
     def use(self, group: Group) -> LockspaceUse:
         """What the kernel says of a lockspace; where it was not asked, what the name says."""

@@ -4,13 +4,15 @@ import shlex
 from errno import EACCES, EPERM, EROFS
 from typing import Final
 
+from libo2cb.drivers import DriverTraits, traits
+from libo2cb.engine.kinds import UNKNOWN, EngineKind, engine_kind
 from libo2cb.wording import shortage, switch_off
 from protocol.frozen import frozen
 
 _FORBIDDEN: Final = frozenset({EACCES, EPERM, EROFS})
 
 
-START_ENGINE: Final = "start the cluster engine on this node, or mend what the reason names"
+START_ENGINE: Final = UNKNOWN.start
 """Said where the engine is not known."""
 
 
@@ -31,9 +33,22 @@ class Setup:
     home: str = ""
 
     @property
+    def traits(self) -> DriverTraits:
+        """The driver's record."""
+        return traits(self.driver)
+
+    @property
+    def kind(self) -> EngineKind:
+        """The membership layer's record."""
+        return engine_kind(self.engine)
+
+    def _filled(self, advice: str) -> str:
+        return advice.format(sandbox=self.sandbox(), node=shlex.quote(self.node))
+
+    @property
     def real_kernel(self) -> bool:
         """Whether the daemons drive a kernel, and not a directory of the sandbox."""
-        return self.driver != "sandbox" and (self.driver, self.engine) != ("dlm", "sandbox")
+        return not self.traits.simulated and not (self.traits.lockspaces and self.kind.in_sandbox)
 
     def sandbox(self, *words: str) -> str:
         """A command of the sandbox."""
@@ -43,25 +58,16 @@ class Setup:
     @property
     def start_engine(self) -> str:
         """What to do while the cluster engine cannot be used."""
-        if self.engine == "sandbox":
-            return self.sandbox("engine", self.node, "start")
-        if self.engine == "corosync":
-            return "systemctl start corosync; where it runs, do what the reason names"
-        return START_ENGINE
+        return self._filled(self.kind.start)
 
     @property
     def revive_engine(self) -> str:
         """What to do when the cluster engine may hang."""
-        if self.engine == "sandbox":
-            return self.sandbox("engine", self.node, "resume")
-        return (
-            "see whether corosync hangs (corosync-quorumtool -s gives no answer then); if so: systemctl kill -s KILL"
-            " corosync, then systemctl start corosync: mounts stay"
-        )
+        return self._filled(self.kind.revive)
 
     def switch_off(self, name: str, *, unseen: bool) -> str:
         """What to do about a lost node, as `wording.switch_off` says it; the sandbox has commands for it."""
-        if self.engine != "sandbox" or self.real_kernel:
+        if not self.kind.in_sandbox or self.real_kernel:
             return switch_off(name, unseen=unseen)
         return switch_off(name, unseen=unseen, by=self.sandbox("kill", name), start=self.sandbox("start", name))
 
@@ -72,13 +78,13 @@ class Setup:
         `ocfs2_hb_ctl --replace` would leave it standing, and the kernel has room for one. With the driver dlm the
         same holds for a new address of this node.
         """
-        if self.driver == "dlm":
+        if self.traits.lockspaces:
             by_hand = "end ocfs2_controld and after it o2cb_controld by SIGTERM, and start them again"
-            how = "systemctl restart ocfs2_controld o2cb_controld" if self.engine == "corosync" else by_hand
+            how = "systemctl restart ocfs2_controld o2cb_controld" if self.kind.real_machines else by_hand
             return f"unmount here and leave all other lockspaces, then {how}"
-        if self.engine != "corosync" or self.driver == "sandbox":
+        if not self.kind.real_machines or self.traits.simulated:
             return "unmount here, then end the daemons of this node by SIGTERM, and start them again"
-        daemons = "o2cb_controld" if self.driver == "classic" else "ocfs2_controld o2cb_controld"
+        daemons = " ".join(self.traits.daemons)
         return f"unmount here, then systemctl restart {daemons}"
 
     def for_errno(self, errno: int) -> str:
@@ -92,17 +98,17 @@ class Setup:
     @property
     def successor(self) -> str:
         """What follows when a daemon has made room for another run of it."""
-        if self.engine == "sandbox":
+        if self.kind.in_sandbox:
             return f"Start its successor now: {self.sandbox('start', self.node)}"
         return "systemd starts its successor, where its unit runs; else start it now."
 
     def start(self, daemon: str) -> str:
         """The line that starts a daemon of this node, and what holds meanwhile."""
-        if self.engine == "sandbox":
+        if self.kind.in_sandbox:
             return f"{self.sandbox('start', self.node)}; meanwhile all stays as it stands"
-        if self.driver == "sandbox":
+        if self.traits.simulated:
             return f"{daemon} --config FILE, with the file that is read here; meanwhile all stays as it stands"
-        if self.driver == "classic":
+        if self.traits.disk_heartbeat:
             return f"systemctl start {daemon}; meanwhile mounts go on, and no node comes, goes or moves"
         return f"systemctl start {daemon}; meanwhile mounts stay, and none begins"
 

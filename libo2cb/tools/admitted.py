@@ -15,6 +15,7 @@ from typing import Final
 from libo2cb.client.join import begin_group_join
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.tools import common, helper
 from libo2cb.tools.waiting import WaitDisplay
@@ -40,7 +41,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _run(options: argparse.Namespace) -> int:
     config = common.configuration(options.config)
-    if config.kernel.driver != "dlm":
+    if not traits(config.kernel.driver).lockspaces:
         raise common.Failure(f"kernel.driver is {config.kernel.driver}; only with dlm do mounts ask for admission")
     said = ""
     while why := _refusal(config):

@@ -14,6 +14,8 @@ from libo2cb.check.peers import of_peers
 from libo2cb.check.stacks import in_the_way
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError, find_config
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.status.facts import Facts
@@ -64,10 +66,10 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
         engine, members = known = asked
         yield from cluster.of_nodelist(config, engine)
         yield cluster.of_quorum(config, engine, members)
-        if config.engine.kind == "corosync":
+        if engine_kind(config.engine.kind).real_machines:
             yield from asyncio.run(of_peers(config, engine, members.members))
     yield from cluster.of_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
-    if config.kernel.driver == "classic":
+    if traits(config.kernel.driver).disk_heartbeat:
         yield fine("fencing", "with disk heartbeat a node that is cut off resets itself")
     else:
         yield from fencing.of_kind(config.fencing)

@@ -13,9 +13,10 @@ from typing import Final, NoReturn, TypeVar
 from libo2cb import choose
 from libo2cb.client.report import TIMEOUT, Unanswered, ask_report, server_uids
 from libo2cb.config import Config, find_config, load
+from libo2cb.drivers import traits
 from libo2cb.errors import NotThere, O2cbError
 from libo2cb.kernel.dlm.calls import CLUSTER, Calls, DlmFs
-from libo2cb.kernel.dlm.node_tree import LABELS, DlmTree
+from libo2cb.kernel.dlm.node_tree import DlmTree
 from libo2cb.kernel.mounts import MountTable
 from libo2cb.kernel.superblock import Superblock, relabel_command, relabel_offline_command
 from libo2cb.kernel.tree import TreeKernel
@@ -201,7 +202,7 @@ def facts(config: Config, timeout: float = TIMEOUT) -> Facts:
     """What both daemons say, and what stands without their word when one is silent."""
     # With the classic driver no mount asks us, and ocfs2_controld need not run.
     o2cb = ask_for(O2cbReport, config, timeout)
-    ocfs2 = ask_for(Ocfs2Report, config, timeout) if config.kernel.driver != "classic" else None
+    ocfs2 = ask_for(Ocfs2Report, config, timeout) if traits(config.kernel.driver).mount_groups else None
     silent = tuple(answer for answer in (o2cb, ocfs2) if isinstance(answer, Silent))
     return Facts(
         None if isinstance(o2cb, Silent) else o2cb,
@@ -245,7 +246,7 @@ def kernel_view(config: Config) -> KernelView:
     view = KernelView()
     mounts: tuple[tuple[str, str], ...] = ()
     try:
-        view = _dlm_view(config) if config.kernel.driver == "dlm" else _o2cb_view(config)
+        view = _dlm_view(config) if traits(config.kernel.driver).lockspaces else _o2cb_view(config)
     except (O2cbError, OSError, Failure) as refusal:
         trouble.append(str(refusal))
     try:
@@ -324,7 +325,7 @@ def check_driver(config: Config, program: str) -> None:
     Raises:
         Failure: names that program.
     """
-    if config.kernel.driver == "classic":
+    if traits(config.kernel.driver).disk_heartbeat:
         raise Failure(
             f"kernel.driver is classic, where the kernel beats on the disk: use the {program} of ocfs2-tools, which is"
             f" /sbin/{program}"
@@ -333,7 +334,11 @@ def check_driver(config: Config, program: str) -> None:
 
 def labels(config: Config | None) -> tuple[str, ...]:
     """The cluster stacks that a volume may be labelled for."""
-    return LABELS if config is not None and config.kernel.driver == "dlm" else (STACK,)
+    return (
+        traits(config.kernel.driver).stacks
+        if config is not None and traits(config.kernel.driver).mount_groups
+        else (STACK,)
+    )
 
 
 def check_stack(volume: Superblock, device: str, config: Config | None = None) -> None:
@@ -376,7 +381,7 @@ def relabel(volume: Superblock, device: str, config: Config | None) -> str:
 def cluster_here(config: Config) -> str:
     """The cluster that this node serves; empty when that cannot be seen."""
     with suppress(O2cbError, OSError, Failure):
-        if config.kernel.driver == "dlm":
+        if traits(config.kernel.driver).lockspaces:
             return config.cluster.name or Calls(dlm_fs(config)).read(*CLUSTER, "cluster_name")
         return config.cluster.name or next(iter(kernel(config).clusters()), "")
     return ""

@@ -4,6 +4,7 @@ import sys
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.status.facts import Silent
 from libo2cb.status.human import clean, names
 from libo2cb.status.schema import Lost, Ocfs2Report
@@ -28,7 +29,7 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:
         Failure: the node is not lost, the word was not given, or it is not taken.
         Unanswered: the daemon is silent.
     """
-    if config.kernel.driver == "classic":
+    if traits(config.kernel.driver).disk_heartbeat:
         raise Failure(
             "kernel.driver is classic, where nobody waits for a fence: the kernels see on the disk who has died"
         )

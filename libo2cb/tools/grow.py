@@ -19,6 +19,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.client.connection import Connection
 from libo2cb.config import Config
 from libo2cb.ctl.parser import nonempty
+from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
@@ -67,7 +68,7 @@ def run(options: argparse.Namespace) -> int:
     config = common.configuration(options.config)
     if in_sandbox(config):
         raise Failure("the sandbox has no logical volumes")
-    if config.kernel.driver != "dlm":
+    if not traits(config.kernel.driver).lockspaces:
         raise Failure(f'kernel.driver is "{config.kernel.driver}", and shared logical volumes need "dlm"')
     if os.geteuid():
         raise Failure("only root may grow a volume")

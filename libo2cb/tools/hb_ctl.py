@@ -36,6 +36,7 @@ from libo2cb.client.join import begin_group_join, complete_group_join, group_lea
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import Unanswered, ask, server_uids
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.status.human import clean
 from libo2cb.status.schema import Ocfs2Report
@@ -272,7 +273,7 @@ def _device_of(config: Config, fs: str) -> str:
 
 def replace(config: Config, named: str) -> int:
     """Have daemons exit and leave everything standing; ocfs2_controld first, since it needs the other."""
-    needed = (O2CB,) if config.kernel.driver == "classic" else (OCFS2, O2CB)
+    needed = traits(config.kernel.driver).daemons
     if named not in {"both", *needed}:
         raise Failure(f"kernel.driver is classic, where {named} is not needed: there is none to replace")
     daemons = needed if named == "both" else (named,)

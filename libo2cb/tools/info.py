@@ -10,6 +10,7 @@ from functools import partial
 
 from libo2cb.choose import choose_refs
 from libo2cb.config import Config, ConfigError
+from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status import screens
@@ -122,7 +123,7 @@ def document(facts: Facts) -> str:
 
 def _count(command: str, config: Config) -> int:
     """The number of live regions: the daemon's word, or the kernel's tree when it is silent, or not needed."""
-    classic = config.kernel.driver == "classic"
+    classic = traits(config.kernel.driver).disk_heartbeat
     report = None if classic else common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, Ocfs2Report):
         common.answer(str(report.live_regions))

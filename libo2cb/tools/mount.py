@@ -35,6 +35,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.errors import KernelRefusal, O2cbError
 from libo2cb.kernel.mounts import NoDevice, SandboxMounts, identify
 from libo2cb.kernel.superblock import Superblock, read_superblock
@@ -158,7 +159,7 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
         raise Failure(f"{directory} is no directory to mount on: mkdir it first")
     if options.fake:
         return 0
-    dlm = config.kernel.driver == "dlm" and not volume.local
+    dlm = traits(config.kernel.driver).lockspaces and not volume.local
     attach = (
         partial(_sandbox_mount, home, device, directory, volume, dlm=dlm)
         if home

@@ -26,6 +26,7 @@ from typing import Final
 from libo2cb.client.join import DaemonRefused, group_leave
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config
+from libo2cb.drivers import traits
 from libo2cb.errors import KernelRefusal, O2cbError
 from libo2cb.kernel.mounts import Mount, NoDevice, SandboxMounts, identify
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
@@ -106,7 +107,7 @@ def _find(mounts: list[Mount], place: str) -> Mount:
 
 
 def _sandbox_umount(config: Config, table: SandboxMounts, mount: Mount) -> None:
-    if config.kernel.driver == "dlm":
+    if traits(config.kernel.driver).lockspaces:
         from libo2cb.sandbox.kernel.dlm import mounting  # noqa: PLC0415 (a real umount does not wait for its import)
 
         entry = mounting.umount(table.directory.parent, mount.mount_point)
@@ -142,7 +143,7 @@ def _kernel_umount(config: Config, mount: Mount, options: argparse.Namespace) ->
 
 def _tell(config: Config, uuid: str) -> None:
     """UNMOUNT. The mount is gone whatever the answer, and the daemon sees that by itself."""
-    if config.kernel.driver == "classic":
+    if traits(config.kernel.driver).disk_heartbeat:
         return  # no daemon keeps its mounts
     try:
         group_leave(uuid, MOUNT_SERVICE, socket_name=config.sockets.clients, trusted_uids=server_uids(config))

@@ -26,178 +26,169 @@ The links must be seen after the lock was asked for. What was seen earlier may h
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from errno import EBUSY, ENOENT
+from typing import Final
 
 from o2cb_controld.actions import Say
+from o2cb_controld.drivers.base import Driver
 from o2cb_controld.events import ForgetAsked
-from protocol.frozen import EMPTY, FrozenMap, frozen, replace
-from protocol.identity import Life, NodeIdentity
+from o2cb_controld.state import Cause, Pin, Request, State, Step
+from o2cb_controld.topology import Lives
+from protocol.frozen import FrozenMap, replace
+from protocol.identity import NodeIdentity
 from protocol.ordering import Forgotten
 
-if TYPE_CHECKING:
-    from o2cb_controld.state import Request, State, Step
-
-DRIVER: Final = "dlm"
-MOST_FORGETS: Final = 16_384
+MAX_FORGETS: Final = 16_384
 """Unanswered FORGETs that one connection may have: sixteen lost nodes in each of a thousand lockspaces."""
 
 
-@frozen
-class Lives:
-    """What is known of the entries' lives.
+class DlmDriver(Driver):
+    """Keeps the DLM's comms entries, and serves FORGET."""
 
-    Attributes:
-        made: numbers whose entry this run has made, or is making, since the node's last arrival.
-        forgets: unanswered FORGETs by connection, life and lockspace: whether the entry was removed since.
-    """
+    def initial_lives(self) -> Lives:
+        """Every entry that is found at start may be that of a previous boot."""
+        return Lives()
 
-    made: frozenset[int] = frozenset()
-    forgets: FrozenMap[tuple[int, Life, str], bool] = EMPTY
+    def directories(self, wanted: tuple[NodeIdentity, ...]) -> tuple[NodeIdentity, ...]:
+        """The DLM names an entry by its nodeid."""
+        return tuple(replace(w, name=str(w.number)) for w in wanted)
 
-    def to_forget(self) -> frozenset[int]:
-        """Numbers whose entry has to go before a lockspace may start."""
-        return frozenset(life.node for (_, life, _), gone in self.forgets.items() if not gone)
+    def keeps_local(self, state: State, number: int) -> bool:
+        """The local entry is removed only when this daemon exits, and holds the service lock.
 
+        A gets another address. It has no lockspace, so the entry is removed; lvmlockd has created one just before the
+        rmdir, and the kernel crashes.
+        """
+        standing = state.difference().holder(number)
+        return not state.leaving and standing is not None and standing.local
 
-def of(driver: str) -> Lives | None:
-    """What a state with this driver begins with; None where an entry serves every life of its node."""
-    return Lives() if driver == DRIVER else None
+    def pin(self, state: State, number: int, regions: tuple[str, ...], *, blind: bool) -> Cause | None:
+        """Lockspaces pin their members, and the monitor device pins the local node."""
+        if not regions and self.keeps_local(state, number):
+            return Cause(Pin.MONITOR)
+        return super().pin(state, number, regions, blind=blind)
 
+    def nodes_joined(self, s: Step, numbers: Iterable[int]) -> None:
+        """Their entries may be those of a previous boot."""
+        _mark_stale(s, numbers)
 
-def directories(state: "State", wanted: tuple[NodeIdentity, ...]) -> tuple[NodeIdentity, ...]:
-    """The wanted nodes as their directories are called: fs/dlm calls a node by its number."""
-    return wanted if state.lives is None else tuple(replace(w, name=str(w.number)) for w in wanted)
+    def engine_connected(self, s: Step) -> None:
+        """Any node may have rebooted meanwhile."""
+        _mark_stale(s, _lives(s.state).made)
 
-
-def keeps_local(state: "State", number: int) -> bool:
-    """Whether this is the local entry, which goes only at this daemon's end: then it holds the service lock.
-
-    A gets another address. No lockspace stands, so the entry is removed; lvmlockd has made one just before the rmdir,
-    and the kernel crashes.
-    """
-    standing = state.difference().holder(number)
-    return state.lives is not None and not state.leaving and standing is not None and standing.local
-
-
-# What happens to entries.
-
-
-def arrived(s: "Step", numbers: Iterable[int]) -> None:
-    """These nodes have joined the membership, perhaps in a new life."""
-    _unmade(s, numbers)
-
-
-def unheard(s: "Step") -> None:
-    """The engine was away: whoever came meanwhile was not heard."""
-    if s.state.lives is not None:
-        _unmade(s, s.state.lives.made)
-
-
-def making(s: "Step", number: int) -> None:
-    """The entry is about to be made, for the life that is here now."""
-    if (lives := s.state.lives) is not None:
-        s.state.lives = replace(lives, made=lives.made | {number})
-
-
-def refused(s: "Step", number: int) -> None:
-    """The entry could not be made, or not be removed: what stands is not what this run has made."""
-    _unmade(s, (number,))
-
-
-def removed(s: "Step", number: int) -> None:
-    """The entry is gone, for everybody who has asked so far."""
-    if (lives := s.state.lives) is not None:
-        gone = {key: True for key in lives.forgets if key[1].node == number}
-        s.state.lives = Lives(lives.made - {number}, lives.forgets.merge(gone) if gone else lives.forgets)
-
-
-def _unmade(s: "Step", numbers: Iterable[int]) -> None:
-    if (lives := s.state.lives) is not None and not lives.made.isdisjoint(numbers):
-        s.state.lives = replace(lives, made=lives.made.difference(numbers))
-
-
-# FORGET and FORGOTTEN.
-
-
-def why_not(state: "State", asked: ForgetAsked) -> str:
-    """Why this FORGET breaks the rules; "" if it does not."""
-    if state.lives is None:
-        return f"FORGET is for the driver {DRIVER}, and kernel.driver is {state.driver} here"
-    if asked.life.node == state.engine.local:
-        return f"FORGET names this node itself, {asked.life.node}"
-    if sum(key[0] == asked.connection for key in state.lives.forgets) >= MOST_FORGETS:
-        return f"more than {MOST_FORGETS} unanswered FORGETs"
-    return ""
-
-
-def forget(s: "Step", asked: ForgetAsked) -> None:
-    """Have the entry removed, from now on: an earlier removal does not count."""
-    if (lives := s.state.lives) is not None:
-        key = (asked.connection, asked.life, asked.lockspace)
-        s.state.lives = replace(lives, forgets=lives.forgets.put(key, False))
-        s.state.peers |= {asked.connection}
-        _look_now(s, asked.life.node)
-
-
-def answer(s: "Step") -> None:
-    """Answer each FORGET whose entry is gone, and made again if that can be done at once.
-
-    A start does not wait for a newcomer: where another node holds the address, or the kernel refuses, it goes on.
-    """
-    state, lives = s.state, s.state.lives
-    if lives is None or not lives.forgets:
-        return
-    standing, left = {x.number for x in state.standing}, {}
-    for key, gone in lives.forgets.items():
-        connection, life, lockspace = key
-        slot = state.slots.get(life.node)
-        is_gone = gone or (state.acting and life.node not in standing)
-        if is_gone and (slot is None or not slot.in_flight):
-            s.do(Say(connection, Forgotten(life, lockspace)))
-        else:
-            left[key] = gone
-    if len(left) != len(lives.forgets):
-        state.lives = replace(lives, forgets=FrozenMap(left))
-
-
-def closed(s: "Step", connection: int) -> None:
-    """Nobody waits for this connection's answers any more."""
-    if (lives := s.state.lives) is not None and lives.forgets:
-        left = {key: gone for key, gone in lives.forgets.items() if key[0] != connection}
-        s.state.lives = replace(lives, forgets=FrozenMap(left))
-
-
-# Locks.
-
-
-def looking(s: "Step", number: int) -> None:
-    """The node's links are about to be looked for: what is found counts for the locks asked for so far."""
-    if s.state.lives is not None:
+    def listing_links(self, s: Step, number: int) -> None:
+        """What is found counts for the locks that have been requested so far."""
         for r in s.state.requests.values():
             if r.identity.number == number and not r.looked:
                 s.request(r).looked = True
 
+    def creating(self, s: Step, number: int) -> None:
+        """The new entry is that of the node's present boot."""
+        lives = _lives(s.state)
+        s.state.lives = replace(lives, made=lives.made | {number})
 
-def keeps_back(s: "Step", r: "Request") -> str:
-    """Why a lock is not granted yet that another driver would grant; "" when it may be."""
-    state, number = s.state, r.identity.number
-    if state.lives is None:
+    def change_failed(self, s: Step, number: int) -> None:
+        """Whatever is in the kernel now was not made by this run."""
+        _mark_stale(s, (number,))
+
+    def removed(self, s: Step, number: int) -> None:
+        """The removal satisfies every FORGET of this node that has been requested so far."""
+        lives = _lives(s.state)
+        gone = {key: True for key in lives.forgets if key[1].node == number}
+        s.state.lives = Lives(lives.made - {number}, lives.forgets.merge(gone) if gone else lives.forgets)
+
+    def connection_closed(self, s: Step, connection: int) -> None:
+        """Drop the connection's FORGETs."""
+        if (lives := _lives(s.state)).forgets:
+            left = {key: gone for key, gone in lives.forgets.items() if key[0] != connection}
+            s.state.lives = replace(lives, forgets=FrozenMap(left))
+
+    def settle(self, s: Step) -> None:
+        """Answer each FORGET whose entry is gone, and was created again if that could be done at once.
+
+        Recovery does not wait for the returning node: if its address is taken, or the kernel refuses, it goes on.
+        """
+        state, lives = s.state, _lives(s.state)
+        if not lives.forgets:
+            return
+        standing, left = {x.number for x in state.standing}, {}
+        for key, gone in lives.forgets.items():
+            connection, life, lockspace = key
+            slot = state.slots.get(life.node)
+            is_gone = gone or (state.acting and life.node not in standing)
+            if is_gone and (slot is None or not slot.in_flight):
+                s.do(Say(connection, Forgotten(life, lockspace)))
+            else:
+                left[key] = gone
+        if len(left) != len(lives.forgets):
+            state.lives = replace(lives, forgets=FrozenMap(left))
+
+    def delays_lock(self, s: Step, r: Request) -> str:
+        """A lock waits for a membership as new as the requester's, and for an entry of the node's present boot."""
+        state, number = s.state, r.identity.number
+        if r.ring is not None:
+            heard = state.engine.ring
+            if heard is None or heard < r.ring:
+                return f"it is asked for in ring {r.ring}, and this daemon has heard of {heard or 'none'} so far"
+            s.request(r).ring = None  # rings only grow, so this need not be checked again
+        if number not in state.difference().old:
+            return ""
+        if r.looked and s.linked == number and number not in _lives(state).to_forget():
+            return ""
+        if not r.looked:
+            _retry_now(s, number)
+        return "its entry in the kernel may be that of an older life, and is made anew first"
+
+    def forget(self, s: Step, asked: ForgetAsked) -> str:
+        """Have the entry removed. A removal before the request does not count."""
+        lives = _lives(s.state)
+        if asked.life.node == s.state.engine.local:
+            return f"FORGET names this node itself, {asked.life.node}"
+        if sum(key[0] == asked.connection for key in lives.forgets) >= MAX_FORGETS:
+            return f"more than {MAX_FORGETS} unanswered FORGETs"
+        key = (asked.connection, asked.life, asked.lockspace)
+        s.state.lives = replace(lives, forgets=lives.forgets.put(key, False))
+        s.state.peers |= {asked.connection}
+        _retry_now(s, asked.life.node)
         return ""
-    if r.ring is not None:
-        heard = state.engine.ring
-        if heard is None or heard < r.ring:
-            return f"it is asked for in ring {r.ring}, and this daemon has heard of {heard or 'none'} so far"
-        s.request(r).ring = None  # heard, and no membership is older than the one before
-    difference = state.difference()
-    if number not in difference.old or (r.looked and s.linked == number and number not in state.lives.to_forget()):
+
+    def service_lock_means_use(self) -> bool:
+        """No: ocfs2_controld holds it for its whole run, since any program can create a lockspace at any time.
+
+        That keeps the entries in place. Only lockspaces need corosync; without it a join is refused.
+        """
+        return False
+
+    def tree_problem(self, state: State) -> str:
+        """A module is missing, or the kernel is busy with another cluster stack."""
+        if state.errno == ENOENT and state.setup.real_kernel:
+            return "the kernel module dlm or ocfs2_stack_user is not loaded; both are looked for each second"
+        if state.errno == EBUSY and not state.because:
+            return "the kernel serves one cluster stack at a time, and a volume of the stack o2cb is in use"
         return ""
-    if not r.looked:
-        _look_now(s, number)
-    return "its entry in the kernel may be that of an older life, and is made anew first"
+
+    def tree_remedy(self, state: State) -> str:
+        """Load the modules, or free the kernel."""
+        if state.errno == ENOENT and state.setup.real_kernel:
+            return (
+                "modprobe -a dlm ocfs2_stack_user, with configfs mounted on /sys/kernel/config;"
+                " a cloud kernel has neither: boot the standard one"
+            )
+        return "unmount this node's volumes, and stop its LVM lockspaces" if state.errno == EBUSY else ""
 
 
-def _look_now(s: "Step", number: int) -> None:
-    """Whatever kept the change back, look again at once."""
+def _lives(state: State) -> Lives:
+    assert state.lives is not None  # noqa: S101 (set from initial_lives)
+    return state.lives
+
+
+def _mark_stale(s: Step, numbers: Iterable[int]) -> None:
+    if not (lives := _lives(s.state)).made.isdisjoint(numbers):
+        s.state.lives = replace(lives, made=lives.made.difference(numbers))
+
+
+def _retry_now(s: Step, number: int) -> None:
+    """Retry a delayed change of this entry at once."""
     slot = s.state.slots.get(number)
     if slot is not None and slot.kept_back:
         s.slot(number).look_at = s.now

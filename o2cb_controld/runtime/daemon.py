@@ -31,6 +31,7 @@ from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.program import troubles
 from libo2cb.daemon.shell import Shell
 from libo2cb.daemon.threads import Worker
+from libo2cb.drivers import traits
 from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, MembershipEvent, MembershipPort
 from libo2cb.events import Log
 from libo2cb.status.facts import Facts as Shown
@@ -38,7 +39,7 @@ from libo2cb.status.screens import headline
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.runtime.kernel import Hands, named
 from o2cb_controld.runtime.ordering_server import Peers
 from o2cb_controld.runtime.queries import Documents
@@ -82,9 +83,9 @@ class Daemon(Shell[told.MindEvent, do.Action]):
             config.cluster.port,
             expected=config.cluster.name or "",
             patience=config.status.waiting,
-            fencing="" if config.kernel.driver == "classic" else config.fencing.way,
+            fencing=config.fencing.way if traits(config.kernel.driver).mount_groups else "",
             setup=choose_setup(config),
-            lives=dlm.of(config.kernel.driver),
+            lives=DRIVERS[config.kernel.driver].initial_lives(),
         )
         self._fencing = config.fencing.command if self._state.fencing else ()
         self._remarks: tuple[str, ...] = ()
@@ -105,7 +106,7 @@ class Daemon(Shell[told.MindEvent, do.Action]):
         """Hear the engine."""
         self._remarks = await troubles("fencing.command", self._fencing)
         self._serving = asyncio.create_task(self._documents.serve(), name="documents")
-        if self._state.lives is not None and isinstance(self._ports.membership, CutsPort):
+        if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
             self._ports.membership.watch_cuts(self._of_cuts)
         await self._ports.membership.start(self._of_engine)
 

@@ -1,8 +1,9 @@
 """The sentences: what is queued, and why (law 17). One wording for status, log, QUEUED and WAITING."""
 
-from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY, ENOENT
+from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY
 
 from libo2cb.wording import errno_words, shown
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Cause, Node, Pin, Request, State, Tree
 from o2cb_controld.topology import ORPHANS, Held, Make, Need, Nothing, Remove, identity_of, why_unfit
 
@@ -17,12 +18,8 @@ def standing_back(state: State) -> str:
     if not state.engine.up:
         return f"the cluster engine is away ({state.engine.reason}): nothing is changed until it is back"
     if state.tree is not Tree.STANDS:
-        if state.errno == ENOENT and state.setup.real_kernel and state.lives is not None:
-            return "the kernel module dlm or ocfs2_stack_user is not loaded; both are looked for each second"
-        if state.errno == EBUSY and state.lives is not None and not state.because:
-            return "the kernel serves one cluster stack at a time, and a volume of the stack o2cb is in use"
-        if state.errno == ENOENT and state.driver not in {"sandbox", "dlm"}:
-            return "the kernel has no cluster tree; it is looked for each second"
+        if problem := DRIVERS[state.driver].tree_problem(state):
+            return problem
         because = f": {state.because or errno_words(state.errno)}" if state.errno else ""
         return f"cluster {shown(state.engine.cluster)} in the kernel is {state.tree.value}{because}"
     return "the cluster engine has not told its members yet"

@@ -4,11 +4,12 @@ A change that waits for a link, or for the lock of a filesystem, waits for that 
 do about it.
 """
 
-from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY, ENOENT
+from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY
 from typing import Final
 
+from libo2cb.drivers import traits
 from libo2cb.wording import shown
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Cause, Pin, State, Tree
 from o2cb_controld.status.reasons import DEBUGFS, holder_stays
 from o2cb_controld.topology import Held, Need, Nothing
@@ -20,13 +21,7 @@ def for_tree(state: State) -> str:
     """What to do while the tree cannot be read or made. What to do about the engine, status knows."""
     if not state.engine.up or state.tree is Tree.STANDS or not state.errno:
         return ""
-    if state.errno == ENOENT and state.driver != "sandbox" and state.setup.real_kernel:
-        modules = "ocfs2_nodemanager" if state.lives is None else "-a dlm ocfs2_stack_user"
-        other = "" if state.lives is None else "; a cloud kernel has neither: boot the standard one"
-        return f"modprobe {modules}, with configfs mounted on /sys/kernel/config{other}"
-    if state.errno == EBUSY and state.lives is not None:
-        return "unmount this node's volumes, and stop its LVM lockspaces"
-    return state.setup.for_errno(state.errno)
+    return DRIVERS[state.driver].tree_remedy(state) or state.setup.for_errno(state.errno)
 
 
 def for_this_node(state: State) -> str:
@@ -64,7 +59,7 @@ def for_change(state: State, number: int, need: Need) -> str:
     slot = state.slots.get(number)
     if slot is None or slot.cause is None:
         return ""
-    if dlm.keeps_local(state, number):
+    if DRIVERS[state.driver].keeps_local(state, number):
         return state.setup.begin_anew
     name = shown(state.called(slot.directory) if slot.directory else state.name_of(number))
     if number in state.readdressed and slot.cause.pin in {Pin.LOCK, Pin.LINK}:
@@ -101,4 +96,4 @@ def for_good(state: State, number: int) -> str:
     """
     slot = state.slots.get(number)
     held = slot is not None and slot.cause is not None and slot.cause.errno == EBUSY
-    return state.setup.for_errno(EBUSY) if held and state.driver != "sandbox" else ""
+    return state.setup.for_errno(EBUSY) if held and not traits(state.driver).simulated else ""

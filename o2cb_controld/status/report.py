@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
+from libo2cb.drivers import traits
 from libo2cb.engine.advice import for_quorum
 from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import StandingNode
@@ -113,7 +114,7 @@ def _for_engine(state: State) -> str:
     engine = state.engine
     if not engine.up:
         return engine.do or state.setup.start_engine
-    if engine.quorate or engine.ring is None or state.driver == "classic":
+    if engine.quorate or engine.ring is None or traits(state.driver).disk_heartbeat:
         return ""
     return for_quorum(engine.votes, engine.members or (), (c.number for c in engine.configured), state.driver)
 

@@ -5,20 +5,22 @@ from typing import Final
 from libo2cb import choose
 from libo2cb.check.words import has_witness
 from libo2cb.config import Config
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from ocfs2_controld.core.plugin import PluginSpec
 
 
 def _real_dlm(config: Config) -> bool:
-    return config.kernel.driver == "dlm" and not choose.in_sandbox(config)
+    return traits(config.kernel.driver).lockspaces and not choose.in_sandbox(config)
 
 
 def _dlm_on_corosync(config: Config) -> bool:
-    return config.kernel.driver == "dlm" and config.engine.kind == "corosync"
+    return traits(config.kernel.driver).lockspaces and engine_kind(config.engine.kind).dlm_controld
 
 
 def _serves_dlm_tool(config: Config) -> bool:
     wanted = config.sockets.dlm_tool
-    return _real_dlm(config) if wanted is None else wanted and config.kernel.driver == "dlm"
+    return _real_dlm(config) if wanted is None else wanted and traits(config.kernel.driver).lockspaces
 
 
 def _has_fence_agents(config: Config) -> bool:

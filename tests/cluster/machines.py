@@ -17,7 +17,7 @@ from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld import actions as o2do
 from o2cb_controld import controller as o2mind
 from o2cb_controld import events as o2ev
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import State as O2State
 from ocfs2_controld import controller as ocmind
 from ocfs2_controld.core import actions as ocdo
@@ -213,7 +213,9 @@ class Machines:
     def start_o2cb(self, number: int) -> None:
         """Start o2cb_controld."""
         node = self.nodes[number]
-        node.o2cb = O2State(driver=self.driver, port=self.ports.get(number, PORT), lives=dlm.of(self.driver))
+        node.o2cb = O2State(
+            driver=self.driver, port=self.ports.get(number, PORT), lives=DRIVERS[self.driver].initial_lives()
+        )
         pid = self._pid(number, O2CB)
         self.fact(number, Process.STARTED, daemon=O2CB, pid=pid, incarnation=f"i{pid}", boot=node.boot)
         self.engine.listen(number, O2CB, pid)

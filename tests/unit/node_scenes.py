@@ -14,7 +14,7 @@ from libo2cb.status.verdict import Finding, findings
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts as Seen
 from o2cb_controld.status.report import build
@@ -56,7 +56,9 @@ class Node:
 
     def __post_init__(self) -> None:
         fencing = "" if self.setup.driver == "classic" else "manual"
-        self.state = State(self.setup.driver, 7777, fencing=fencing, setup=self.setup, lives=dlm.of(self.setup.driver))
+        self.state = State(
+            self.setup.driver, 7777, fencing=fencing, setup=self.setup, lives=DRIVERS[self.setup.driver].initial_lives()
+        )
         self.now = 0.0
         self.logged: list[str] = []
         self.causes: list[str] = []  # of each line of the log

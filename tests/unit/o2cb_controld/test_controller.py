@@ -15,7 +15,7 @@ from libo2cb.kernel.port import StandingNode
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Ending, LockState, Node, State
 from protocol.frozen import replace
 from protocol.identity import Life, NodeIdentity, Ring
@@ -89,7 +89,7 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
     seen = set()
     for seed in range(12):
         r = random.Random(seed)  # noqa: S311 (a seed is a walk)
-        state, now, tree = State(driver, 7777, lives=dlm.of(driver)), 0.0, dict[str, StandingNode]()
+        state, now, tree = State(driver, 7777, lives=DRIVERS[driver].initial_lives()), 0.0, dict[str, StandingNode]()
         told_next: deque[told.MindEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
         for _ in range(STEPS):
             event = told_next.popleft() if told_next and r.random() < 0.8 else surprise(r, driver)
@@ -104,7 +104,7 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
                 *(q.phase for q in state.requests.values()),
             }
             if state.ending is Ending.ENDED:
-                state, tree = State(driver, 7777, lives=dlm.of(driver)), {}
+                state, tree = State(driver, 7777, lives=DRIVERS[driver].initial_lives()), {}
                 told_next = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
     rest = {Node.ABSENT, Node.RIGHT, LockState.ASKED, LockState.GONE}
     never = {*LockState} if driver == "classic" else set()

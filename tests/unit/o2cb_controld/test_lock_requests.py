@@ -16,7 +16,7 @@ from o2cb_controld import actions as do
 from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
-from o2cb_controld.drivers import dlm
+from o2cb_controld.drivers import DRIVERS, dlm
 from o2cb_controld.state import Cause, Ending, LockState, Node, Pin, Slot, State, Step, Tree
 from o2cb_controld.status.report import Facts, build
 from protocol.frozen import FrozenMap, replace
@@ -366,7 +366,7 @@ def test_a_kernel_without_the_module_is_waited_for_with_the_line_to_type(driver:
 def with_lives(*members: int) -> State:
     """Both entries stand, made by this run."""
     state, _ = run(
-        State("dlm", 7777, lives=dlm.of("dlm")),
+        State("dlm", 7777, lives=DRIVERS["dlm"].initial_lives()),
         EngineUp("prod", 1, CONFIGURED),
         told.KernelRead(("prod",), (standing(replace(N1, name="1"), local=True),)),
         Members(Ring(4, 1), True, members or (1, 2), (1, 2), ()),
@@ -388,7 +388,7 @@ def test_forget_is_for_one_driver_and_for_other_nodes() -> None:
 
 
 def test_who_forgets_too_much_at_once_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dlm, "MOST_FORGETS", 2)
+    monkeypatch.setattr(dlm, "MAX_FORGETS", 2)
     state, actions = run(
         with_lives(), *(told.ForgetAsked(7, Life(2, "b"), f) for f in "FGH"), told.ForgetAsked(8, Life(2, "b"), "F")
     )

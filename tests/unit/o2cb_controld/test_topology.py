@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.kernel.port import StandingNode
+from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.topology import (
     NOTHING,
     ORPHANS,
@@ -49,15 +50,15 @@ def test_only_fit_members_of_the_configuration_are_wanted() -> None:
         ConfiguredNode(6, "a/b", "10.0.0.6"),
     )
     here = (0, 1, 2, 3, 6, 255, 77)
-    assert [w.number for w in wanted_nodes("links", PORT, nodes, here, 1)] == [1, 3]
-    assert [w.number for w in wanted_nodes("classic", PORT, nodes, here, 1)] == [1, 3, 4]
+    assert [w.number for w in wanted_nodes(PORT, nodes, here, 1)] == [1, 3]
+    assert [w.number for w in wanted_nodes(PORT, nodes, DRIVERS["classic"].wanted_numbers(nodes, here), 1)] == [1, 3, 4]
     assert [u.number for u in unfit(nodes, PORT)] == [0, 2, 255, 6]
     assert all(u.name in u.why for u in unfit(nodes, PORT) if u.name.isalnum())
 
 
 def test_the_local_node_is_wanted_before_it_is_a_member() -> None:
     nodes = (ConfiguredNode(1, "n1", "10.0.0.1"), ConfiguredNode(2, "n2", "10.0.0.2"))
-    assert wanted_nodes("sandbox", PORT, nodes, (), 1) == (identity_of(nodes[0], PORT),)
+    assert wanted_nodes(PORT, nodes, (), 1) == (identity_of(nodes[0], PORT),)
 
 
 def test_what_stands_as_wanted_needs_nothing() -> None:

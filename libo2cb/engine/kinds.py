@@ -1,0 +1,68 @@
+"""One record for each membership layer (engine.kind).
+
+To add one, write a package that provides a MembershipPort and a ChannelPort and passes tests/engine, add its record
+to ENGINES, and allow its name in libo2cb/config/model.py.
+"""
+
+from typing import Final
+
+from libo2cb.kernel.limits import ANYWHERE, REMEDIES, Remedies
+from protocol.frozen import frozen
+
+
+@frozen
+class EngineKind:
+    """What depends on the membership layer.
+
+    Attributes:
+        membership: its MembershipPort, as "module:Class". It is imported on use, since it may not be installed.
+        channel: its ChannelPort, likewise.
+        keys: the keys of [engine] whose values both classes take, before the name of the listener.
+        real_machines: its nodes are machines: they run systemd, reach each other over a network, and may be reset.
+        in_sandbox: its nodes are controlled with `o2cb_sandbox`.
+        dlm_controld: dlm_controld can run on it, so it has to be kept out.
+        start: advice for starting it. "{sandbox}" stands for the sandbox's command, "{node}" for this node.
+        revive: advice for when it hangs, likewise.
+        remedies: advice for values in its configuration that the kernel cannot use.
+    """
+
+    membership: str = ""
+    channel: str = ""
+    keys: tuple[str, ...] = ()
+    real_machines: bool = False
+    in_sandbox: bool = False
+    dlm_controld: bool = False
+    start: str = "start the cluster engine on this node, or mend what the reason names"
+    revive: str = (
+        "see whether corosync hangs (corosync-quorumtool -s gives no answer then); if so: systemctl kill -s KILL"
+        " corosync, then systemctl start corosync: mounts stay"
+    )
+    remedies: Remedies = ANYWHERE
+
+
+ENGINES: Final = {
+    "corosync": EngineKind(
+        membership="libo2cb.engine.corosync.membership:CorosyncMembership",
+        channel="libo2cb.engine.corosync.channel:CorosyncChannel",
+        real_machines=True,
+        dlm_controld=True,
+        start="systemctl start corosync; where it runs, do what the reason names",
+        remedies=REMEDIES["corosync"],
+    ),
+    "sandbox": EngineKind(
+        membership="libo2cb.sandbox.engine.ports:SandboxMembership",
+        channel="libo2cb.sandbox.engine.ports:SandboxChannel",
+        keys=("hub", "node"),
+        in_sandbox=True,
+        start="{sandbox} engine {node} start",
+        revive="{sandbox} engine {node} resume",
+        remedies=REMEDIES["sandbox"],
+    ),
+}
+UNKNOWN: Final = EngineKind()
+"""For advice where the configuration could not be read."""
+
+
+def engine_kind(name: str) -> EngineKind:
+    """Look a membership layer up by name."""
+    return ENGINES.get(name, UNKNOWN)
