@@ -13,7 +13,7 @@ from enum import Enum
 
 from libo2cb.daemon import machine
 from libo2cb.drivers import traits
-from libo2cb.engine.kinds import engine_kind
+from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import ONE_EACH, Votes
 from libo2cb.events import Event, log
@@ -320,7 +320,7 @@ class State:
     @property
     def remedies(self) -> Remedies:
         """What an operator does about a value that cannot be used."""
-        return engine_kind(self.setup.engine).remedies
+        return remedies_for(self.setup.engine, self.setup.driver)
 
     def target(self) -> tuple[NodeIdentity, ...]:
         """What should stand now: while we end nothing, but the local node until it stands alone (story 12)."""

@@ -1,15 +1,15 @@
 """The cluster as its engine tells it, also where no daemon runs; and what the daemons say."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from libo2cb import choose
 from libo2cb.check import words
-from libo2cb.check.line import CheckLine, fine, note, wrong
+from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
 from libo2cb.config import Config
 from libo2cb.drivers import traits
-from libo2cb.engine.advice import BRING_UP, for_quorum
-from libo2cb.engine.kinds import engine_kind
+from libo2cb.engine.advice import BRING_UP, device_without_vote, for_quorum
+from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import bad_cluster_name, check_identity
@@ -51,7 +51,7 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
 
 def of_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
     """Whether the kernel can hold the cluster's name and its nodes."""
-    remedies, kind, found = engine_kind(config.engine.kind).remedies, config.engine.kind, []
+    remedies, kind, found = remedies_for(config.engine.kind, config.kernel.driver), config.engine.kind, []
     if why := bad_cluster_name(engine.cluster):
         found.append(wrong("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
     elif config.cluster.name not in {None, engine.cluster}:
@@ -79,6 +79,16 @@ def of_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
         return wrong("quorum", f"quorate with {here}", BRING_UP) if missing else fine("quorum", f"quorate with {here}")
     do = for_quorum(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
     return (note if traits(config.kernel.driver).disk_heartbeat else wrong)("quorum", f"no quorum with {here}", do)
+
+
+def of_quorum_device(engine: EngineUp, members: Members, with_vote: Collection[int] | None) -> CheckLine:
+    """Whether the configured quorum device votes for every member. `with_vote` is None if that could not be read."""
+    if with_vote is None:
+        return skipped("quorum", "cannot tell whether the quorum device votes", "corosync-quorumtool -s")
+    if without := [n.name for n in engine.nodes if n.number in members.members and n.number not in with_vote]:
+        do = "there: systemctl start corosync-qdevice; corosync-qdevice-tool -s shows whether it reaches corosync-qnetd"
+        return wrong("quorum", device_without_vote(without), do)
+    return fine("quorum", "the quorum device votes for every member")
 
 
 def of_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:

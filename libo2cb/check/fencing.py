@@ -37,7 +37,7 @@ def of_test(test: FenceTest) -> CheckLine:
     return wrong("fencing", f"{test.node}: {test.text}" if test.agent else test.text, test.do or "")
 
 
-def of_cut(fencing: Fencing, engine: EngineUp) -> Iterator[CheckLine]:
+def of_cut(fencing: Fencing, engine: EngineUp, *, device_votes: bool = True) -> Iterator[CheckLine]:
     """Whether the table's names are nodes, and who of two nodes survives a cut."""
     names = {node.number: node.name for node in engine.nodes}
     known = {name.casefold() for name in names.values()}
@@ -48,7 +48,8 @@ def of_cut(fencing: Fencing, engine: EngineUp) -> Iterator[CheckLine]:
     if len(names) != TWO:
         return
     if engine.votes.device:
-        yield fine("fencing", "two nodes: the quorum device decides who survives a cut")
+        if device_votes:  # otherwise the line about quorum says what is wrong
+            yield fine("fencing", "two nodes: the quorum device decides who survives a cut")
     elif not engine.two_node or fencing.way != "command":
         alone = [name for n, name in names.items() if not engine.two_node and engine.votes.suffice({n}, names)]
         yield note("fencing", advice(TWO, fencing.way, two_node=engine.two_node, alone="".join(alone[:1]))[-1])

@@ -23,9 +23,11 @@ class Inquiry:
     Args:
         config: the configuration.
         local: this node's number.
+        detection: how long corosync may deliver nothing because a node has failed.
     """
 
-    def __init__(self, config: Config, local: int) -> None:
+    def __init__(self, config: Config, local: int, detection: float = 0.0) -> None:
+        self._timeout = words.ANSWER_SECONDS + detection
         self.channel = choose.channel(config, words.CHANNEL)
         self._me = (local, os.getpid())
         self._events: asyncio.Queue[ChannelEvent] = asyncio.Queue()
@@ -35,7 +37,7 @@ class Inquiry:
         """Join, and learn on which nodes somebody can answer."""
         await self.channel.start(self._events.put_nowait)
         with suppress(TimeoutError):
-            async with asyncio.timeout(words.ANSWER_SECONDS):
+            async with asyncio.timeout(self._timeout):
                 while self._present is None:
                     await self._next()
 
@@ -45,7 +47,7 @@ class Inquiry:
         answers: dict[int, CheckWord] = {}
         self.channel.send(CheckWord(word, asker).encode())
         with suppress(TimeoutError):
-            async with asyncio.timeout(words.ANSWER_SECONDS):
+            async with asyncio.timeout(self._timeout):
                 while any(n in nodes and n not in answers for n in self._present or ()):
                     if isinstance(event := await self._next(), Delivered):
                         said = CheckWord.decode(event.payload)
@@ -77,7 +79,7 @@ async def of_peers(config: Config, engine: EngineUp, members: Collection[int]) -
             except OSError as error:
                 what = f"no packet goes from {here.address} to {peer.name} at {peer.address}: {os_words(error)}"
                 lines.append(wrong("ports", what, "correct the address in corosync.conf, or the route"))
-        inquiry = Inquiry(config, engine.local)
+        inquiry = Inquiry(config, engine.local, engine.detection)
         try:
             await inquiry.join()
             views = await inquiry.ask("look", nodes)

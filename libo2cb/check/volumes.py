@@ -1,20 +1,26 @@
-"""The OCFS2 volumes that this node sees, their labels, and their lines in fstab."""
+"""Checks the OCFS2 and GFS2 volumes that this node sees, and the fstab lines that need the cluster."""
 
 import asyncio
 import os
 import re
 import shlex
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
+from uuid import UUID
 
+from libo2cb.check import fstab as fstab_rules
+from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
 from libo2cb.check.line import CheckLine, fine, note, wrong
 from libo2cb.daemon.threads import in_thread
 from libo2cb.drivers import traits
+from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
 from libo2cb.kernel.superblock import (
     Corrupt,
+    NotOcfs2,
     Superblock,
     SuperblockError,
     Unreadable,
@@ -22,40 +28,25 @@ from libo2cb.kernel.superblock import (
     relabel_offline_command,
 )
 from libo2cb.status.human import counted
-from protocol.frozen import frozen
+from protocol.frozen import EMPTY
+
+__all__ = ["FSTAB_OPTIONS", "FstabLine", "block_devices", "of_volumes", "parse_fstab", "read_all"]
 
 READ_SECONDS: Final = 20.0
-"""For all devices together. One whose paths are down never answers."""
-FSTAB_OPTIONS: Final = "_netdev,nofail,x-systemd.requires=ocfs2-cluster.service"
+"""The limit for all devices together. A device whose paths are down never answers."""
 
-Seen = Mapping[str, Superblock | SuperblockError]
+Volume: TypeAlias = Superblock | Gfs2Superblock
+Seen: TypeAlias = Mapping[str, Volume | SuperblockError]
 """What each device holds, by path."""
 
 
-@frozen
-class FstabLine:
-    """A line of the type ocfs2. Its source is LABEL=..., UUID=..., or a path."""
-
-    number: int
-    source: str
-    options: tuple[str, ...]
-
-
 def parse_fstab(text: str) -> list[FstabLine]:
-    """The lines for OCFS2."""
-    found = []
-    for number, line in enumerate(text.splitlines(), 1):
-        source, _, kind, options, *_ = [*line.split(), "", "", "", ""]
-        if kind == "ocfs2" and not source.startswith("#"):
-            source = re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), source)
-            source = re.sub(r"""=(["'])(.*)\1$""", r"=\2", source)
-            source = re.sub(r"^(PARTUUID|PARTLABEL|ID)=", lambda m: f"/dev/disk/by-{m[1].lower()}/", source)
-            found.append(FstabLine(number, source, tuple(options.split(","))))
-    return found
+    """The entries of type ocfs2."""
+    return [line for line in fstab_rules.parse(text) if line.fstype == "ocfs2"]
 
 
 def block_devices() -> Iterator[str]:
-    """This machine's, without those that another one is made of: the paths of a multipath device, a DRBD's disk."""
+    """This machine's block devices, except those under another one, such as the paths of a multipath device."""
     for entry in sorted(Path("/sys/class/block").glob("*")):
         with suppress(OSError):
             if not any(entry.glob("holders/*")) and int((entry / "size").read_text()):
@@ -64,107 +55,214 @@ def block_devices() -> Iterator[str]:
                 yield os.fspath(mapped) if mapped and mapped.exists() else f"/dev/{entry.name.replace('!', '/')}"
 
 
-async def read_all(paths: Iterable[str]) -> Seen:
-    """What these devices hold, each read in a thread of its own."""
+def identities(paths: Iterable[str]) -> dict[str, object]:
+    """A value for each path that is equal for all names of one device or image."""
+    found: dict[str, object] = {}
+    for path in paths:
+        with suppress(OSError, ValueError):
+            about = Path(path).stat()
+            found[path] = about.st_rdev or (about.st_dev, about.st_ino)
+    return found
 
-    async def read(path: str) -> tuple[str, Superblock | SuperblockError]:
+
+def shared_volume_groups() -> list[str]:
+    """The volume groups for which lvmlockd has a lockspace on this node."""
+    return [space.name.removeprefix("lvm_") for space in Path("/sys/kernel/dlm").glob("lvm_*")]
+
+
+async def read_all(paths: Iterable[str]) -> Seen:
+    """Read the superblocks of these devices, each in a thread of its own."""
+
+    async def read(path: str) -> tuple[str, Volume | SuperblockError]:
         try:
-            return path, await asyncio.wait_for(in_thread(partial(read_superblock, path)), READ_SECONDS)
+            return path, await asyncio.wait_for(in_thread(partial(_read_volume, path)), READ_SECONDS)
         except SuperblockError as error:
             return path, error
         except TimeoutError:
-            return path, Unreadable(path, says=f"does not answer in {READ_SECONDS:g} s", do="mend the path to it")
+            return path, Unreadable(path, says=f"does not answer in {READ_SECONDS:g} s", do="repair the path to it")
 
     return dict(await asyncio.gather(*map(read, dict.fromkeys(paths))))
 
 
+def _read_volume(path: str) -> Volume:
+    try:
+        return read_superblock(path)
+    except NotOcfs2:
+        if volume := read_gfs2_superblock(path):
+            return volume
+        raise
+
+
 def of_volumes(
-    seen: Seen, fstab: Sequence[FstabLine], mounted: Collection[str], *, driver: str, cluster: str, nodes: int
+    seen: Seen,
+    fstab: Sequence[FstabLine],
+    mounted: Collection[str],
+    *,
+    driver: str,
+    cluster: str,
+    nodes: int,
+    devices: Mapping[str, object] = EMPTY,
+    shared_groups: Collection[str] = (),
 ) -> Iterator[CheckLine]:
     """A line for each volume, and for each mistake in fstab. Pure.
 
     Args:
-        seen: the devices.
-        fstab: its lines.
+        seen: what the devices hold.
+        fstab: its entries, of any type.
         mounted: paths of the devices that are mounted.
         driver: kernel.driver.
-        cluster: its name; empty where it is not known.
+        cluster: its name; empty if it is not known.
         nodes: how many are configured.
+        devices: see `identities`. Other paths with the same UUID count as names of one device.
+        shared_groups: see `shared_volume_groups`.
     """
-    volumes = {it.uuid: (path, it) for path, it in reversed([*seen.items()]) if isinstance(it, Superblock)}
-    used = [it for source in (*mounted, *(line.source for line in fstab)) for it in _named(source, seen)]
+    disks = _disks(seen, devices)
+    volumes = {paths[0]: it for paths in disks.values() if isinstance(it := seen[paths[0]], Volume)}
+    used = [it for source in (*mounted, *(line.source for line in fstab)) for it in _matching(source, seen)]
     stacks = traits(driver).stacks
-    stack = next((it.stack for it in used if it.stack in stacks), "")
-    misfits = {uuid: _misfit(it, stacks, stack, cluster) for uuid, (_, it) in volumes.items()}
-    for path, it in sorted(volumes.values(), key=lambda pair: pair[0]):
+    stack = next((it.stack for it in used if isinstance(it, Superblock) and it.stack in stacks), "")
+    misfits = {path: _misfit(path, it, driver, stack, cluster) for path, it in volumes.items()}
+    for path, it in sorted(volumes.items()):
         title = f"{it.label or it.uuid[:8]} on {path}"
-        if misfit := misfits[it.uuid]:
-            # One that nobody asks for, beside good ones, may be a guest's disk or another cluster's.
+        if len(disks[it.uuid]) > 1:
+            yield _duplicate(it, disks[it.uuid], fstab)
+        if misfit := misfits[path]:
+            # An unused volume beside good ones may be a guest's disk, or belong to another cluster.
             grade = wrong if it in used or all(misfits.values()) else note
-            relabel = relabel_offline_command(path, stack or stacks[0], cluster or "CLUSTER")
-            relabel = relabel.replace(",none", ",local") if traits(driver).disk_heartbeat else relabel
-            yield grade("volumes", f"{title} {misfit}", f"if it is this cluster's, unmount it everywhere; {relabel}")
+            yield grade("volumes", f"{title} {misfit[0]}", misfit[1])
         elif it.local:
-            yield note("volumes", f"{title} is a local volume: two nodes that mount it destroy it")
-        elif it.slots < nodes:
-            do = f"unmount it everywhere; tunefs.ocfs2 -N {nodes} {shlex.quote(path)}"
-            yield note(
-                "volumes", f"{title} has {counted(it.slots, 'slot')} for {nodes} nodes: not all can mount it", do
-            )
-        else:
-            yield fine("volumes", f"{title}: {it.stack}, cluster {it.cluster or '-'}, {counted(it.slots, 'slot')}")
+            yield note("volumes", f"{title} is a local volume: mounting it on two nodes destroys it")
+        elif isinstance(it, Superblock) and it.slots < nodes:
+            what = f"{title} has {counted(it.slots, 'slot')} for {nodes} nodes: not all can mount it"
+            yield note("volumes", what, f"unmount it everywhere; tunefs.ocfs2 -N {nodes} {shlex.quote(path)}")
+        elif len(disks[it.uuid]) == 1:
+            slots = f", {counted(it.slots, 'slot')}" if isinstance(it, Superblock) else ""
+            kind = it.stack if isinstance(it, Superblock) else "GFS2"
+            yield fine("volumes", f"{title}: {kind}, cluster {it.cluster or '-'}{slots}")
     yield from (wrong("volumes", f"{it.head()}: {it.why}", it.do) for it in seen.values() if isinstance(it, Corrupt))
     if not volumes:
         do = f"mkfs.ocfs2 --cluster-stack={stacks[0]} --cluster-name={shlex.quote(cluster or 'CLUSTER')} DEVICE"
-        yield note("volumes", "no OCFS2 volume is seen here", f"attach the storage, or make one: {do}")
+        yield note("volumes", "no OCFS2 or GFS2 volume is visible here", f"attach the storage, or create one: {do}")
+    yield from _of_fstab(fstab, seen, driver, cluster, shared_groups)
+
+
+def _disks(seen: Seen, devices: Mapping[str, object]) -> dict[str, list[str]]:
+    """For each UUID, one path of every device that has it."""
+    found: defaultdict[str, dict[object, str]] = defaultdict(dict)
+    for path, it in seen.items():
+        if isinstance(it, Volume):
+            found[it.uuid].setdefault(devices.get(path), path)
+    return {uuid: list(paths.values()) for uuid, paths in found.items()}
+
+
+def _duplicate(volume: Volume, paths: Sequence[str], fstab: Sequence[FstabLine]) -> CheckLine:
+    """Two nodes that mount different copies share their locks but not their data."""
+    what = f"{' and '.join(paths)} have the same UUID {UUID(volume.uuid)}"
+    new_uuid = "tunefs.ocfs2 --cloned-volume" if isinstance(volume, Superblock) else "tunegfs2 -U $(uuidgen)"
+    do = f"if they are paths to one disk, start multipathd; if one is a copy, hide it, or run {new_uuid} on the copy"
     for line in fstab:
-        yield from _of_line(line, seen, driver)
-    if any("nofail" in line.options for line in fstab):
-        what = "mount by hand may fail: ocfs2-tools 1.8.7 hands nofail to the kernel, which refuses it"
-        yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
+        if _has_tag(volume, line.source):
+            return wrong("volumes", f"{what}: /etc/fstab line {line.number} may mount another on each node", do)
+    return note("volumes", f"{what}: mounting different ones on two nodes corrupts both", do)
 
 
-def _misfit(volume: Superblock, stacks: Collection[str], stack: str, cluster: str) -> str:
+def _misfit(path: str, volume: Volume, driver: str, stack: str, cluster: str) -> Mistake | None:
+    """Why this cluster cannot mount a volume. `stack` is that of the OCFS2 volumes in use, if there are any."""
     if volume.local:
-        return ""
-    if volume.stack not in stacks:
-        return f"is labelled for the stack {volume.stack}"
+        return None
+    stacks, name = traits(driver).stacks, cluster or "CLUSTER"
+    if isinstance(volume, Superblock):
+        command = relabel_offline_command(path, stack or stacks[0], name)
+        command = command.replace(",none", ",local") if traits(driver).disk_heartbeat else command
+    else:
+        command = shlex.join(("tunegfs2", "-o", f"locktable={name}:{volume.label.partition(':')[2]}", path))
+    do = f"if it belongs to this cluster, unmount it everywhere; {command}"
+    if isinstance(volume, Superblock) and volume.stack not in stacks:
+        return f"has the cluster stack {volume.stack}", do
     if cluster and volume.cluster and volume.cluster != cluster:
-        return f"belongs to cluster {volume.cluster}, not {cluster}"
-    if stack and volume.stack != stack:
-        return f"is labelled {volume.stack}, another volume {stack}, and a kernel serves one label at a time"
-    return ""
+        return f"belongs to cluster {volume.cluster}, not {cluster}", do
+    if isinstance(volume, Superblock) and stack and volume.stack != stack:
+        return f"has the cluster stack {volume.stack}, another volume {stack}; the kernel uses one stack at a time", do
+    return None
 
 
-def _named(source: str, seen: Seen) -> list[Superblock]:
-    """The volumes that a source of fstab may mean."""
-    found = (
-        it
-        for path, it in seen.items()
-        if isinstance(it, Superblock)
-        and (source in {path, f"LABEL={it.label}"} or source.replace("-", "").upper() == f"UUID={it.uuid}")
-    )
+def _has_tag(volume: Volume, source: str) -> bool:
+    """Whether a source names the volume by label or by UUID, however the UUID is spelled."""
+    uuid = re.sub(r"^(UUID=|/dev/disk/by-uuid/)(.*)", lambda m: "UUID=" + m[2].replace("-", "").upper(), source)
+    return uuid == f"UUID={volume.uuid}" or source in {f"LABEL={volume.label}", f"/dev/disk/by-label/{volume.label}"}
+
+
+def _matching(source: str, seen: Seen) -> list[Volume]:
+    """The volumes that a source in fstab may mean."""
+    found = (it for path, it in seen.items() if isinstance(it, Volume) and (source == path or _has_tag(it, source)))
     return list({it.uuid: it for it in found}.values())
 
 
-def _of_line(line: FstabLine, seen: Seen, driver: str) -> Iterator[CheckLine]:
-    where, found = f"/etc/fstab line {line.number}", _named(line.source, seen)
-    at_boot = "noauto" not in line.options
-    if not found:
-        error = seen.get(line.source)
-        why = error.head() if isinstance(error, SuperblockError) else f"no device here has {line.source}"
-        lvm = [option.partition("=")[2] for option in line.options if "=ocfs2-lvm@" in option]
-        bring = f"systemctl start {shlex.join(lvm)}" if lvm else "attach the storage"
-        yield (wrong if at_boot and not lvm else note)("fstab", f"{where}: {why}", f"{bring}, or correct the line")
-    elif len(found) > 1:
-        yield wrong("fstab", f"{where}: {len(found)} volumes have {line.source}", "write UUID=, as blkid shows it")
-    elif found[0].local:
+def _of_fstab(
+    fstab: Sequence[FstabLine], seen: Seen, driver: str, cluster: str, shared_groups: Collection[str]
+) -> Iterator[CheckLine]:
+    clustered: list[FstabLine] = []
+    for line in fstab:
+        found = _matching(line.source, seen)
+        if not (line.names_the_cluster or found or line.volume_group in shared_groups):
+            continue
+        volume = found[0] if found else None
+        if volume is None:
+            yield from _missing_source(line, seen)
+        mistakes = [*fstab_rules.syntax_mistakes(line), *_source_mistakes(line, found, cluster)]
+        if volume is None or not volume.local:
+            fstype, stack = _type_of(volume) if volume else line.fstype, getattr(volume, "stack", "")
+            mistakes += fstab_rules.option_mistakes(line, fstype, driver=driver, stack=stack)
+            mistakes += fstab_rules.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
+            clustered.append(line)
+        yield from (wrong("fstab", f"/etc/fstab line {line.number}: {what}", do) for what, do in mistakes)
+    for line in fstab:
+        if mistake := next(_overlaps(line, clustered), None):
+            yield wrong("fstab", f"/etc/fstab line {line.number}: {mistake[0]}", mistake[1])
+    if any("nofail" in line.options and line.fstype == "ocfs2" for line in fstab):
+        what = "a manual mount may fail: ocfs2-tools 1.8.7 passes nofail to the kernel, which refuses it"
+        yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
+
+
+def _type_of(volume: Volume) -> str:
+    return "ocfs2" if isinstance(volume, Superblock) else "gfs2"
+
+
+def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:
+    """Superblocks of other types than ocfs2 and gfs2 are not read, so of those only a missing device is known."""
+    error = seen.get(line.source)
+    if line.fstype not in fstab_rules.CLUSTER_TYPES and not isinstance(error, Unreadable):
         return
-    daemon = traits(driver).daemons[0]
-    options = FSTAB_OPTIONS if traits(driver).lockspaces else f"_netdev,x-systemd.after={daemon}.service"
-    do = f"write the options {options}"
-    waits = any(re.match(r"x-systemd\.(after|requires)=(ocfs2|o2cb_)", option) for option in line.options)
-    if any(re.match(r"x-systemd\.requires=\w+_controld", option) for option in line.options):
-        yield wrong("fstab", f"{where}: systemd would unmount it whenever the daemon is restarted", do)
-    elif at_boot and not (waits and "_netdev" in line.options):
-        yield wrong("fstab", f"{where}: at boot the mount would not wait for the cluster", do)
+    if isinstance(error, NotOcfs2):
+        why = f"{line.source} holds no {line.fstype} filesystem"
+    else:
+        why = error.head() if isinstance(error, SuperblockError) else f"no device here has {line.source}"
+    units = [f"ocfs2-lvm@{group}.service" for group in line.started_groups if not isinstance(error, NotOcfs2)]
+    do = f"systemctl start {shlex.join(units)}" if units else "attach the storage"
+    grade = wrong if line.automatic and not units else note
+    yield grade("fstab", f"/etc/fstab line {line.number}: {why}", f"{do}, or correct the line")
+
+
+def _source_mistakes(line: FstabLine, found: Sequence[Volume], cluster: str) -> Iterator[Mistake]:
+    if len(found) > 1:
+        yield f"{len(found)} volumes have {line.source}", "write UUID=, as blkid shows it"
+    elif found:
+        fstype, uuid = _type_of(found[0]), str(UUID(found[0].uuid))
+        if line.source.startswith(("UUID=", "/dev/disk/by-uuid/")) and not line.source.endswith(uuid):
+            yield "blkid and udev know a UUID only in lower case, with hyphens", f"write UUID={uuid}"
+        if not {fstype, "auto"} & {*line.fstype.split(",")}:
+            yield f"the type is {line.fstype}, but the volume is {fstype}", f"write {fstype} in the third field"
+    for table in line.values("locktable"):
+        if cluster and table.partition(":")[0] != cluster:
+            yield f"locktable={table} does not name cluster {cluster}", "remove the option, or correct it"
+
+
+def _overlaps(line: FstabLine, clustered: Sequence[FstabLine]) -> Iterator[Mistake]:
+    """Conflicts of any line with those that need the cluster."""
+    for other in (each for each in clustered if each is not line):
+        same_place = Path(line.mount_point) == Path(other.mount_point)
+        if same_place and (line not in clustered or other.number < line.number):
+            yield f"line {other.number} has the same mount point, and systemd uses only the first", "remove one of them"
+        elif line.automatic and not line.is_remote and line.is_below(other):
+            what = f"it depends on the cluster mount {other.mount_point}, but systemd orders it before the network"
+            yield what, "add the options _netdev,nofail"

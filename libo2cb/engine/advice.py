@@ -1,6 +1,6 @@
 """What an operator should know of a cluster before something happens: sentences for the log and for status. Pure."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from libo2cb.drivers import traits
@@ -93,6 +93,20 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], dri
             f" {votes.expected}, and all nodes together have {votes.of(nodes)} votes"
         )
     return "no node is missing: see what the cluster engine waits for (corosync-quorumtool -s)"
+
+
+def critical_nodes(votes: Votes, members: Iterable[int], configured: Iterable[int], *, two_node: bool) -> set[int]:
+    """The members whose failure would leave the others without quorum, even if a quorum device votes for them."""
+    here = set(members)
+    if two_node or len(here) < TWO:
+        return set()
+    counted = here if votes.shrinking else here.union(configured)
+    return {node for node in here if not votes.suffice(here - {node}, counted, with_device=True)}
+
+
+def device_without_vote(names: Sequence[str]) -> str:
+    """That the quorum device does not vote for these nodes."""
+    return f"the quorum device gives no vote to {', '.join(names)}"
 
 
 def about_cut(name: str, link: int, address: str) -> tuple[str, str, str]:

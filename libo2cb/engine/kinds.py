@@ -6,7 +6,8 @@ to ENGINES, and allow its name in libo2cb/config/model.py.
 
 from typing import Final
 
-from libo2cb.kernel.limits import ANYWHERE, REMEDIES, Remedies
+from libo2cb.drivers import traits
+from libo2cb.kernel.limits import ANYWHERE, CLUSTER_NAME_BYTES, REMEDIES, Remedies
 from protocol.frozen import frozen
 
 
@@ -34,8 +35,8 @@ class EngineKind:
     dlm_controld: bool = False
     start: str = "start the cluster engine on this node, or mend what the reason names"
     revive: str = (
-        "see whether corosync hangs (corosync-quorumtool -s gives no answer then); if so: systemctl kill -s KILL"
-        " corosync, then systemctl start corosync: mounts stay"
+        "if this lasts longer than corosync's token and consensus timeouts together, and corosync-quorumtool -s"
+        " hangs too: systemctl kill -s KILL corosync, then systemctl start corosync (mounts stay)"
     )
     remedies: Remedies = ANYWHERE
 
@@ -61,8 +62,21 @@ ENGINES: Final = {
 }
 UNKNOWN: Final = EngineKind()
 """For advice where the configuration could not be read."""
+_RENAME_VOLUMES: Final = (
+    f". GFS2 and shared LVM accept 32 bytes, but OCFS2 and these daemons only {CLUSTER_NAME_BYTES}. GFS2 and LVM keep"
+    " the name on disk, so with all nodes unmounted rename them too: tunegfs2 -o locktable=NEW:FSNAME DEVICE; for each"
+    " shared volume group vgchange --lock-type none --lock-opt force VG, then vgchange --lock-type dlm VG"
+)
 
 
 def engine_kind(name: str) -> EngineKind:
     """Look a membership layer up by name."""
     return ENGINES.get(name, UNKNOWN)
+
+
+def remedies_for(engine: str, driver: str) -> Remedies:
+    """The remedies in a setup. GFS2 and shared LVM can be in use only with lockspaces on real machines."""
+    kind = engine_kind(engine)
+    if kind.real_machines and traits(driver).lockspaces:
+        return kind.remedies._replace(cluster=kind.remedies.cluster + _RENAME_VOLUMES)
+    return kind.remedies

@@ -51,6 +51,8 @@ class EngineUp:
         votes: how votes are counted.
         renumbered: the number that the configuration has for this node by now, where the running engine has another
             one and takes this one up at its next start only; else 0.
+        detection: the seconds that the engine may need to remove a failed node, during which it delivers no message;
+            0 if that is not known.
     """
 
     cluster: str
@@ -60,6 +62,7 @@ class EngineUp:
     notes: tuple[str, ...] = ()
     votes: Votes = ONE_EACH
     renumbered: int = 0
+    detection: float = 0.0
 
 
 @frozen
@@ -81,6 +84,7 @@ class Configured:
     notes: tuple[str, ...] = ()
     votes: Votes = ONE_EACH
     renumbered: int = 0
+    detection: float = 0.0
 
 
 @frozen

@@ -79,6 +79,11 @@ def names(words: Sequence[str], none: str = "-") -> str:
     return " ".join(clean(word) for word in words) or none
 
 
+def listed(words: Sequence[str], conjunction: str = "and") -> str:
+    """Names in a sentence: "n1", "n1 and n2", "n1, n2 and n3"."""
+    return f" {conjunction} ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
+
+
 def width(text: str) -> int:
     """Columns that a text takes on a terminal: two for wide characters, none for combining ones."""
     return sum(

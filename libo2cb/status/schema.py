@@ -31,6 +31,7 @@ from libo2cb.status.schema_groups import (
     Member,
     PeerDaemon,
 )
+from libo2cb.status.schema_health import JournalReplay, KernelProblem, ListedNode, QuorumDevice
 from libo2cb.status.schema_parts import Part, Seconds, Text
 
 __all__ = [
@@ -49,8 +50,11 @@ __all__ = [
     "Identity",
     "JoinBar",
     "Joiner",
+    "JournalReplay",
+    "KernelProblem",
     "LastDeath",
     "LinkGone",
+    "ListedNode",
     "LockRequest",
     "Lost",
     "Member",
@@ -58,6 +62,7 @@ __all__ = [
     "Ocfs2Report",
     "PeerDaemon",
     "PosixLocks",
+    "QuorumDevice",
     "RefusedJoin",
     "ReportError",
     "TreeNode",
@@ -111,6 +116,7 @@ class EngineState(Part):
         members: numbers of the members.
         reason: why it is not up.
         do: what an operator can do while it is not up, or has no quorum; None where nothing has to be done.
+        nodelist: all configured nodes, by number.
     """
 
     up: bool
@@ -120,6 +126,7 @@ class EngineState(Part):
     members: tuple[int, ...] = ()
     reason: Text | None = None
     do: Text | None = None
+    nodelist: tuple[ListedNode, ...] = ()
 
 
 class Identity(Part):
@@ -304,6 +311,9 @@ class Ocfs2Report(_Report):
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: of each lockspace that has any.
         failed_plugins: the plugins that have failed.
+        quorum_device: None if there is none, or its state is not known.
+        kernel_problems: what blocks I/O on this node, found here or on a node that shares a lockspace with it.
+        journal_replays: those that run, and the last ones that have finished.
     """
 
     daemon: Literal["ocfs2_controld"] = "ocfs2_controld"
@@ -321,6 +331,9 @@ class Ocfs2Report(_Report):
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()
     failed_plugins: tuple[FailedPlugin, ...] = ()
+    quorum_device: QuorumDevice | None = None
+    kernel_problems: tuple[KernelProblem, ...] = ()
+    journal_replays: tuple[JournalReplay, ...] = ()
 
 
 R = TypeVar("R", bound=_Report)

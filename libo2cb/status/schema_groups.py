@@ -207,6 +207,7 @@ class PeerDaemon(Part):
         up: seconds since it started; None when it is away.
         away: seconds since it left the channel or fell silent; None when it is up.
         fenced_in: seconds until an away daemon's node is fenced; None when that is not due.
+        up_at_least: the daemon does not tell when it started, so `up` counts from when this one first saw it.
     """
 
     name: Text
@@ -216,6 +217,7 @@ class PeerDaemon(Part):
     up: Seconds | None = None
     away: Seconds | None = None
     fenced_in: Seconds | None = None
+    up_at_least: bool = False
 
 
 class LastDeath(Part):

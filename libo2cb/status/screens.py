@@ -4,6 +4,7 @@ A screen begins with what is the matter (verdict.py), worst first, then the node
 list of lines without line ends; `paint` adds colour for a terminal that wants it.
 """
 
+import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -11,12 +12,15 @@ from libo2cb.status import screens_dlm
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.human import clean, columns, counted, names, short, since, took, until
 from libo2cb.status.lockspaces import is_volume
+from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings
 from protocol.client import MOUNT_SERVICE
 from protocol.identity import UNKNOWN_BOOT
 
-_COLOURS = {
+_DEGRADED = "DEGRADED"
+_COLOURS: Mapping[str, str] = {
+    _DEGRADED: "33",
     Verdict.OK: "32",
     Verdict.CHANGING: "33",
     Verdict.SILENT: "35",
@@ -36,6 +40,8 @@ def status(facts: Facts) -> list[str]:
         lines += _unhurt(facts)
     if found and facts.ocfs2:
         lines.append(_summary(facts))
+    if reasons := degraded(facts):
+        lines.append(clean(f"{_DEGRADED}  {'; '.join(reasons)}"))
     lines += _nodes(facts)
     lines += _lockspaces(facts) if facts.dlm else _filesystems(facts)
     lines += _foot(facts)
@@ -48,7 +54,7 @@ def headline(facts: Facts) -> str:
     """Line one of the status without its time, for whoever shows it without asking again: `systemctl status`."""
     worst = next(iter(findings(facts)), None)
     if worst is None:
-        return _healthy(facts)
+        return _healthy(facts) + (f"; degraded: {clean('; '.join(reasons))}" if (reasons := degraded(facts)) else "")
     why = next((text for key, text in worst.lines if key == "why" and text not in worst.head), "")
     return clean(f"{worst.verdict}  {worst.head}" + (f": {why}" if why else ""))
 
@@ -96,8 +102,8 @@ def paint(lines: Sequence[str]) -> list[str]:
     painted = []
     for line in lines:
         word = line.split(" ", 1)[0]
-        if word in list(Verdict):
-            painted.append(f"\x1b[{_COLOURS[Verdict(word)]}m{word}\x1b[0m{line[len(word) :]}")
+        if word in _COLOURS:
+            painted.append(f"\x1b[{_COLOURS[word]}m{word}\x1b[0m{line[len(word) :]}")
         elif line.startswith(_BOLD):
             painted.append(f"\x1b[1m{line}\x1b[0m")
         else:
@@ -254,10 +260,19 @@ def _unhurt(facts: Facts) -> list[str]:
 
 
 def _nodes(facts: Facts) -> list[str]:
-    if not facts.nodes:
+    """A row for each node in the kernel, and for each other configured node."""
+    rows = [(node.number, _node(facts, node)) for node in facts.nodes]
+    in_kernel, local = {node.number for node in facts.nodes}, facts.ocfs2.local if facts.ocfs2 else None
+    for node in configured_nodes(facts):
+        if node.number not in in_kernel:
+            name, state = f"{node.name}*" if node.number == local else node.name, node_state(facts, node.number)
+            entry, daemon = "-" if facts.o2cb else "?", _daemon(facts, node.number)
+            rows.append((node.number, [name, str(node.number), node.address, state, entry, daemon, "-", "-"]))
+    if not rows:
         return []
-    rows = [["NODE", "ID", "ADDRESS", "TREE", "DAEMON", "LINKS", "QUEUE"], *(_node(facts, n) for n in facts.nodes)]
-    return columns([[*row[:4], row[-1]] for row in rows] if facts.classic else rows)
+    table = [["NODE", "ID", "ADDRESS", "STATE", "ENTRY", "DAEMON", "REFS", "QUEUE"]]
+    table += [row for _, row in sorted(rows, key=lambda each: each[0] or math.inf)]
+    return columns([[*row[:5], row[-1]] for row in table] if facts.classic else table)
 
 
 def _node(facts: Facts, node: TreeNode) -> list[str]:
@@ -265,6 +280,7 @@ def _node(facts: Facts, node: TreeNode) -> list[str]:
         f"{node.name}*" if node.local else node.name,
         str(node.number or "-"),
         f"{node.address}:{node.port}",
+        node_state(facts, node.number) if node.number else "-",
         node.tree,
         _daemon(facts, node.number),
         str(len(node.links)),
@@ -277,7 +293,7 @@ def _daemon(facts: Facts, number: int) -> str:
     if peer is None:
         return "-" if facts.ocfs2 else "?"
     if peer.up is not None:
-        return f"{peer.version or '?'} up {short(peer.up)}"
+        return f"{peer.version or '?'} up {short(peer.up)}{'+' if peer.up_at_least else ''}"
     if peer.away is not None:
         return f"away {short(peer.away)}"
     # Without the cluster engine nothing is heard of a daemon that was here a moment ago.

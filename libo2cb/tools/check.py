@@ -7,14 +7,15 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from libo2cb.check import cluster, fencing, volumes
+from libo2cb.check import cluster, fencing, fstab, volumes
 from libo2cb.check.kernel import of_kernel
-from libo2cb.check.line import CheckLine, fine, skipped, wrong
+from libo2cb.check.line import CheckLine, Grade, fine, skipped, wrong
 from libo2cb.check.peers import of_peers
 from libo2cb.check.stacks import in_the_way
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError, find_config
 from libo2cb.drivers import traits
+from libo2cb.engine.corosync.quorum_device import nodes_with_vote
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
@@ -57,7 +58,7 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
 
 
 def _of_cluster(config: Config) -> Iterator[CheckLine]:
-    asked = asyncio.run(cluster.ask_engine(config))
+    asked, device_votes = asyncio.run(cluster.ask_engine(config)), False
     if isinstance(asked, CheckLine):
         engine, known = None, None
         yield asked
@@ -67,6 +68,9 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
         yield from cluster.of_nodelist(config, engine)
         yield cluster.of_quorum(config, engine, members)
         if engine_kind(config.engine.kind).real_machines:
+            if engine.votes.device:
+                yield (device := cluster.of_quorum_device(engine, members, nodes_with_vote()))
+                device_votes = device.grade is Grade.FINE
             yield from asyncio.run(of_peers(config, engine, members.members))
     yield from cluster.of_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
     if traits(config.kernel.driver).disk_heartbeat:
@@ -74,7 +78,7 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
     else:
         yield from fencing.of_kind(config.fencing)
         yield from fence_devices.device_lines(config, known) if config.fencing.kind == "agents" else ()
-        yield from fencing.of_cut(config.fencing, engine) if engine else ()
+        yield from fencing.of_cut(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from _of_volumes(config, engine)
 
 
@@ -93,14 +97,26 @@ def _of_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
     except (O2cbError, OSError, common.Failure) as error:
         yield skipped("volumes", str(error))
         return
-    paths, fstab = list(mounted), []
+    paths, entries, groups = list(mounted), [], []
     if not in_sandbox(config):
         with suppress(FileNotFoundError):
-            fstab = volumes.parse_fstab(os.fsdecode(Path("/etc/fstab").read_bytes()))
-        paths += [*(line.source for line in fstab if line.source.startswith("/")), *volumes.block_devices()]
+            entries = fstab.parse(os.fsdecode(Path("/etc/fstab").read_bytes()))
+        # Other paths are left alone: the source of a bind mount may be on a frozen volume.
+        sources = (x.source for x in entries if x.source.startswith("/dev/") or x.fstype in fstab.CLUSTER_TYPES)
+        paths += [*(source for source in sources if source.startswith("/")), *volumes.block_devices()]
+        groups = volumes.shared_volume_groups()
     elif not mounted:
         yield skipped("volumes", "a sandbox has no disks to look at, and nothing is mounted")
         return
     name, count = (engine.cluster, len(engine.nodes)) if engine else (config.cluster.name or "", 0)
     seen = asyncio.run(volumes.read_all(paths))
-    yield from volumes.of_volumes(seen, fstab, mounted, driver=config.kernel.driver, cluster=name, nodes=count)
+    yield from volumes.of_volumes(
+        seen,
+        entries,
+        mounted,
+        driver=config.kernel.driver,
+        cluster=name,
+        nodes=count,
+        devices=volumes.identities(path for path, it in seen.items() if isinstance(it, volumes.Volume)),
+        shared_groups=groups,
+    )

@@ -9,7 +9,7 @@ from libo2cb.engine.advice import for_quorum
 from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.process import DaemonRun
-from libo2cb.status.schema import CutLink, EngineState, Identity, LockRequest, O2cbReport, TreeNode, Wait
+from libo2cb.status.schema import CutLink, EngineState, Identity, ListedNode, LockRequest, O2cbReport, TreeNode, Wait
 from libo2cb.wording import shown
 from o2cb_controld.state import State
 from o2cb_controld.status.reasons import lock_of, what, why
@@ -75,6 +75,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
             members=members,
             reason=engine.reason or None,
             do=_for_engine(state) or None,
+            nodelist=tuple(ListedNode(name=n.name, number=n.number, address=n.address) for n in engine.configured),
         ),
         waits=_waits(state, now, facts, difference),
         signals_refused=dict(state.totals.refused_signals),

@@ -18,6 +18,10 @@ def _dlm_on_corosync(config: Config) -> bool:
     return traits(config.kernel.driver).lockspaces and engine_kind(config.engine.kind).dlm_controld
 
 
+def _on_corosync(config: Config) -> bool:
+    return engine_kind(config.engine.kind).real_machines
+
+
 def _serves_dlm_tool(config: Config) -> bool:
     wanted = config.sockets.dlm_tool
     return _real_dlm(config) if wanted is None else wanted and traits(config.kernel.driver).lockspaces
@@ -39,5 +43,11 @@ PLUGINS: Final = (
         blocks_joins=True,
     ),
     PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _has_fence_agents, "fence devices are not tested"),
+    PluginSpec(
+        "quorum_device",
+        "plugins.quorum_device:QuorumDeviceWatch",
+        _on_corosync,
+        "status does not show whether the quorum device votes",
+    ),
     PluginSpec("peer_check", "plugins.peer_check:PeerCheck", has_witness, "the cluster check gets no answer from here"),
 )

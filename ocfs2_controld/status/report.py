@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
+from libo2cb.engine.advice import critical_nodes
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import (
     Admission,
@@ -17,6 +18,7 @@ from libo2cb.status.schema import (
     JoinBar,
     Joiner,
     LastDeath,
+    ListedNode,
     Lost,
     Member,
     Ocfs2Report,
@@ -160,6 +162,7 @@ def life_text(life: Life) -> str:
 def _engine(state: State) -> EngineState:
     engine = state.engine
     numbers = {n.number for n in engine.nodes}
+    critical = critical_nodes(engine.votes, engine.members if engine.quorate else (), numbers, two_node=engine.two_node)
     return EngineState(
         up=engine.up,
         ring=str(engine.ring) if engine.ring else None,
@@ -168,6 +171,10 @@ def _engine(state: State) -> EngineState:
         members=tuple(sorted(engine.members)),
         reason=None if engine.up else engine.why or None,
         do=remedies.for_engine(state) or None,
+        nodelist=tuple(
+            ListedNode(name=n.name, number=n.number, address=n.address, critical=n.number in critical)
+            for n in engine.nodes
+        ),
     )
 
 

@@ -42,6 +42,7 @@ SHELLS = {
     "ocfs2_controld.plugins.grow.plugin",
     "ocfs2_controld.plugins.dlm_guard.plugin",
     "ocfs2_controld.plugins.peer_check",
+    "ocfs2_controld.plugins.quorum_device",
 }
 """The modules of the daemons that may touch the world. Everything else in them is a mind."""
 

@@ -15,6 +15,7 @@
     assembler.py   one Members event from corosync's two callbacks (pure)
     session.py     connects, and again whenever corosync went away
     cuts.py        members that are reached, but not over the link that the DLM uses
+    quorum_device.py  for which members the quorum device votes
     membership.py  MembershipPort           channel.py   ChannelPort
 
 What each call and callback really does: docs/corosync.md.

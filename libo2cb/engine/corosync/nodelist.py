@@ -18,7 +18,11 @@ from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import ONE_EACH, Votes
 from protocol.frozen import frozen
 
-PREFIXES: Final = ("nodelist.", "totem.cluster_name", votes.PREFIX, "runtime.votequorum.two_node")
+_TIMEOUTS: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
+"""In milliseconds, as corosync uses them: the token grows with the number of nodes."""
+_DEVICE_SYNC_TIMEOUT: Final = 30_000
+"""The default of quorum.device.sync_timeout: how long a new ring may wait for the quorum device's vote."""
+PREFIXES: Final = ("nodelist.", "totem.cluster_name", votes.PREFIX, "runtime.votequorum.two_node", *_TIMEOUTS)
 """What is read of cmap."""
 TRACKED: Final = ("config.", "nodelist.", "runtime.votequorum.two_node")
 """What changes when the configuration was read anew."""
@@ -41,6 +45,7 @@ class Configuration:
         votes: how they are counted.
         renumbered: see EngineUp.
         redundant: there is more than one link.
+        detection: see EngineUp.
     """
 
     cluster: str
@@ -51,11 +56,12 @@ class Configuration:
     votes: Votes = ONE_EACH
     renumbered: int = 0
     redundant: bool = False
+    detection: float = 0.0
 
     @property
-    def told(self) -> tuple[tuple[ConfiguredNode, ...], bool, tuple[str, ...], Votes, int]:
+    def told(self) -> tuple[tuple[ConfiguredNode, ...], bool, tuple[str, ...], Votes, int, float]:
         """What EngineUp and Configured carry of it, in their order."""
-        return self.nodes, self.two_node, self.notes, self.votes, self.renumbered
+        return self.nodes, self.two_node, self.notes, self.votes, self.renumbered, self.detection
 
 
 def host_names(keys: Mapping[str, Value], used: Mapping[int, Sequence[str]] | None = None) -> frozenset[str]:
@@ -132,7 +138,15 @@ def read(
         votes=votes.votes(keys),
         renumbered=renumbered,
         redundant=any(len(entry.addresses) > 1 for entry in entries.values()),
+        detection=_detection(keys),
     )
+
+
+def _detection(keys: Mapping[str, Value]) -> float:
+    waits = [keys.get(key, 0) for key in _TIMEOUTS]
+    if f"{votes.PREFIX}device.model" in keys:
+        waits.append(keys.get(f"{votes.PREFIX}device.sync_timeout", _DEVICE_SYNC_TIMEOUT))
+    return sum(int(each) for each in waits if str(each).isdecimal()) / 1000
 
 
 def seated(keys: Mapping[str, Value], local: int) -> bool:

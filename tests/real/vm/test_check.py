@@ -24,7 +24,8 @@ def firewall(hook, verdict):
 
 
 def fstab(*sources, options=FSTAB_OPTIONS):
-    return f"printf '%s /mnt/0 ocfs2 {options} 0 0\\n' {' '.join(sources)} >/etc/fstab"
+    entries = " ".join(f"{source} /mnt/{number}" for number, source in enumerate(sources))
+    return f"printf '%s %s ocfs2 {options} 0 0\\n' {entries} >/etc/fstab"
 
 
 def relabel(stack, cluster):
@@ -57,7 +58,7 @@ FAULTS = (  # what makes it on n1, how it is named, and what mends it; None for 
     (fstab("LABEL=gone"), "fstab: .* no device here has LABEL=gone", "true"),
     (fstab("LABEL=vol0", options="defaults"), "fstab: .* would not wait", fstab("LABEL=vol0", "/dev/vdb")),
     (relabel("cman", "other"), "volumes: .* belongs to cluster other", "true"),
-    (relabel("pcmk", NAME), "volumes: .* one label at a time", relabel("cman", NAME)),
+    (relabel("pcmk", NAME), "volumes: .* one stack at a time", relabel("cman", NAME)),
 )
 
 
@@ -122,7 +123,7 @@ def test_a_volume_comes_over_from_the_classic_stack_with_its_files():
             return cluster.run(1, command).worked()
 
         run(f"rm -f /etc/fstab; printf %s {shlex.quote(CONF.replace('10.99.', '10.9.'))} >/etc/ocfs2/cluster.conf")
-        assert list(wrong(cluster)) == ["volumes: vol0 on /dev/vda is labelled for the stack o2cb"]
+        assert list(wrong(cluster)) == ["volumes: vol0 on /dev/vda has the cluster stack o2cb"]
         cluster.hand_over("nobody")
         run("modprobe -a ocfs2_stack_o2cb ocfs2_dlmfs && echo o2cb >/sys/fs/ocfs2/cluster_stack")
         run(f"hostname n1 && o2cb register-cluster {NAME}")

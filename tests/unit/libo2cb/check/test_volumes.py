@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.check.volumes import of_volumes, parse_fstab
-from libo2cb.kernel.superblock import Superblock
+from libo2cb.check import fstab
+from libo2cb.check.volumes import identities, of_volumes, parse_fstab
+from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
+from libo2cb.kernel.superblock import NotOcfs2, Superblock
 
 VM = Superblock("AB" * 16, "my vm", 4096, 4096, 4, "cman", "prod", False)
 OTHER = replace(VM, uuid="CD" * 16, label="other")
@@ -13,7 +15,7 @@ LINE = "/m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster.service"
 
 
 @pytest.mark.parametrize(
-    ("second", "fstab", "found"),
+    ("second", "text", "found"),
     [
         (VM, f'#/dev/x /m ocfs2\n\n\tLABEL="my\\040vm"\t{LINE}\r\n/dev/y / ext4', []),
         (OTHER, f"UUID=abababab-abab-abab-abab-abababababab {LINE}", []),
@@ -25,11 +27,103 @@ LINE = "/m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster.service"
         (replace(OTHER, label=VM.label), f"LABEL=my\\040vm {LINE}", ["wrong fstab"]),
         (replace(OTHER, cluster="guest"), "", ["note volumes"]),
         (replace(OTHER, cluster="guest"), f"/dev/b {LINE}", ["wrong volumes"]),
-        (replace(OTHER, stack="pcmk"), f"/dev/a {LINE}\n/dev/b {LINE}", ["wrong volumes"]),
+        (replace(OTHER, stack="pcmk"), f"/dev/a {LINE}\n/dev/b /n{LINE}", ["wrong volumes"]),
         (replace(OTHER, slots=2), "", ["note volumes"]),
         (replace(OTHER, stack="", cluster=""), "/dev/b /m ocfs2 defaults", ["note volumes"]),
     ],
 )
-def test_beside_a_good_volume(second, fstab, found):
-    lines = of_volumes({"/dev/a": VM, "/dev/b": second}, parse_fstab(fstab), (), driver="dlm", cluster="prod", nodes=3)
+def test_beside_a_good_volume(second, text, found):
+    lines = of_volumes({"/dev/a": VM, "/dev/b": second}, parse_fstab(text), (), driver="dlm", cluster="prod", nodes=3)
     assert [f"{line.grade} {line.topic}" for line in lines if line.grade != "fine"] == found
+
+
+WEB = Gfs2Superblock("EF" * 16, "prod:web")
+GOOD = "_netdev,x-systemd.requires=ocfs2-cluster.service"
+ON_LVM = "_netdev,x-systemd.requires=ocfs2-lvm@my-vg.service"
+VM_UUID = "abababab-abab-abab-abab-abababababab"
+
+
+def complaints(text, seen=(), driver="dlm", **more):
+    seen = {"/dev/a": VM, "/dev/g": WEB, "/dev/my-vg/lv": NotOcfs2("lv"), "/dev/x": NotOcfs2("x"), **dict(seen)}
+    lines = of_volumes(seen, fstab.parse(text), (), driver=driver, cluster="prod", nodes=3, **more)
+    return [f"{line.grade} {line.what}; {line.do}" for line in lines if line.grade != "fine"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"/dev/g /w gfs2 {GOOD},noatime,quota=on,errors=panic,locktable=prod:web 0 0",
+        f"LABEL=prod:web /w auto {GOOD} 0 0 # a comment",
+        f"UUID={VM_UUID} /m ocfs2 {GOOD},data=writeback,heartbeat=none,cluster_stack=cman",
+        f"/dev/my-vg/lv /l xfs {ON_LVM},inode64 0 2",
+        f"/dev/a /m ocfs2 {GOOD}\n/m/sub /n none bind,_netdev\n/mm /o none bind\nhost:/x /m/nfs nfs defaults",
+        "/dev/x / ext4 errors=remount-ro 0 1\nUUID=1234 none swap sw\ntmpfs /tmp tmpfs defaults",
+    ],
+)
+def test_good_lines_of_any_type_pass(text):
+    assert complaints(text, shared_groups=["my-vg"]) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("/dev/g /w gfs2 _netdev,x-systemd.requires=dlm.service", "would not wait for the cluster"),
+        ("/dev/g /w gfs2 _netdev,x-systemd.requires=ocfs2_controld.service", "whenever the daemon is restarted"),
+        ("/dev/a /m auto defaults", "would not wait"),
+        ("/dev/a /m ocfs2 _netdev,x-systemd.after=ocfs2-cluster.service", "would not wait"),
+        ("/dev/a /m ocfs2 _netdev,x-systemd.after=ocfs2_controld.service", "would not wait"),
+        ("/dev/a /m ocfs2 _netdev,x-systemd.requires=ocfs2.service", "would not wait"),
+        ("/dev/a /m ocfs2 noauto,x-systemd.automount", "would not wait"),
+        ("/dev/a /m ocfs2 x-systemd.requires=ocfs2-cluster.service", "without _netdev"),
+        ("/dev/a /m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster", "requires ocfs2-cluster, which is not a unit"),
+        (f"/dev/my-vg/lv /l xfs {GOOD}", "would not wait for volume group my-vg"),
+        ("/dev/mapper/my--vg-lv /l ext4 defaults", "ocfs2-lvm@my-vg.service"),
+        (f"/dev/other/lv /l xfs {ON_LVM}", "ocfs2-lvm@other.service"),
+        (f"UUID={VM.uuid} /m ocfs2 {GOOD}", f"write UUID={VM_UUID}"),
+        (f"UUID={VM_UUID.upper()} /m ocfs2 {GOOD}", f"write UUID={VM_UUID}"),
+        (f"/dev/disk/by-uuid/{WEB.uuid} /w gfs2 {GOOD}", "only in lower case"),
+        (f"/dev/a /m ocfs2 {GOOD},datavolume", "remove datavolume"),
+        (f"/dev/a /m ocfs2 {GOOD},heartbeat=local", "remove heartbeat=local"),
+        (f"/dev/a /m ocfs2 {GOOD},cluster_stack=o2cb", "remove cluster_stack=o2cb"),
+        (f"/dev/g /w gfs2 {GOOD},user_xattr", "remove user_xattr"),
+        (f"/dev/g /w gfs2 {GOOD},lockproto=lock_nolock", "turns off cluster locking"),
+        (f"/dev/g /w gfs2 {GOOD},locktable=old:web", "does not name cluster prod"),
+        (f"/dev/g /w ocfs2 {GOOD}", "write gfs2"),
+        (f"/dev/a /m ocsf2 {GOOD}", "write ocfs2"),
+        (f"/dev/x /w gfs2 {GOOD}", "holds no gfs2"),
+        (f"/dev/a m ocfs2 {GOOD}", "not an absolute path"),
+        (f"/dev/a /m ocfs2 {GOOD}, noatime 0 0", "remove all spaces"),
+        (f"/dev/g /w gfs2 {GOOD} 0 2", "fsck would run at boot"),
+        (f"/dev/a /m ocfs2 {GOOD}\n/dev/g /m/ gfs2 {GOOD}", "line 1 has the same mount point"),
+        (f"/dev/a /m ocfs2 {GOOD}\n/m/sub /n none bind", "depends on the cluster mount /m"),
+    ],
+)
+def test_a_line_that_cannot_mount_or_does_not_wait_is_named(text, expected):
+    [complaint] = complaints(text, shared_groups=["my-vg"])
+    assert complaint.startswith("wrong /etc/fstab line")
+    assert expected in complaint
+
+
+def test_the_classic_driver_keeps_its_heartbeat_option():
+    line = "/dev/a /m ocfs2 _netdev,heartbeat=local,x-systemd.after=o2cb_controld.service"
+    assert complaints(line, {"/dev/a": replace(VM, stack="o2cb")}, "classic") == []
+
+
+def test_gfs2_of_another_cluster_gets_the_command_that_renames_it():
+    [complaint] = complaints(f"/dev/g /w gfs2 {GOOD}", {"/dev/g": replace(WEB, label="old:web")})
+    assert "tunegfs2 -o locktable=prod:web /dev/g" in complaint
+
+
+@pytest.mark.parametrize(
+    ("source", "grade"), [(f"UUID={VM_UUID}", "wrong"), ("LABEL=my\\040vm", "wrong"), ("/dev/a", "note")]
+)
+def test_two_disks_with_one_uuid_are_both_named_but_two_names_of_one_disk_are_not(tmp_path, source, grade):
+    one, alias, copy = (tmp_path / name for name in ("one", "alias", "copy"))
+    one.touch()
+    copy.touch()
+    alias.symlink_to(one)
+    same = identities(map(str, (one, alias, copy)))
+    line = f"{source} /m ocfs2 {GOOD}"
+    assert complaints(line, {"/dev/b": VM}, devices={"/dev/a": same[str(one)], "/dev/b": same[str(alias)]}) == []
+    [complaint] = complaints(line, {"/dev/b": VM}, devices={"/dev/a": same[str(one)], "/dev/b": same[str(copy)]})
+    assert complaint.startswith(f"{grade} /dev/a and /dev/b have the same UUID")

@@ -1,0 +1,186 @@
+"""Parses /etc/fstab, and judges what a line says by itself: its options, and what it makes systemd wait for. Pure."""
+
+import re
+from collections.abc import Collection, Iterator
+from pathlib import PurePosixPath
+from typing import Final
+
+from libo2cb.drivers import traits
+from libo2cb.tools import mount_options
+from protocol.frozen import frozen
+
+CLUSTER_TYPES: Final = ("ocfs2", "gfs2")
+CLUSTER_UNIT: Final = "ocfs2-cluster.service"
+FSTAB_OPTIONS: Final = f"_netdev,nofail,x-systemd.requires={CLUSTER_UNIT}"
+
+_NETWORK_TYPES: Final = (*CLUSTER_TYPES, "nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "fuse.sshfs")
+_LVM_UNIT: Final = re.compile(r"ocfs2-lvm@(.+)\.service")
+_DAEMON_UNITS: Final = frozenset({"o2cb_controld.service", "ocfs2_controld.service"})
+_OTHER_STACKS_UNITS: Final = frozenset({"dlm.service", "o2cb.service", "ocfs2.service"})
+_CLUSTER_UNIT_PREFIX: Final = re.compile(r"ocfs2|o2cb|dlm\b")
+_GFS2_OPTION: Final = re.compile(
+    r"lockproto=lock_dlm|(?:locktable|hostdata)=.+|spectator|norecovery|ignore_local_fs|localflocks|localcaching|upgrade"
+    r"|meta|(?:no)?(?:debug|acl|suiddir|discard|barrier|rgrplvb|loccookie|quota)|quota=(?:off|account|on|quiet)"
+    r"|data=(?:ordered|writeback)|errors=(?:withdraw|panic|deactivate)|(?:fs|def|root)?context=.*"
+    r"|(?:commit|statfs_quantum|statfs_percent|quota_quantum)=\d+"
+)
+
+Mistake = tuple[str, str]
+"""What is wrong, and what to do."""
+
+
+@frozen
+class FstabLine:
+    """One entry of fstab.
+
+    Attributes:
+        number: its line number.
+        source: LABEL=..., UUID=..., or a path.
+        options: the fourth field, split at its commas.
+        fstype: the third field.
+        mount_point: the second field.
+        numbers: the remaining fields, which should be the dump frequency and the fsck pass.
+    """
+
+    number: int
+    source: str
+    options: tuple[str, ...]
+    fstype: str = "ocfs2"
+    mount_point: str = "/mnt"
+    numbers: tuple[str, ...] = ()
+
+    def values(self, *names: str) -> list[str]:
+        """The values of all options NAME=VALUE with one of these names."""
+        return [value for name, _, value in (option.partition("=") for option in self.options) if name in names]
+
+    @property
+    def required_units(self) -> list[str]:
+        """The units that systemd starts, and waits for, before it mounts."""
+        return self.values("x-systemd.requires")
+
+    @property
+    def named_units(self) -> list[str]:
+        """The units that the line depends on in any way."""
+        return self.values("x-systemd.requires", "x-systemd.after", "x-systemd.wants")
+
+    @property
+    def started_groups(self) -> list[str]:
+        """The shared volume groups that are activated for it."""
+        return [found[1] for unit in self.required_units if (found := _LVM_UNIT.fullmatch(unit))]
+
+    @property
+    def volume_group(self) -> str:
+        """The volume group that the source names; empty if it is not the path of a logical volume."""
+        if found := re.fullmatch(r"/dev/mapper/((?:[^-/]|--)+)-(?:[^-/]|--)+", self.source):
+            return found[1].replace("--", "-")
+        found = re.fullmatch(r"/dev/(?!mapper/|disk/|md/|block/)([^/]+)/[^/]+", self.source)
+        return found[1] if found else ""
+
+    @property
+    def automatic(self) -> bool:
+        """Whether systemd mounts it without being told: at boot, or at the first access."""
+        return "noauto" not in self.options or "x-systemd.automount" in self.options
+
+    @property
+    def names_the_cluster(self) -> bool:
+        """Whether its type or its options show that it needs the cluster."""
+        by_type = any(fstype in CLUSTER_TYPES for fstype in self.fstype.lower().split(","))
+        return by_type or any(map(_CLUSTER_UNIT_PREFIX.match, self.named_units))
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether systemd mounts it after the network is up."""
+        return "_netdev" in self.options or self.fstype in _NETWORK_TYPES
+
+    def is_below(self, other: "FstabLine") -> bool:
+        """Whether it is mounted inside the other's filesystem, or is a bind mount of a part of it."""
+        inside = PurePosixPath(other.mount_point) in PurePosixPath(self.mount_point).parents
+        bound = {"bind", "rbind"} & {*self.options} and PurePosixPath(self.source).is_relative_to(other.mount_point)
+        return inside or bool(bound)
+
+
+def parse(text: str) -> list[FstabLine]:
+    """All entries."""
+    found = []
+    for number, line in enumerate(text.split("\n"), 1):
+        source, point, fstype, options, *rest = [*line.split(), "", "", "", ""]
+        if fstype and not source.startswith("#"):
+            source = re.sub(r"""=(["'])(.*)\1$""", r"=\2", _unescaped(source))
+            source = re.sub(r"^(PARTUUID|PARTLABEL|ID)=", lambda m: f"/dev/disk/by-{m[1].lower()}/", source)
+            numbers = tuple(" ".join(rest).partition("#")[0].split())
+            found.append(FstabLine(number, source, tuple(options.split(",")), fstype, _unescaped(point), numbers))
+    return found
+
+
+def _unescaped(field: str) -> str:
+    return re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), field)
+
+
+def syntax_mistakes(line: FstabLine) -> Iterator[Mistake]:
+    """What makes mount(8) and systemd skip the line, or check the volume while other nodes have it mounted."""
+    if not line.mount_point.startswith("/"):
+        yield f"the mount point {line.mount_point} is not an absolute path", "correct the second field"
+    if not all(map(str.isdecimal, line.numbers[:2])):
+        yield "the fields after the options are not numbers", "remove all spaces from the options, and end with 0 0"
+    elif line.fstype in CLUSTER_TYPES and any(map(int, line.numbers[1:2])):
+        yield "fsck would run at boot, when other nodes may have the volume mounted", "set the last field to 0"
+
+
+def option_mistakes(line: FstabLine, fstype: str, *, driver: str, stack: str) -> Iterator[Mistake]:
+    """Options that the filesystem refuses, or that bypass the cluster.
+
+    Args:
+        line: the entry.
+        fstype: the type of its filesystem.
+        driver: kernel.driver.
+        stack: the cluster stack of an OCFS2 volume; empty if it is not known.
+    """
+    options = mount_options.parse([",".join(line.options)]).data
+    if fstype == "ocfs2":
+        refused = [option for option in options if mount_options.strange(mount_options.MountOptions(data=(option,)))]
+        if not traits(driver).disk_heartbeat:
+            refused += [f"heartbeat={mode}" for mode in line.values("heartbeat") if mode != "none"]
+        refused += [f"cluster_stack={x}" for x in line.values("cluster_stack") if stack not in {"", x}]
+    elif fstype == "gfs2":
+        refused = [option for option in options if not _GFS2_OPTION.fullmatch(option)]
+        refused += [option for option in line.options if option.startswith(("heartbeat=", "cluster_stack="))]
+    else:
+        return
+    for option in refused:
+        if option in {"lockproto=lock_nolock", "nocluster"}:
+            yield f"{option} turns off cluster locking: a second node's mount destroys the volume", f"remove {option}"
+        else:
+            yield f"{fstype} does not mount with the option {option} in this cluster", f"remove {option}"
+
+
+def ordering_mistakes(line: FstabLine, *, driver: str, shared_groups: Collection[str] = ()) -> Iterator[Mistake]:
+    """Why systemd would mount it too early or never, or unmount it needlessly. At most one reason.
+
+    Args:
+        line: an entry that needs the cluster.
+        driver: kernel.driver.
+        shared_groups: the volume groups that are known to be shared.
+    """
+    group = line.volume_group if line.started_groups or line.volume_group in shared_groups else ""
+    daemon = f"{traits(driver).daemons[0]}.service"
+    known = _OTHER_STACKS_UNITS | {CLUSTER_UNIT}
+    if not traits(driver).lockspaces:
+        options = f"_netdev,x-systemd.after={daemon}"
+        waits = bool({daemon, "ocfs2_controld.service"} & {*line.values("x-systemd.after")})
+    elif group:
+        options = f"_netdev,nofail,x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@{group}.service"
+        waits = group in line.started_groups
+    else:
+        options = FSTAB_OPTIONS
+        # x-systemd.after= only orders: it waits for nothing unless something else happens to start the unit.
+        waits = CLUSTER_UNIT in line.required_units or bool(line.started_groups)
+    ours = [unit for unit in line.required_units if _CLUSTER_UNIT_PREFIX.match(unit) and not _LVM_UNIT.fullmatch(unit)]
+    do = f"use the options {options}"
+    if _DAEMON_UNITS.intersection(ours):
+        yield "systemd would unmount it whenever the daemon is restarted", do
+    elif unknown := [unit for unit in ours if unit not in known]:
+        yield f"it requires {unknown[0]}, which is not a unit of this setup", do
+    elif line.automatic and not waits:
+        yield f"at boot the mount would not wait for {f'volume group {group}' if group else 'the cluster'}", do
+    elif line.automatic and "_netdev" not in line.options:
+        yield "without _netdev the mount would not wait for the network", do

@@ -1,0 +1,29 @@
+"""Finds out for which nodes the quorum device votes.
+
+That is not in cmap. corosync-quorumtool shows it, and as a child process it can be given up on when corosync hangs.
+"""
+
+import re
+import subprocess
+from typing import Final
+
+COMMAND: Final = ("corosync-quorumtool", "-s", "-i")
+TIMEOUT: Final = 10.0
+_MEMBER: Final = re.compile(r"^ *(\d+) +\d+ +(NR|N?A,N?V,N?MW) ", re.MULTILINE)
+"""Nodeid, votes and the device's flags: not registered; or (not) alive, (not) voting, (not) master_wins."""
+
+
+def parse(output: str) -> frozenset[int] | None:
+    """The members that have the device's vote; None if the output has no table of members."""
+    if "Membership information" not in output:
+        return None
+    return frozenset(int(node) for node, flags in _MEMBER.findall(output) if flags.startswith("A,V,"))
+
+
+def nodes_with_vote() -> frozenset[int] | None:
+    """Ask the local corosync. Blocks for up to TIMEOUT; None if there is no answer."""
+    try:
+        done = subprocess.run(COMMAND, stdin=subprocess.DEVNULL, capture_output=True, timeout=TIMEOUT, check=False)  # noqa: S603 (a constant)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    return parse(done.stdout.decode("utf-8", "replace"))

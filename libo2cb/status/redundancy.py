@@ -1,0 +1,85 @@
+"""The state of every configured node, and whether the cluster is degraded. Pure.
+
+A degraded cluster works, so its verdict may be OK and its exit code 0. But something is missing, or one more failure
+would stop it.
+"""
+
+from collections.abc import Iterator
+from enum import StrEnum
+from typing import Final
+
+from libo2cb.engine.advice import device_without_vote
+from libo2cb.status.facts import Facts
+from libo2cb.status.human import listed
+from libo2cb.status.schema import EngineState, ListedNode
+from libo2cb.status.verdict import exit_code, findings
+
+EXIT_DEGRADED: Final = 1
+
+
+class NodeState(StrEnum):
+    """A node's state, in Pacemaker's words where it has them."""
+
+    ONLINE = "online"
+    OFFLINE = "offline"
+    UNCLEAN = "unclean"
+    """Not a member, and not fenced yet: it may still write."""
+    NO_DAEMON = "no daemon"
+    """A member of corosync whose ocfs2_controld does not respond."""
+    UNKNOWN = "unknown"
+
+
+def _engine(facts: Facts) -> EngineState | None:
+    """The membership as a daemon knows it; preferably one that is connected to corosync."""
+    engines = [report.engine for report in (facts.ocfs2, facts.o2cb) if report]
+    return max(engines, key=lambda engine: engine.up, default=None)
+
+
+def configured_nodes(facts: Facts) -> tuple[ListedNode, ...]:
+    """The nodelist. Daemons of release 0.1 do not report it, so it is then made of the nodes that they name."""
+    engine = _engine(facts)
+    if engine and engine.nodelist:
+        return engine.nodelist
+    addresses = {node.number: node.address for node in facts.nodes}
+    known = facts.ocfs2.nodes if facts.ocfs2 else [node for node in facts.nodes if node.number]
+    return tuple(ListedNode(name=n.name, number=n.number, address=addresses.get(n.number, "-")) for n in known)
+
+
+def node_state(facts: Facts, number: int) -> NodeState:
+    """The state of one node."""
+    engine, peer = _engine(facts), facts.peer(number)
+    if engine is None or not engine.up or engine.ring is None:
+        return NodeState.UNKNOWN
+    if number in engine.members:
+        return NodeState.NO_DAEMON if peer and peer.up is None else NodeState.ONLINE
+    lost = [*(facts.ocfs2.unfenced if facts.ocfs2 else ()), *(x for group in facts.groups for x in group.lost)]
+    return NodeState.UNCLEAN if any(x.number == number and not x.fenced for x in lost) else NodeState.OFFLINE
+
+
+def node_states(facts: Facts) -> dict[str, NodeState]:
+    """The state of every configured node, by name."""
+    return {node.name: node_state(facts, node.number) for node in configured_nodes(facts)}
+
+
+def degraded(facts: Facts) -> tuple[str, ...]:
+    """Why the cluster is degraded; empty if it is not."""
+    return tuple(_reasons(facts))
+
+
+def strict_exit_code(facts: Facts) -> int:
+    """The exit code of status, but EXIT_DEGRADED instead of 0 if the cluster is degraded."""
+    return exit_code(findings(facts)) or (EXIT_DEGRADED if degraded(facts) else 0)
+
+
+def _reasons(facts: Facts) -> Iterator[str]:
+    nodes, states = configured_nodes(facts), node_states(facts)
+    if missing := [name for name, state in states.items() if state in {NodeState.OFFLINE, NodeState.UNCLEAN}]:
+        yield f"{listed(missing)} {'is' if len(missing) == 1 else 'are'} missing"
+    if idle := [name for name, state in states.items() if state is NodeState.NO_DAEMON]:
+        yield f"ocfs2_controld does not respond on {listed(idle)}"
+    if facts.classic:  # its filesystems do not depend on quorum
+        return
+    if facts.ocfs2 and (device := facts.ocfs2.quorum_device) and device.no_vote_for:
+        yield device_without_vote([node.name for node in nodes if node.number in device.no_vote_for])
+    if critical := [node.name for node in nodes if node.critical]:
+        yield f"quorum is lost if {listed(critical, 'or')} fails"

@@ -1,0 +1,74 @@
+"""The parts of the reports about redundancy and the kernel's health. Import them from libo2cb.status.schema."""
+
+from libo2cb.status.schema_parts import Part, Seconds, Text
+
+
+class ListedNode(Part):
+    """A node of corosync's nodelist, whether or not it is a member.
+
+    Attributes:
+        name: node name.
+        number: its nodeid.
+        address: its configured address.
+        critical: the other members would lose quorum if this one failed. Set by ocfs2_controld only.
+    """
+
+    name: Text
+    number: int
+    address: Text
+    critical: bool = False
+
+
+class QuorumDevice(Part):
+    """The quorum device.
+
+    Attributes:
+        no_vote_for: numbers of the members for which it casts no vote.
+    """
+
+    no_vote_for: tuple[int, ...] = ()
+
+
+class KernelProblem(Part):
+    """A reason, found in one node's kernel, why I/O cannot proceed.
+
+    Attributes:
+        kind: disk_failed, disk_stalled, port_blocked, connection_dead, node_silent, recovery_stuck, journal_aborted,
+            filesystem_error or withdrawn. Later releases may add kinds.
+        node: name of the node that has found it.
+        lockspaces: the lockspaces that it affects.
+        peer: name of the node that cannot be reached, or that recovery waits for.
+        seconds: since it began.
+        what: the problem, in one sentence.
+        why: the evidence.
+        do: what the operator can do; None if it ends by itself.
+    """
+
+    kind: Text
+    node: Text
+    lockspaces: tuple[Text, ...] = ()
+    peer: Text | None = None
+    seconds: Seconds
+    what: Text
+    why: Text
+    do: Text | None = None
+
+
+class JournalReplay(Part):
+    """The replay of a failed node's journal, on this node or on another.
+
+    Attributes:
+        lockspace: of the filesystem.
+        node: name of the failed node; None if it is not known.
+        journal: its OCFS2 slot or GFS2 journal id; None if it is not known.
+        done: whether it has finished.
+        seconds: how long it took, or has taken so far.
+        ago: seconds since it finished; 0 while it runs.
+    """
+
+    lockspace: Text
+    node: Text | None = None
+    journal: int | None = None
+    done: bool
+    seconds: Seconds
+    ago: Seconds = 0.0
