@@ -8,24 +8,25 @@ with lean():
     import sys
     import uuid
     from collections.abc import Sequence
-    from dataclasses import replace
     from typing import Final
 
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory, parking
+    from libo2cb.daemon import cli, dlm_claim, memory
     from libo2cb.daemon.last_end import LastEnd
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
     from libo2cb.daemon.pidfile import PidFile, PidFileError
+    from libo2cb.drivers import traits
     from libo2cb.errors import O2cbError
     from libo2cb.kernel.links import LinksProbe
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.processes import set_program_name
-    from ocfs2_controld.drivers.dlm.kernel import DlmHands
-    from ocfs2_controld.drivers.dlm.monitor import Presence
-    from ocfs2_controld.drivers.links.kernel import Hands
+    from libo2cb.kernel.tree import TreeKernel
+    from ocfs2_controld.core.port import DriverPort
+    from ocfs2_controld.drivers.dlm.port import DlmPort
+    from ocfs2_controld.drivers.links.port import LinksPort
     from ocfs2_controld.plugins.registry import PLUGINS
     from ocfs2_controld.runtime.daemon import Daemon
     from ocfs2_controld.runtime.mount_table import volumes_of
@@ -43,7 +44,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = cli.configure(options)
         set_program_name(NAME)
-        if config.kernel.driver == "classic":
+        if not traits(config.kernel.driver).mount_groups:
             return _not_needed()
         with (
             PidFile.take(config.sockets.run / f"{NAME}.pid"),
@@ -73,34 +74,33 @@ def _serve(config: Config, end: LastEnd, claim: int | None) -> int:
     kernel = choose_kernel(config, may_reset=True)
     origin = Origin(NAME, uuid.uuid4().hex[:8], choose.boot_id(config, kernel), config.engine.node or "")
     ring = LineRing(config.status.ring)
-    ports = Ports(
-        membership=choose.membership(config, NAME),
-        channel=choose.channel(config, NAME),
-        hands=Hands(kernel),
-        volumes=volumes_of(choose_mounts(config)),
-        locks=LockDirectory(config.sockets.run),
-        refs=choose_refs(config),
-        trusted=frozenset({0, os.geteuid()}),
-        refusal=LinksProbe(kernel).refusal if config.kernel.driver == "links" else lambda: None,
-    )
+    locks = LockDirectory(config.sockets.run)
     logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
     try:
-        if claim is not None:
-            ports = _with_dlm(config, ports, logger, claim)
+        ports = Ports(
+            membership=choose.membership(config, NAME),
+            channel=choose.channel(config, NAME),
+            driver=_driver(config, kernel, locks, logger, claim),
+            volumes=volumes_of(choose_mounts(config)),
+            locks=locks,
+            trusted=frozenset({0, os.geteuid()}),
+        )
         return asyncio.run(memory.level(Daemon(config, ports, logger, PLUGINS).run()))
     finally:
         logger.close()
 
 
-def _with_dlm(config: Config, ports: Ports, logger: Logger, claim: int) -> Ports:
-    from libo2cb.kernel.dlm.lockspaces import DlmLockspaces  # noqa: PLC0415 (no other driver needs it)
-    from libo2cb.kernel.dlm.nodes import DlmNodes  # noqa: PLC0415 (likewise)
-
-    fs = choose.choose_dlm(config)
-    lockspaces = DlmLockspaces(fs, parking.handed_back())
-    presence = Presence(lockspaces, ports.locks, logger.write, claim)
-    hands = DlmHands(ports.hands.kernel, lockspaces, DlmNodes(fs), config.cluster.port, presence.pause)
-    return replace(ports, hands=hands, dlm=presence)
+def _driver(config: Config, kernel: TreeKernel, locks: LockDirectory, logger: Logger, claim: int | None) -> DriverPort:
+    """The only place where the driver is chosen."""
+    match config.kernel.driver:
+        case "dlm" if claim is not None:
+            return DlmPort(config, kernel, locks, logger.write, claim)
+        case "links":
+            return LinksPort(kernel, choose_refs(config), LinksProbe(kernel).refusal)
+        case "sandbox":
+            return LinksPort(kernel, choose_refs(config))
+        case other:
+            raise AssertionError(f"no port for kernel.driver {other}")
 
 
 if __name__ == "__main__":

@@ -27,35 +27,26 @@ from ocfs2_controld.core.events import (
     ClientGarbled,
     ClientOpened,
     ClientSaid,
-    DeviceAnswer,
     Event,
     FenceDone,
     FencingReadiness,
     Garbled,
     Heard,
-    KernelDone,
     KernelFound,
     KeysRead,
-    LockspaceWaits,
     MountsRead,
     OrderingDown,
     OrderingSaid,
     OrderingUp,
-    ProcessEnded,
     SelfFenced,
-    ServiceAnswer,
     SignalCame,
     Tick,
 )
-from ocfs2_controld.core.filesystem import ServiceKind
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery
-from ocfs2_controld.drivers.links import holders
-from ocfs2_controld.drivers.links.mounts import dispatch
 from ocfs2_controld.fence import coordinator, storage
-from ocfs2_controld.group import delivery, eviction, kernel_calls, node_locks, phases, stop, views
+from ocfs2_controld.group import delivery, eviction, node_locks, phases, stop, views
 from ocfs2_controld.group.membership import (
     announce_identity,
     expel_silent_members,
@@ -64,18 +55,17 @@ from ocfs2_controld.group.membership import (
     why_in_use,
 )
 from ocfs2_controld.mount import clients
-from ocfs2_controld.mount.requests import Details, MountEvent
 from ocfs2_controld.status.reasons import unready
 from ocfs2_controld.status.waits import log_long_waits
 from protocol.frozen import FrozenMap
 from protocol.group import Envelope, Expel, Goodbye, Statement
-from protocol.identity import Life
-from protocol.ordering import Forgotten
 
 
 def begin(settings: Settings) -> State:
-    """The state of a daemon that has just started. With fs/dlm its shell has the service lock from first to last."""
-    return State(settings, service=settings.dlm)
+    """The state of a daemon that has just started."""
+    state = State(settings)
+    settings.driver.begin(state)
+    return state
 
 
 def step(state: State, now: float, events: Sequence[Event]) -> tuple[State, tuple[Action, ...]]:
@@ -115,31 +105,21 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
         case Garbled():
             eviction.handle_bad_message(s, event)
         case KernelFound():
-            _adopt(s, event)
-        case KernelDone():
-            (lockspaces if s.state.settings.dlm else kernel_calls).kernel_done(s, event)
-        case LockspaceWaits():
-            lockspaces.asked(s, event.fs, event.waits)
+            s.state.found, s.state.standing = True, event.local
+            s.state.driver.adopt(s, event)
         case MountsRead():
             _mount_table(s, event)
         case ClientOpened():
             clients.opened(s, event)
         case ClientSaid() | ClientGarbled() | ClientClosed():
             clients.said(s, event)
-        case ProcessEnded():
-            _process_ended(s, event)
-        case DeviceAnswer():
-            dispatch(s, MountEvent.FREE if event.free else MountEvent.BUSY, event.fs, Details(text=event.why))
         case OrderingUp():
             node_locks.connected(s)
         case OrderingDown():
             node_locks.disconnected(s, event.why)
-        case OrderingSaid(Forgotten() as answer) if s.state.settings.dlm:
-            recovery.answered(s, answer)
         case OrderingSaid():
-            node_locks.heard(s, event)
-        case ServiceAnswer():
-            phases.service_answered(s, event.held)
+            if not s.state.driver.handle(s, event):
+                node_locks.heard(s, event)
         case FenceDone():
             coordinator.answered(s, event)
         case SelfFenced():
@@ -155,7 +135,12 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
         case SignalCame():
             _signal(s, event.name)
         case Tick():
+            s.state.driver.handle(s, event)
             phases.timers(s)
+        case _:
+            if not s.state.driver.handle(s, event):
+                s.count("surprises")
+                s.do(log(Logged.SURPRISE, "warning", state=type(event).__name__, cause="the driver has no such event"))
 
 
 def _signal(s: Step, name: str) -> None:
@@ -176,25 +161,6 @@ def _signal(s: Step, name: str) -> None:
     s.do(LeaveChannel(), Exit(0, why))
 
 
-def _adopt(s: Step, event: KernelFound) -> None:
-    """What an earlier run left in the kernel is ours again, and torn down only if nobody uses it (law 5)."""
-    s.state.found, s.state.standing = True, event.local
-    for fs, numbers in sorted(event.regions.items()):
-        links: dict[int, Life | None] = dict.fromkeys(numbers)
-        points = s.state.mounts.get(fs, ())
-        path, label = event.sources.get(fs, ("", ""))
-        local = s.quietly(fs)
-        local.region, local.links, local.mount_points = True, FrozenMap(links), points
-        local.found = True  # nothing but this daemon stops a group of links
-        local.path, local.label = path, label
-        local.services = holders.found(event.tools.get(fs, ()), event.hands.get(fs, 0))
-        local.since = local.stopped_at = s.now
-        s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
-        dispatch(s, MountEvent.ADOPTED, fs)
-    for space in event.lockspaces:
-        lockspaces.adopt(s, space, event.sources.get(space.name, ("", "")))
-
-
 def _mount_table(s: Step, event: MountsRead) -> None:
     s.state.mounts = event.mounts
     for fs, local in s.state.locals.items():
@@ -206,12 +172,7 @@ def _mount_table(s: Step, event: MountsRead) -> None:
         for point in points:
             if point not in was:
                 s.do(log(Logged.MOUNT_SEEN, fs=fs, mount_point=point))
-        if s.state.settings.dlm:  # the kernel says when a lockspace comes and goes: the table is for people
-            s.local(fs).path, s.local(fs).label = event.sources.get(fs, (local.path, local.label))
-        elif points and not was:
-            dispatch(s, MountEvent.MOUNT_SEEN, fs)
-        elif was and not points:
-            dispatch(s, MountEvent.MOUNT_GONE, fs)
+        s.state.driver.mount_points_changed(s, fs, was, event)
 
 
 def _find_strays(s: Step) -> None:
@@ -222,14 +183,6 @@ def _find_strays(s: Step) -> None:
         state.strays = FrozenMap({fs: state.strays.get(fs, s.now) for fs in sorted(alone)})
 
 
-def _process_ended(s: Step, event: ProcessEnded) -> None:
-    for fs, local in s.state.locals.items():
-        for name, service in local.services.items():
-            ours = (service.pid, service.started) == (event.pid, event.started)
-            if ours and service.kind is ServiceKind.TOOL:
-                dispatch(s, MountEvent.HOLDER_GONE, fs, Details(service=name))
-
-
 def _settle(s: Step, events: Sequence[Event]) -> None:
     """Look at everything that the events concern, until nothing follows any more."""
     if s.state.ending is None:
@@ -238,15 +191,11 @@ def _settle(s: Step, events: Sequence[Event]) -> None:
         announce_identity(s)
         report_lost_nodes(s)
         expel_silent_members(s)
-        if s.state.settings.dlm:
-            recovery.look(s)
+        s.state.driver.before_groups(s)
         _settle_groups(s)
         coordinator.settle(s)
         eviction.settle_evictions(s)
-        if s.state.settings.dlm:
-            admission.settle(s)
-        else:
-            phases.settle_service(s)
+        s.state.driver.settle(s)
         _readiness(s)
         if s.state.strays or any(isinstance(event, MountsRead | KernelFound) for event in events):
             _find_strays(s)
@@ -256,7 +205,6 @@ def _settle(s: Step, events: Sequence[Event]) -> None:
 
 
 def _settle_groups(s: Step) -> None:
-    lockspaces.settle_join(s)
     while s.dirty or s.needs_changed:
         for fs in sorted(s.dirty):
             s.dirty.discard(fs)
@@ -264,7 +212,7 @@ def _settle_groups(s: Step) -> None:
         if s.needs_changed:
             node_locks.settle(s)
             s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
-            lockspaces.settle_join(s)  # it may have waited for a leave that has just ended
+            s.state.driver.after_locks(s)
 
 
 def _send_messages(s: Step) -> None:

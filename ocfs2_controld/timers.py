@@ -21,9 +21,7 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
         yield state.channel.since + grace
     if (due := storage.statement_due(state)) is not None:
         yield due
-    if state.join is not None:
-        yield state.join.deadline
-    yield from (mounter.deadline for mounter in state.mounters.values())
+    yield from state.driver.deadlines(state)
     for fence in state.fences.values():
         yield fence.due
     for since in state.away.values():

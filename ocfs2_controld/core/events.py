@@ -373,3 +373,6 @@ Event: TypeAlias = (
     | SignalCame
     | Tick
 )
+
+
+NOT_LOOKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"

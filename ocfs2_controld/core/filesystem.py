@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from ocfs2_controld.core.events import Peer
-from ocfs2_controld.drivers.dlm.state import NEW, SinceStart
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import NO_START, StartName
 from protocol.identity import Life, NodeIdentity
@@ -95,7 +94,7 @@ class Local:
         owed_since: since when everybody could answer and somebody has not.
         needs: identities whose lock this filesystem needs now.
         echo: the acknowledgements that this node's join waits for.
-        space: with the driver dlm, what its next START has to wait for.
+        driver_state: what only the driver reads; an immutable value.
     """
 
     usage: Usage = Usage.IDLE
@@ -128,7 +127,7 @@ class Local:
     owed_since: float | None = None
     needs: frozenset[NodeIdentity] = frozenset()
     echo: Echo | None = None
-    space: SinceStart = NEW
+    driver_state: object = None
 
     @property
     def used(self) -> bool:
@@ -157,3 +156,71 @@ class Session:
     fs: str = ""
     service: str = ""
     since: float = 0.0
+
+
+class MountEvent(Enum):
+    """What happens to a filesystem on this node."""
+
+    MOUNT = auto()  # a client asks to mount it, or to hold it
+    JOINED = auto()  # the FINISH of a START that our kernel has made
+    REFUSED = auto()  # the join was undone, or cannot be begun
+    WITHDRAWN = auto()  # our withdrawal was in time
+    DEADLINE = auto()  # the MOUNT has waited too long
+    CLIENT_GONE = auto()  # the client ended, or its answer could not be delivered
+    RESULT_OK = auto()  # MRESULT 0
+    RESULT_FAILED = auto()  # MRESULT with an error
+    UNMOUNT = auto()  # a client says that a service ends
+    MOUNT_SEEN = auto()  # the mount table shows it
+    MOUNT_GONE = auto()  # the mount table showed it and does no more
+    HOLDER_GONE = auto()  # a tool's process has ended
+    FREE = auto()  # nobody uses the device
+    BUSY = auto()  # somebody does
+    LEFT = auto()  # our leave was delivered, and our links and region are gone
+    ADOPTED = auto()  # found in the kernel at start
+
+
+@frozen
+class Details:
+    """What comes with a happening.
+
+    Attributes:
+        connection: the client that it comes from, or 0.
+        service: the service that it names.
+        code: errno of REFUSED or RESULT_FAILED.
+        text: sentence of REFUSED, BUSY.
+        device: device of a MOUNT.
+        path: the same, as typed.
+        label: the volume's label.
+        cluster: the one that it belongs to.
+    """
+
+    connection: int = 0
+    service: str = ""
+    code: int = 0
+    text: str = ""
+    device: str = ""
+    path: str = ""
+    label: str = ""
+    cluster: str = ""
+
+
+NO_DETAILS = Details()
+
+
+@frozen
+class RefusedJoin:
+    """A join that was refused. Its program has got the errno alone, so status tells the rest.
+
+    Attributes:
+        fs: the lockspace.
+        errno: what mount(2) has failed with.
+        why: for people.
+        do: what an operator does about it; empty where another try will do.
+        at: when.
+    """
+
+    fs: str
+    errno: int
+    why: str
+    do: str
+    at: float

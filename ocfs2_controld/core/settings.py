@@ -3,6 +3,7 @@
 from enum import Enum, auto
 
 from libo2cb.status.setup import PLAIN, Setup
+from ocfs2_controld.core.driver import Driver
 from protocol.frozen import frozen
 
 
@@ -22,6 +23,7 @@ class Settings:
         boot: this node's boot id.
         incarnation: this run of the daemon.
         pid: the daemon's, as the engine names it.
+        driver: the kernel driver.
         port: the o2cb port of the cluster.
         blocks: our handshake blocks.
         fencing: how lost nodes are fenced.
@@ -33,7 +35,6 @@ class Settings:
         fence_retry_most: at most so many seconds.
         join_delay_seconds: how long a cluster that starts without knowing waits for nodes before it fences them.
         setup: what is typed on this node.
-        dlm: groups are lockspaces of fs/dlm.
         join_seconds: a join that has waited for so long inside the kernel is refused.
         survivor: name of the one of two nodes that survives a cut; empty for the lower number.
         fence_delay_seconds: how long the other one waits before it fences it.
@@ -43,6 +44,7 @@ class Settings:
     boot: str
     incarnation: str
     pid: int
+    driver: Driver
     port: int = 7777
     blocks: bytes = b""
     fencing: FencingKind = FencingKind.MANUAL
@@ -54,7 +56,6 @@ class Settings:
     fence_retry_most: float = 60.0
     join_delay_seconds: float = 30.0
     setup: Setup = PLAIN
-    dlm: bool = False
     join_seconds: float = 10.0
     survivor: str = ""
     fence_delay_seconds: float = 0.0

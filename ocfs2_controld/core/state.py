@@ -7,12 +7,12 @@ there field by field. All other values are frozen, and put in place whole.
 from dataclasses import dataclass, field
 
 from ocfs2_controld.core.cluster import Channel, Engine, Eviction, Fence, Locks, Present
+from ocfs2_controld.core.driver import Driver
 from ocfs2_controld.core.events import Barred
 from ocfs2_controld.core.fencing import FencingState, Hold
 from ocfs2_controld.core.filesystem import IDLE, Local, Session
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.table import bound
-from ocfs2_controld.drivers.dlm.state import Mounter, RefusedJoin, WaitingJoin
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import Group, GroupTable, View, ViewMember, Word
 from protocol.identity import Life, NodeIdentity, Ring, life
@@ -54,10 +54,7 @@ class State:
         named: waits that have been logged, with when they began and the reason.
         counts: signals refused, violations and such, by name.
         last_death: life, when, and for how many seconds its groups were stopped here.
-        join: with the driver dlm, as all that follows: the join for which the kernel waits.
-        refused_joins: the last ones, the newest last; of each lockspace one, until it joins.
-        mounters: clients whose MOUNT waits for admission, by connection.
-        forgetting: FORGETs that o2cb_controld has not answered.
+        driver_state: what only the driver reads; an immutable value.
         barred: why this node may join no lockspace; None when it may.
     """
 
@@ -90,11 +87,13 @@ class State:
     named: FrozenMap[str, tuple[float, str]] = EMPTY
     counts: FrozenMap[str, int] = EMPTY
     last_death: tuple[Life, float, float | None] | None = None
-    join: WaitingJoin | None = None
-    refused_joins: tuple[RefusedJoin, ...] = ()
-    mounters: FrozenMap[int, Mounter] = EMPTY
-    forgetting: frozenset[tuple[Life, str]] = frozenset()
+    driver_state: object = None
     barred: Barred | None = None
+
+    @property
+    def driver(self) -> Driver:
+        """The kernel driver."""
+        return self.settings.driver
 
     @property
     def me(self) -> Life:
@@ -117,7 +116,7 @@ class State:
             return configured
         pinned = any(local.region for local in self.locals.values())
         # With fs/dlm its own entry never changes: a join that has got the lock of it goes on at that address.
-        pinned |= self.settings.dlm and self.standing.key in self.locks.held
+        pinned |= self.driver.rules.locks_per_boot and self.standing.key in self.locks.held
         if not pinned and not (self.table is not None and bound(self.table, self.me)):
             return configured
         return self.standing if self.standing.name else replace(self.standing, name=node.name)  # fs/dlm keeps no name

@@ -23,7 +23,7 @@ EVERY_DRIVER: Final = 3
 
 
 def _applies(state: State) -> bool:
-    return state.settings.dlm or state.minor >= EVERY_DRIVER
+    return state.driver.rules.always_acknowledges or state.minor >= EVERY_DRIVER
 
 
 def awaited(s: Step, fs: str) -> bool:
@@ -38,16 +38,8 @@ def awaited(s: Step, fs: str) -> bool:
         s.say(question)
         if len(g.members) > 1 and owing(state, fs):
             # A has made the START, and would expel C after the grace time, although it is B that does not answer.
-            _give_up_by(s, fs, s.now + state.settings.grace_seconds / 2)
+            state.driver.give_up_join_by(s, fs, s.now + state.settings.grace_seconds / 2)
     return question in state.said or bool(owing(state, fs))
-
-
-def _give_up_by(s: Step, fs: str, deadline: float) -> None:
-    state, local = s.state, s.quietly(fs)
-    if state.join is not None:
-        state.join = replace(state.join, deadline=min(state.join.deadline, deadline))
-    elif local.deadline is not None:
-        local.deadline = min(local.deadline, deadline)
 
 
 def owing(state: State, fs: str) -> tuple[Life, ...]:

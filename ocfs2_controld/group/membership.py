@@ -17,13 +17,11 @@ from libo2cb.kernel.limits import LAST_NODE
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
-from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.filesystem import Details, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.links.mounts import dispatch
 from ocfs2_controld.fence import timing
 from ocfs2_controld.group import eviction, stop
-from ocfs2_controld.mount.requests import Details, MountEvent
 from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Identify, Lost
@@ -101,7 +99,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
     for fs, local in s.state.locals.items():
         if local.usage is Usage.JOINING and local.cluster not in ("", event.cluster):
             text = wrong_cluster(local.cluster, event.cluster)
-            dispatch(s, MountEvent.REFUSED, fs, Details(code=EINVAL, text=text))
+            s.state.driver.mount_event(s, MountEvent.REFUSED, fs, Details(code=EINVAL, text=text))
 
 
 def _removed_nodes(engine: Engine, nodes: Sequence[ConfiguredNode]) -> FrozenMap[int, ConfiguredNode]:

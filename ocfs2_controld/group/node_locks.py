@@ -29,14 +29,14 @@ def _put(s: Step, locks: Locks) -> None:
 def connected(s: Step) -> None:
     """Connected (again): what we still want is asked for (again) at the end of the step."""
     _put(s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY))
-    s.state.forgetting = frozenset()
+    s.state.driver.ordering_reset(s)
     s.needs_changed = True
 
 
 def disconnected(s: Step, why: str) -> None:
     """o2cb_controld is away. The locks that we hold are ours all the same: they are descriptors."""
     _put(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
-    s.state.forgetting = frozenset()
+    s.state.driver.ordering_reset(s)
 
 
 def _wanted(s: Step) -> dict[tuple[int, str, int], NodeIdentity]:
@@ -133,7 +133,7 @@ def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
         return replace(locks, refused=locks.refused.put(identity.key, (EINVAL, why)))
     request = locks.following
     number, address, port = identity.key
-    ring = s.state.channel.ring if s.state.settings.dlm else None
+    ring = s.state.channel.ring if s.state.driver.rules.locks_per_boot else None
     s.do(
         SayOrdering(Lock(request, identity) if ring is None else LockIn(request, identity, ring)),
         log(Event.LOCK_ASKED, "debug", number=number, address=address, port=port, request=request),
@@ -186,7 +186,7 @@ def settle(s: Step) -> None:
         locks = replace(locks, refused=FrozenMap(refused))
     asked = {x.key for x in locks.asked.values()}
     # With fs/dlm a lock is for a life, and between two changes nobody knows which one a node has.
-    if locks.connected and (s.state.complete or not s.state.settings.dlm):
+    if locks.connected and (s.state.complete or not s.state.driver.rules.locks_per_boot):
         for key, identity in sorted(wanted.items()):
             if key not in locks.held and key not in asked and key not in locks.refused:
                 locks = _ask(locks, identity, s)

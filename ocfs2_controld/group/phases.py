@@ -4,22 +4,18 @@ All of it is looked at anew after each step from what the table and the kernel s
 interruption, and nothing has to be undone: a START that is overtaken is continued as another START.
 """
 
-from errno import EPERM, ESHUTDOWN
+from errno import EPERM
 
 from libo2cb.events import Event, log
 from libo2cb.wording import shown
-from ocfs2_controld.core.actions import CheckDevice, HoldService, ReleaseService
 from ocfs2_controld.core.events import Call as KernelCall
-from ocfs2_controld.core.filesystem import Local, Usage
+from ocfs2_controld.core.filesystem import Details, Local, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import lockspaces, recovery
-from ocfs2_controld.drivers.links.mounts import dispatch
 from ocfs2_controld.group import echo
 from ocfs2_controld.group.eviction import expel
-from ocfs2_controld.group.kernel_calls import RETRY_FIRST, ask_kernel, run, take_down
+from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
-from ocfs2_controld.mount.requests import Details, MountEvent
 from ocfs2_controld.status.reasons import named, title
 from protocol.frozen import FrozenMap
 from protocol.group import (
@@ -29,7 +25,6 @@ from protocol.group import (
     Leave,
     Phase,
     Refuse,
-    Started,
     Stopped,
     Withdraw,
 )
@@ -92,7 +87,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
     inside = me in g.members and g.joiner != me
     # Rule `own`: A's START of C's join was overtaken by one that C has not made; C must not hear 0 for its elder.
     if inside and g.phase not in (Phase.START, Phase.RECOVER) and local.running and local.started == g.start:
-        dispatch(s, MountEvent.JOINED, fs)
+        s.state.driver.mount_event(s, MountEvent.JOINED, fs)
     elif (
         local.usage is Usage.WITHDRAWING
         and me not in g.members
@@ -100,7 +95,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
         and g.joiner != me
         and not {Join(fs), Withdraw(fs)} & state.said
     ):
-        dispatch(s, MountEvent.WITHDRAWN, fs)
+        s.state.driver.mount_event(s, MountEvent.WITHDRAWN, fs)
 
 
 def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -114,7 +109,7 @@ def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     if local.usage is Usage.LEAVING and not local.calls:
         s.do(log(Event.LEFT, fs=fs, life=str(me)))
-        dispatch(s, MountEvent.LEFT, fs)
+        s.state.driver.mount_event(s, MountEvent.LEFT, fs)
     _forget_idle(s, fs)
 
 
@@ -157,8 +152,7 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
         case Phase.START | Phase.RECOVER if me in g.members:
             if local.started != g.start:
                 stop_group(s, fs, "the members change")
-            if state.settings.dlm:
-                recovery.prepare(s, fs, g)
+            state.driver.prepare(s, fs, g)
             if me in g.unstopped:
                 s.say(Stopped(fs, g.start))
             elif _may_start(state, g):
@@ -184,7 +178,7 @@ def _may_start(state: State, g: Group) -> bool:
 def _identities(state: State, lives: tuple[Life, ...]) -> frozenset[NodeIdentity]:
     """Of those of these lives that may be locked and linked now."""
     here = (p for x in lives if (p := state.present.get(x.node)) is not None and p.life == x)
-    return frozenset(p.identity for p in here if not (state.settings.dlm and recovery.bars(state, p.life)))
+    return frozenset(p.identity for p in here if not state.driver.link_blocked_by(state, p.life))
 
 
 def _lock_needs(state: State, g: Group) -> frozenset[NodeIdentity]:
@@ -223,12 +217,7 @@ def _start(s: Step, fs: str, g: Group) -> None:
     all the same, and a new one is made for the new life.
     """
     state, local = s.state, s.state.local(fs)
-    if state.settings.dlm and not lockspaces.takes_part(state, fs):
-        return
-    if state.settings.dlm and local.started == g.start:
-        # Rule `once`: A has made this START, and stopped again since its quorum went and came. B runs. To start once
-        # more would be to start alone. A says that it has made the START, then that it is stopped: all start anew.
-        s.say(Started(fs, g.start))
+    if not state.driver.may_start(s, fs, g):
         return
     wanted = {x.node: x for x in g.members}
     stale = [n for n, life in local.links.items() if n not in wanted or (life is not None and life != wanted[n])]
@@ -245,12 +234,7 @@ def _start(s: Step, fs: str, g: Group) -> None:
             ask_kernel(s, fs, KernelCall.LINK, *sorted(ready, key=lambda n: (n != state.engine.local, n)))
     if missing or not local.region or echo.awaited(s, fs):
         return
-    if state.settings.dlm:
-        lockspaces.start(s, fs)
-        return
-    if not local.running:  # else it is this START's: an elder one has been stopped for it
-        run(s, fs, g)
-    s.say(Started(fs, g.start))
+    state.driver.start(s, fs, g)
 
 
 def _watch(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -302,41 +286,12 @@ def refused(s: Step, word: Refuse) -> None:
         code = word.errno if 0 < word.errno <= LARGEST_ERRNO else EPERM
         reason = word.reason or f"a member of {title(s.state, word.fs)} cannot link this node, and does not say why"
         s.do(log(Event.JOIN_UNDONE, "warning", fs=word.fs, life=str(word.joiner), cause=reason))
-        if s.state.settings.dlm:
-            lockspaces.refuse(s, word.fs, code, reason)
-        else:
-            dispatch(s, MountEvent.REFUSED, word.fs, Details(code=code, text=reason))
-
-
-def settle_service(s: Step) -> None:
-    """Hold the service lock exactly while some filesystem needs o2cb_controld."""
-    state = s.state
-    if not state.locals and state.service is True:
-        state.service = False
-        s.do(ReleaseService())
-    elif state.locals and state.service is False and state.service_at <= s.now:
-        state.service = None
-        s.do(HoldService())
-
-
-def service_answered(s: Step, held: bool) -> None:
-    """o2cb_controld is ending when its lock cannot be shared: a MOUNT is refused with that reason."""
-    s.state.service, s.state.service_at = held, s.now + RETRY_FIRST
-    for fs, local in s.state.locals.items():
-        s.dirty.add(fs)
-        if not held and local.usage is Usage.JOINING:
-            text = "o2cb_controld is ending on this node: mount again when it is back"
-            dispatch(s, MountEvent.REFUSED, fs, Details(code=ESHUTDOWN, text=text))
+        s.state.driver.mount_event(s, MountEvent.REFUSED, word.fs, Details(code=code, text=reason))
 
 
 def timers(s: Step) -> None:
     """What the passing of time brings to the filesystems of this node."""
     for fs, local in s.state.locals.items():
-        if local.deadline is not None and local.deadline <= s.now:
-            dispatch(s, MountEvent.DEADLINE, fs)
-        if local.usage is Usage.RELEASING and local.check_at is not None and local.check_at <= s.now:
-            s.local(fs).check_at = None
-            s.do(CheckDevice(fs, local.path))
         if local.retry_at is not None and local.retry_at <= s.now:
             s.local(fs).retry_at = None
         if local.owed_since is not None and local.owed_since + s.state.settings.grace_seconds <= s.now:

@@ -12,6 +12,7 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
 from libo2cb.engine.votes import ONE_EACH, Votes
+from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.core.fencing import FENCING_MINOR
 from ocfs2_controld.core.table import advance, settled
 from protocol.framing import BadMessage
@@ -124,7 +125,7 @@ class _Known:
     before_first_mount: set[Life]
     away: frozenset[int]
     minor: int
-    dlm: bool
+    rules: Rules
 
     def runs(self, life: Life, fs: str) -> bool:
         """Whether a node's kernel may run the group: a daemon that was restarted has not stopped it yet."""
@@ -218,7 +219,7 @@ def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life]
             # A node that was never seen and now speaks for itself is no longer unknown: its claim, if any, counts.
             if here is None:
                 lost.add(x)
-        elif known.dlm and x in known.fenced:
+        elif known.rules.replays_fenced and x in known.fenced:
             # Rule `replay`: B is paused and fenced, and wakes before A starts. Its journal must still be replayed.
             lost.add(x)
         elif here == x:
@@ -373,7 +374,7 @@ def _unheard_of(table: GroupTable, fs: str, known: _Known) -> Group:
     unseen. Nobody has recovered A, which goes on. Older releases reset it, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
-    holds = known.dlm or known.minor >= UNSEEN_MEMBERS
+    holds = known.rules.keeps_unseen_members or known.minor >= UNSEEN_MEMBERS
     return Group(lost=table.unseen, phase=Phase.RECOVER) if holds and unseen else Group()
 
 
@@ -385,13 +386,13 @@ def _spoken(statements: Iterable[Statement]) -> int:
         return 0
 
 
-def reconcile(view: View, statements: Sequence[Statement], *, dlm: bool = False) -> Outcome:
+def reconcile(view: View, statements: Sequence[Statement], rules: Rules) -> Outcome:
     """The table after a change.
 
     Args:
         view: the view that all statements answer.
         statements: one of each member of the view.
-        dlm: the groups are lockspaces. The handshake has made sure that all members say the same.
+        rules: the driver's.
 
     Returns:
         The same on every node, whatever the order of the statements.
@@ -434,7 +435,7 @@ def reconcile(view: View, statements: Sequence[Statement], *, dlm: bool = False)
         before_first_mount,
         away,
         minor,
-        dlm,
+        rules,
     )
     names = sorted({*claims, *(fs for _, t in speakers for fs in t.groups)})
     groups: dict[str, Group] = {}

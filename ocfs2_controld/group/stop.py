@@ -1,8 +1,7 @@
 """Stopping mount groups, the daemon, or the whole node."""
 
 from libo2cb.events import Event, log
-from ocfs2_controld.core.actions import CallKernel, Exit, LeaveChannel, Reset
-from ocfs2_controld.core.events import Call
+from ocfs2_controld.core.actions import Exit, LeaveChannel, Reset
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 
@@ -10,17 +9,14 @@ from ocfs2_controld.core.step import Step
 def is_running(state: State, fs: str) -> bool:
     """Rule `found`: a lockspace that this daemon has found running, and has not stopped, runs too."""
     local = state.local(fs)
-    return local.running or (state.settings.dlm and local.found)
+    return local.running or (state.driver.rules.stop_freezes and local.found)
 
 
 def stop_group(s: Step, fs: str, cause: str) -> None:
-    """STOP: at once, and whatever else goes on (law 6). With links nothing in the kernel is frozen by it.
-
-    The STOP of a lockspace has returned before any word of this step is said: actions are carried out in order.
-    """
+    """STOP at once, whatever else is going on (invariant 6)."""
     runs = is_running(s.state, fs)
-    if runs and s.state.settings.dlm:
-        s.do(CallKernel(Call.STOP, fs))
+    if runs:
+        s.state.driver.stop(s, fs)
     if s.state.local(fs).found:
         s.local(fs).found = False
     if runs:

@@ -239,8 +239,8 @@ def _complete_change(s: Step, view: View) -> None:
     if refused := _incompatible(s, statements):
         _refuse(s, refused)
         return
-    outcome = reconcile(view, list(state.channel.statements.values()), dlm=state.settings.dlm)
-    if state.settings.dlm:
+    outcome = reconcile(view, list(state.channel.statements.values()), state.driver.rules)
+    if state.driver.rules.locks_per_boot:
         node_locks.arrived(s, {x.life for x in statements} - {p.life for p in state.present.values()})
     old, state.table, state.minor = state.table, outcome.table, outcome.minor
     state.present = FrozenMap(

@@ -13,15 +13,13 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import Answer, Exit
 from ocfs2_controld.core.events import Acknowledged, ClientClosed, ClientGarbled, ClientOpened, ClientSaid
-from ocfs2_controld.core.filesystem import Role, Session
+from ocfs2_controld.core.filesystem import Details, MountEvent, Role, Session
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
-from ocfs2_controld.drivers.dlm import admission
-from ocfs2_controld.drivers.links.mounts import dispatch
 from ocfs2_controld.fence.requests import fence_now
 from ocfs2_controld.mount.limits import no_room
-from ocfs2_controld.mount.requests import Details, MountEvent, answer_unmount
+from ocfs2_controld.mount.requests import answer_unmount
 from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.client import ClientMessage, Fence, Fenced, Mount, MountResult, Replace, Unmount
 from protocol.group import Fenced as FencedWord
@@ -65,10 +63,6 @@ Said: TypeAlias = ClientSaid | ClientGarbled | ClientClosed
 def _message(event: Said) -> ClientMessage:
     assert isinstance(event, ClientSaid)  # noqa: S101 (a rule that asks for it is only for words)
     return event.message
-
-
-def _happen(s: Step, happening: MountEvent, fs: str, details: Details) -> None:
-    (admission.happen if s.state.settings.dlm else dispatch)(s, happening, fs, details)
 
 
 def _wrong(s: Step, event: Said, code: int, text: str) -> None:
@@ -128,9 +122,7 @@ def _mount(s: Step, event: Said) -> None:
     details = Details(
         event.connection, service, device=event.device or "", path=m.device, label=event.label, cluster=m.cluster
     )
-    _happen(s, MountEvent.MOUNT, uuid, details)
-    if not s.state.engine.cluster and uuid in s.state.locals and not s.state.settings.dlm:
-        s.local(uuid).cluster = m.cluster
+    s.state.driver.mount_event(s, MountEvent.MOUNT, uuid, details)
 
 
 def _mount_twice(s: Step, event: Said) -> None:
@@ -161,7 +153,7 @@ def _result(s: Step, event: Said) -> None:
             mine.role, mine.since = Role.FREE, s.now
         s.do(log(Event.MOUNT_RESULT, fs=session.fs, code=m.code, service=m.service))
         happening = MountEvent.RESULT_FAILED if m.code else MountEvent.RESULT_OK
-        _happen(s, happening, session.fs, Details(event.connection, m.service, m.code))
+        s.state.driver.mount_event(s, happening, session.fs, Details(event.connection, m.service, m.code))
         s.do(Answer(event.connection, 0, "OK"))
 
 
@@ -176,7 +168,7 @@ def _unmount(s: Step, event: Said) -> None:
     elif bad := _check_uuid(m.uuid):
         answer_unmount(s, uuid, details, *bad)
     else:
-        _happen(s, MountEvent.UNMOUNT, uuid, details)
+        s.state.driver.mount_event(s, MountEvent.UNMOUNT, uuid, details)
 
 
 def _fence(s: Step, event: Said) -> None:
@@ -256,7 +248,9 @@ def _forget(s: Step, event: Said) -> None:
 
 def _abandon(s: Step, event: Said) -> None:
     """The client ended in the midst of its MOUNT; its session is still there for the rule to look at."""
-    _happen(s, MountEvent.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection))
+    s.state.driver.mount_event(
+        s, MountEvent.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection)
+    )
     _forget(s, event)
 
 

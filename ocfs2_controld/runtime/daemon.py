@@ -22,7 +22,6 @@ from libo2cb.status.screens import headline
 from ocfs2_controld.controller import begin, step
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.plugin import PluginSpec
-from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.mount.clients import REPLACED
 from ocfs2_controld.runtime.client_server import Clients
 from ocfs2_controld.runtime.executor import Deed, Doing, Parts, errands
@@ -49,10 +48,10 @@ class Daemon(Shell[told.Event, Deed]):
     def __init__(self, config: Config, ports: Ports, logger: Logger, plugins: Iterable[PluginSpec] = ()) -> None:
         super().__init__(config.kernel.driver, logger, told.Tick())
         self._ports = ports
-        self._state = begin(settings(config, logger))
+        self._state = begin(settings(config, ports.driver.driver, logger))
         self._results: list[told.Event] = []
         self._worker = Worker("kernel")
-        self._mounted = Mounted(ports.volumes, self._worker.do, logger.write, sources=ports.dlm is not None)
+        self._mounted = Mounted(ports.volumes, self._worker.do, logger.write, sources=ports.driver.needs_sources)
         self._questions = Questions(config.kernel.driver, logger, lambda: self._state, self.now)
         self._clients = Clients(
             config.sockets.clients,
@@ -65,7 +64,6 @@ class Daemon(Shell[told.Event, Deed]):
         )
         self._neighbour = Neighbour(config.sockets.ordering, ports.trusted, self.tell, logger.write)
         self._questions.sockets = (self._clients.server, self._neighbour.client)
-        self._holders = ProcessWatch(self.tell)
         self._errands = Errands(ports.volumes, config, logger, self.tell)
         abandon = partial(self._errands.leave, ports.channel)
         self._voice = Voice(ports.channel, self.tell, lambda: len(self.inbox), abandon)
@@ -74,7 +72,6 @@ class Daemon(Shell[told.Event, Deed]):
             self._worker,
             self._clients,
             self._neighbour,
-            self._holders,
             self._errands,
             self._voice,
             self._questions,
@@ -91,9 +88,8 @@ class Daemon(Shell[told.Event, Deed]):
         mounts = await self._mounted.look()
         # Before the regions are listed: a probe that was killed has left one.
         refused = await self._worker.do(self._refusal)
-        if self._ports.dlm is not None:
-            await self._ports.dlm.open(self.stir)
-        stands = await found(self._worker, self._ports.hands, self._ports.volumes, self._ports.refs)
+        await self._ports.driver.open(self.tell, self.stir)
+        stands = await found(self._worker, self._ports.driver, self._ports.volumes)
         # The name before the engine: a second daemon must not get as far as the channel, as this node's other.
         self._clients.server.listen()
         self._ports.volumes.watch(asyncio.get_running_loop(), self._mounts_stirred)
@@ -115,19 +111,17 @@ class Daemon(Shell[told.Event, Deed]):
         self._errands.close()
         await self._clients.finish()
         await self._plugins.close()
-        if self._ports.dlm is not None:
-            await self._ports.dlm.close(for_good=self._code not in (None, MADE_WAY) and self._state.ending != REPLACED)
+        await self._ports.driver.close(for_good=self._code not in (None, MADE_WAY) and self._state.ending != REPLACED)
         await self._voice.leave()
         await self._ports.membership.close()
         self._ports.volumes.close()
         self._worker.close()
-        self._holders.close()
         self._neighbour.close()
         self._doing.release_service()
 
     def _refusal(self) -> tuple[int, str] | None:
         """Why no MOUNT can be served; for threads, and kept for status."""
-        self._questions.unserved = self._ports.refusal()
+        self._questions.unserved = self._ports.driver.refusal()
         return self._questions.unserved
 
     # Events.
@@ -169,7 +163,7 @@ class Daemon(Shell[told.Event, Deed]):
                 self._neighbour.taken()
                 self.stir()
                 break
-        waits = self._ports.dlm.news() if self._ports.dlm is not None else ()
+        waits = self._ports.driver.poll()
         return [*results, *await self._mounted.news(events), *events, *waits]
 
     def think(self, events: list[told.Event], now: float) -> Iterable[Deed]:

@@ -14,7 +14,6 @@ from libo2cb.kernel.locks import Descriptor
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.state import State
-from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.runtime.client_server import Clients
 from ocfs2_controld.runtime.ordering_client import Neighbour
 from ocfs2_controld.runtime.ports import Ports
@@ -56,7 +55,6 @@ class Parts:
     worker: Worker
     clients: Clients
     neighbour: Neighbour
-    holders: ProcessWatch
     errands: Errands
     voice: Voice
     questions: Questions
@@ -119,9 +117,9 @@ class Doing:
             case do.CheckDevice(fs, path):
                 parts.errands.check_device(fs, path, state.local(fs).device)
             case do.KeepRefs(fs, count):
-                return parts.errands.keep_refs(parts.worker, ports.refs, fs, count)
+                return parts.errands.keep_refs(parts.worker, ports.driver, fs, count)
             case do.WatchProcess(pid, started):
-                parts.holders.watch(pid, started)
+                ports.driver.watch_process(pid, started)
             case do.RunFence():
                 parts.errands.fence(action, state.engine)
             case do.AnswerShutdown(question, allow, reason):
@@ -129,7 +127,7 @@ class Doing:
             case do.Evict(node, why):
                 ports.membership.evict(node, why)
             case do.Reset(why):
-                parts.errands.power_off(ports.hands.kernel, why)
+                parts.errands.power_off(ports.driver.kernel, why)
             case do.Ready(ready):
                 if ready:
                     parts.manager.ready()
@@ -142,7 +140,7 @@ class Doing:
 
     async def _call_kernel(self, cluster: str, calls: tuple[do.CallKernel, ...]) -> None:
         try:
-            done = await self._parts.worker.do(lambda: self._ports.hands.carry_out(cluster, calls))
+            done = await self._parts.worker.do(lambda: self._ports.driver.carry_out(cluster, calls))
         except OSError as error:  # no thread: tried again, as after any refusal
             code = error.errno or EAGAIN
             done = [told.KernelDone(c.call, c.fs, c.number, code, str(error)) for c in calls]

@@ -17,14 +17,11 @@ from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.running import FenceResult
 from libo2cb.kernel.port import KernelPort
-from libo2cb.kernel.semaphores import RegionRefs
 from ocfs2_controld.core.actions import RunFence
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound
-from ocfs2_controld.drivers.links.kernel import KernelHands
-from ocfs2_controld.drivers.links.process_watch import tools_at_work
+from ocfs2_controld.core.port import DriverPort
 from ocfs2_controld.runtime.mount_table import Volumes
-from protocol.frozen import FrozenMap
 
 POWER_OFF_SECONDS: Final = 5.0
 """From one try of a reset to the next."""
@@ -70,10 +67,10 @@ class Errands:
         """Reset this node, once the log is written."""
         self._begin(self._power_off(kernel, why))
 
-    async def keep_refs(self, worker: Worker, refs: RegionRefs, fs: str, count: int) -> None:
+    async def keep_refs(self, worker: Worker, driver: DriverPort, fs: str, count: int) -> None:
         """Have the kernel count who holds a region by hand."""
         try:
-            await worker.do(lambda: refs.keep(fs, count))
+            await worker.do(lambda: driver.keep_refs(fs, count))
         except (O2cbError, OSError) as error:
             cause = f"{error}; a restart of the daemon would not know that {fs} is held by hand"
             self._logger.write(log(Event.SURPRISE, "warning", fs=fs, state="reference count", cause=cause))
@@ -129,16 +126,13 @@ class Errands:
             await asyncio.sleep(POWER_OFF_SECONDS)
 
 
-async def found(worker: Worker, hands: KernelHands, volumes: Volumes, refs: RegionRefs) -> KernelFound:
+async def found(worker: Worker, driver: DriverPort, volumes: Volumes) -> KernelFound:
     """What an earlier run has left in the kernel, and who uses it.
 
     Raises:
         O2cbError, OSError: it cannot be read. It is not to be taken for nothing.
     """
-    regions = await worker.do(hands.found)
+    regions = await worker.do(driver.found)
     if not regions.regions and not regions.lockspaces:
         return regions
-    sources = await worker.do(volumes.sources)
-    held = await worker.do(lambda: {fs: refs.count(fs) for fs in regions.regions})
-    tools = await worker.do(lambda: tools_at_work(regions.regions))
-    return replace(regions, sources=sources, hands=FrozenMap(held), tools=tools)
+    return replace(regions, sources=await worker.do(volumes.sources))

@@ -8,36 +8,19 @@ from collections.abc import Iterable, Iterator
 
 from libo2cb.wording import shown
 from ocfs2_controld.core.cluster import Fence, FencePhase
+from ocfs2_controld.core.driver import Condition
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.drivers.dlm import recovery
 from ocfs2_controld.group import echo
 from ocfs2_controld.status.fencing import held
-from protocol.frozen import frozen
 from protocol.group import NOBODY, Group, Phase
 from protocol.identity import Life
 
 
-@frozen
-class Condition:
-    """One condition of a START.
-
-    Attributes:
-        name: ring, quorum, fencing, stopped, forgotten, locks or kernel.
-        ok: whether it holds.
-        why: why not.
-    """
-
-    name: str
-    ok: bool
-    why: str = ""
-
-
 def title(state: State, fs: str) -> str:
     """A filesystem's name for people: its label, or the beginning of its UUID; of another lockspace its name."""
-    other = state.settings.dlm and not re.fullmatch("[0-9A-F]{32}", fs)
-    return state.local(fs).label or (shown(fs) if other else fs[:8])
+    return state.local(fs).label or (fs[:8] if re.fullmatch("[0-9A-F]{32}", fs) else shown(fs))
 
 
 def wrong_cluster(volume: str, ours: str) -> str:
@@ -197,9 +180,7 @@ def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
 
 def _local_conditions(state: State, fs: str) -> Iterator[Condition]:
     local = state.local(fs)
-    if state.settings.dlm:
-        why = _forget_wait(state, fs)
-        yield Condition("forgotten", not why, why)
+    yield from state.driver.conditions(state, fs)
     missing = [x for x in sorted(local.needs) if x.key not in state.locks.held]
     if missing:
         yield Condition("locks", False, "; ".join(dict.fromkeys(lock_wait(state, x.key, x.name) for x in missing[:3])))
@@ -208,20 +189,10 @@ def _local_conditions(state: State, fs: str) -> Iterator[Condition]:
         yield Condition("kernel", False, f"{call}: {why}")
 
 
-def _forget_wait(state: State, fs: str) -> str:
-    """Which entry of a lost life keeps a lockspace from starting, or a node from joining it; empty when none does."""
-    for life in recovery.unforgotten(state, fs):
-        what = f"the removal of {named(state, life)} from the kernel"
-        if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:
-            return f"{what}: {pins[0]} still links it"
-        return f"{what}: {state.locks.why or 'o2cb_controld has not answered'}"
-    g = state.group(fs)
-    return _older_wait(state, () if g.joiner is None else (*g.members, g.joiner))
-
-
-def _older_wait(state: State, lives: Iterable[Life]) -> str:
+def previous_boot_wait(state: State, lives: Iterable[Life]) -> str:
+    """Which recovery keeps one of these nodes from being linked; empty if none does."""
     for life in lives:
-        if other := recovery.bars(state, life):
+        if other := state.driver.link_blocked_by(state, life):
             return f"the recovery of {title(state, other)} from an older life of {named(state, life)}"
     return ""
 
@@ -255,7 +226,7 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
     owing = tuple(x for x in g.members if x not in g.answers)
     if g.phase is Phase.LOCK and g.joiner is not None:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
-        ask = "; the status there says what they wait for" if state.settings.dlm else ""
+        ask = "; the status there says what they wait for" if state.driver.rules.locks_per_boot else ""
         return f"the nodes' locks on {names(state, holders)}{ask}"
     if silent := echo.owing(state, fs):
         return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
@@ -288,7 +259,7 @@ def admission_wait(state: State, fs: str, now: float) -> str:
         return fence_wait(state, owed[0], now)
     if g.away or g.phase is Phase.RECOVER:
         return group_wait(state, fs, now)
-    return _older_wait(state, g.members)
+    return previous_boot_wait(state, g.members)
 
 
 def why_mount_waits(state: State, fs: str, now: float) -> str:

@@ -6,7 +6,6 @@ from libo2cb.engine.advice import for_quorum
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.drivers.dlm.recovery import unforgotten
 from ocfs2_controld.group import echo
 from ocfs2_controld.status.fencing import held
 from ocfs2_controld.status.reasons import named, unfenced, unheard
@@ -65,8 +64,7 @@ def for_group(state: State, fs: str, now: float) -> str:
     local, locks = state.local(fs), state.locks
     if (obstacle := state.fencing.join_obstacle) is not None and state.me not in state.group(fs).members:
         return obstacle.do
-    asks = any(state.sessions[connection].fs == fs for connection in state.mounters)
-    if not locks.connected and (local.needs or asks or (state.settings.dlm and unforgotten(state, fs))):
+    if not locks.connected and (local.needs or state.driver.needs_o2cb(state, fs)):
         return state.settings.setup.start("o2cb_controld")
     if any(x.key in locks.refused for x in local.needs):
         return AS_SAID

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
+from libo2cb.drivers import traits
 from libo2cb.engine.advice import critical_nodes
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import (
@@ -27,11 +28,12 @@ from libo2cb.status.schema import (
     Wait,
     utc_text,
 )
+from ocfs2_controld.core import driver
 from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.events import NOT_LOOKED
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.plugins.dlm_guard.guard import NOT_LOOKED
 from ocfs2_controld.status import reasons, remedies
 from ocfs2_controld.status.reasons import called, named, one_a_node, unfenced, who_fences
 from ocfs2_controld.status.waits import waits
@@ -118,7 +120,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         violations=_violations(state, facts),
         notes=facts.notes,
         driver=facts.driver,
-        freezes=facts.driver == "dlm",
+        freezes=traits(facts.driver).stop_freezes,
         fencing=_FENCING[state.settings.fencing],
         o2cb=state.locks.connected,
         groups=_groups(state, now, facts),
@@ -127,7 +129,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         last_death=_last_death(state, now, facts),
         live_regions=sum(local.region for local in state.locals.values()),
         barred=_bar(state, 0.0 if facts.barred is None else now - facts.barred),
-        admissions=tuple(_admission(state, state.sessions[c].fs, x.deadline, now) for c, x in state.mounters.items()),
+        admissions=tuple(_admission(state, x.fs, x.deadline, now) for x in state.driver.pending_mounts(state)),
         refused_joins=tuple(
             RefusedJoin(
                 lockspace=x.fs,
@@ -137,7 +139,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
                 ago=now - x.at,
                 at=utc_text(facts.made - now + x.at),
             )
-            for x in reversed(state.refused_joins)
+            for x in reversed(state.driver.refused_joins(state))
         ),
     )
 
@@ -320,7 +322,7 @@ def _change(state: State, g: TableGroup) -> Change | None:
     )
 
 
-def _conditions(conditions: Iterable[reasons.Condition]) -> tuple[Condition, ...]:
+def _conditions(conditions: Iterable[driver.Condition]) -> tuple[Condition, ...]:
     return tuple(
         Condition(name=_CONDITIONS[c.name], ok=c.ok, why=c.why or None) for c in conditions if c.name in _CONDITIONS
     )

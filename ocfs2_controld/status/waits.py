@@ -72,7 +72,7 @@ def waiting_since(state: State) -> Iterator[float]:
             yield local.since
         elif local.stopped_at is not None:
             yield local.stopped_at
-    yield from (state.sessions[connection].since for connection in state.mounters)
+    yield from (mount.since for mount in state.driver.pending_mounts(state))
     yield from state.strays.values()
     yield from state.away.values()
 
@@ -153,13 +153,10 @@ def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterato
 
 def _mounters(state: State, now: float) -> Iterator[Wait]:
     """Without `fs`, for this node has no part in the group yet. Of several clients of one filesystem, the first."""
-    first = {state.sessions[connection].fs: connection for connection in sorted(state.mounters, reverse=True)}
-    for fs, connection in sorted(first.items()):
-        what, since = (
-            f"MOUNT of {state.mounters[connection].label or title(state, fs)}",
-            state.sessions[connection].since,
-        )
-        yield Wait(what, since, admission_wait(state, fs, now), remedies.for_group(state, fs, now))
+    first = {mount.fs: mount for mount in reversed([*state.driver.pending_mounts(state)])}
+    for fs, mount in sorted(first.items()):
+        what = f"MOUNT of {mount.label or title(state, fs)}"
+        yield Wait(what, mount.since, admission_wait(state, fs, now), remedies.for_group(state, fs, now))
 
 
 def _strays(state: State) -> Iterator[Wait]:

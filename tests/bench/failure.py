@@ -4,6 +4,7 @@ import statistics
 import time
 from typing import Any
 
+from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.group.reconcile import reconcile
 from protocol.frozen import FrozenMap
 from protocol.group import (
@@ -78,7 +79,7 @@ def _through_the_channel(statement: Statement) -> Statement:
 def change(groups: int, nodes: int, members: int) -> dict[str, Any]:
     """Reconciling the statements of a failure, in processor time: nothing of it waits."""
     view, said = statements(groups, nodes, members)
-    outcome = reconcile(view, said)
+    outcome = reconcile(view, said, LINKS.rules)
     gone = Life(nodes, f"boot{nodes}")
     lost = [g for g in outcome.table.groups.values() if g.lost]
     assert all(g.lost == (gone,) for g in lost)
@@ -89,7 +90,7 @@ def change(groups: int, nodes: int, members: int) -> dict[str, Any]:
     found = []
     for _ in range(ROUNDS):
         began = time.process_time()
-        reconcile(view, said)
+        reconcile(view, said, LINKS.rules)
         found.append(time.process_time() - began)
     return {
         "groups": groups,

@@ -18,7 +18,7 @@ from libo2cb.sandbox.engine.model import Cluster
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from o2cb_controld.runtime import daemon as o2cb
 from o2cb_controld.runtime.kernel import Hands as O2cbHands
-from ocfs2_controld.drivers.links.kernel import Hands
+from ocfs2_controld.drivers.links.port import LinksPort
 from ocfs2_controld.runtime import daemon as ocfs2
 from ocfs2_controld.runtime.mount_table import SandboxVolumes
 from ocfs2_controld.runtime.ports import Ports
@@ -79,7 +79,7 @@ async def serve(home: Path, until: int = 0) -> None:
         Ports(
             membership=Membership(engine, OCFS2),
             channel=Channel(engine, OCFS2, os.getpid()),
-            hands=Hands(kernel),
+            driver=LinksPort(kernel),
             volumes=SandboxVolumes(mounts),
             locks=locks,
             trusted=trusted,

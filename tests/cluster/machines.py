@@ -24,6 +24,8 @@ from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ocev
 from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.core.state import State as OcState
+from ocfs2_controld.drivers.dlm.driver import DLM
+from ocfs2_controld.drivers.links.driver import LINKS
 from protocol import ordering
 from protocol.client import Mount, MountResult, Unmount
 from protocol.frozen import FrozenMap
@@ -235,7 +237,7 @@ class Machines:
             join_delay_seconds=self.join_delay,
             mount_seconds=self.mount_seconds,
             setup=self.setup,
-            dlm=self.driver == "dlm",
+            driver=DLM if self.driver == "dlm" else LINKS,
             join_seconds=self.join_seconds,
         )
         node.ocfs2 = ocmind.begin(settings)

@@ -3,6 +3,7 @@
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 
+DRIVER = "ocfs2_controld/drivers/links/driver.py"
 MOUNTS = "ocfs2_controld/drivers/links/mounts.py"
 VIEWS = "ocfs2_controld/group/views.py"
 MEMBERSHIP = "ocfs2_controld/group/membership.py"
@@ -415,7 +416,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "what-runs-is-taken-for-stopped",
         "rule away",
-        MIND,
+        DRIVER,
         "        local.found = True",
         "        local.found = False",
     ),
@@ -662,14 +663,14 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-silent-unmount-is-not-seen",
         "law 12",
-        MIND,
-        "        elif was and not points:\n            dispatch(s, MountEvent.MOUNT_GONE, fs)",
-        "        elif was and not points:\n            pass",
+        DRIVER,
+        "        elif before and not points:\n            dispatch(s, MountEvent.MOUNT_GONE, fs)",
+        "        elif before and not points:\n            pass",
     ),
     _m(
         "leave-while-the-device-is-busy",
         "law 12",
-        MIND,
+        DRIVER,
         "dispatch(s, MountEvent.FREE if event.free else MountEvent.BUSY,",
         "dispatch(s, MountEvent.FREE,",
     ),
@@ -739,7 +740,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "no-deadline",
         "law 18",
-        GROUPWORK,
+        DRIVER,
         "        if local.deadline is not None and local.deadline <= s.now:\n"
         "            dispatch(s, MountEvent.DEADLINE, fs)\n",
         "",

@@ -2,6 +2,7 @@
 
 from tests.mutation.edit import Mutation
 
+DRIVER = "ocfs2_controld/drivers/dlm/driver.py"
 STOP = "ocfs2_controld/group/stop.py"
 ADMISSION = "ocfs2_controld/drivers/dlm/admission.py"
 ECHO = "ocfs2_controld/group/echo.py"
@@ -96,7 +97,7 @@ OF_DLM = (
     Mutation(
         "a-stop-is-only-said",
         "law 19, rule stopped",
-        STOP,
+        DRIVER,
         "        s.do(CallKernel(Call.STOP, fs))\n",
         "        pass\n",
     ),
@@ -126,22 +127,22 @@ OF_DLM = (
         "law 19, rule again",
         FORGETTING,
         "    return [x for x in lives if x.node != state.engine.local",
-        "    lives = [x for x in lives if x.node in (local.space.inherited or (x.node,))]\n"
+        "    lives = [x for x in lives if x.node in (since_start(local).inherited or (x.node,))]\n"
         "    return [x for x in lives if x.node != state.engine.local",
     ),
     Mutation(
         "forget-before-the-fence",
         "law 19, rule late",
         FORGETTING,
-        "if life.node not in stay and (life, fs)",
-        "if (life, fs)",
+        "life.node not in stay\n",
+        "True\n",
     ),
     Mutation(
         "one-answer-for-all-lives",
         "law 19, rule named",
         FORGETTING,
-        "local.space.forgotten | {life}",
-        "frozenset(owed(s.state, fs))",
+        "since_start(local).forgotten | {life}",
+        "frozenset(lives_to_forget(s.state, fs))",
     ),
     Mutation(
         "the-lock-of-the-dead-is-kept",
@@ -154,7 +155,7 @@ OF_DLM = (
         "the-next-life-joins-at-once",
         "law 4, rule barrier",
         GROUPWORK,
-        "if not (state.settings.dlm and recovery.bars(state, p.life))",
+        "if not state.driver.link_blocked_by(state, p.life)",
         "if True",
     ),
     Mutation(
@@ -176,14 +177,14 @@ OF_DLM = (
         "nothing-is-owed-once-forgotten",
         "law 19, rule started",
         FORGETTING,
-        "for x in owed(state, fs)):",
+        "for x in lives_to_forget(state, fs)):",
         "for x in unforgotten(state, fs)):",
     ),
     Mutation(
         "a-lock-names-no-ring",
         "law 4, rule ring",
         LOCKS,
-        "ring = s.state.channel.ring if s.state.settings.dlm else None",
+        "ring = s.state.channel.ring if s.state.driver.rules.locks_per_boot else None",
         "ring = None",
     ),
     Mutation(
@@ -226,7 +227,7 @@ OF_DLM = (
         "law 20, rule log",
         LOCKSPACES,
         "    if space.running in (Running.ENDING, Running.GONE):\n        leave(s, fs)",
-        "    if space.running in (Running.ENDING, Running.GONE):\n        asked(s, fs, Waits.LEAVE)",
+        "    if space.running in (Running.ENDING, Running.GONE):\n        handle_uevent(s, fs, Waits.LEAVE)",
     ),
     Mutation(
         "a-successor-does-not-answer",
@@ -294,15 +295,15 @@ OF_DLM = (
     Mutation(
         "one-start-is-made-twice",
         "law 19, rule once",
-        GROUPWORK,
-        "if state.settings.dlm and local.started == g.start:",
-        "if state.settings.dlm and local.running:",
+        DRIVER,
+        "if s.state.local(fs).started == g.start:",
+        "if s.state.local(fs).running:",
     ),
     Mutation(
         "what-was-found-is-stated-stopped",
         "law 19, rule found",
         STOP,
-        "local.running or (state.settings.dlm and local.found)",
+        "local.running or (state.driver.rules.stop_freezes and local.found)",
         "local.running",
     ),
     Mutation(
@@ -316,21 +317,21 @@ OF_DLM = (
         "only-a-table-knows-of-a-loss",
         "law 19, rule inherited",
         FORGETTING,
-        "    if local.space.inherited:\n",
+        "    if since_start(local).inherited:\n",
         "    if False:\n",
     ),
     Mutation(
         "a-fellow-is-to-be-forgotten",
         "law 3, rule settled",
         FORGETTING,
-        " and _fellow(state, x.node) in (None, x)",
+        " and _co_member(state, x.node) in (None, x)",
         "",
     ),
     Mutation(
         "who-is-fenced-and-back-has-left",
         "law 19, rule replay",
         CHANGE,
-        "elif known.dlm and x in known.fenced:",
+        "elif known.rules.replays_fenced and x in known.fenced:",
         "elif False:",
     ),
     Mutation(
@@ -357,9 +358,9 @@ OF_DLM = (
     Mutation(
         "a-joiner-is-expelled-for-a-missing-echo",
         "law 11, rule echo",
-        ECHO,
-        "min(state.join.deadline, deadline)",
-        "state.join.deadline",
+        DRIVER,
+        "min(join.deadline, deadline)",
+        "join.deadline",
     ),
     Mutation(
         "who-has-to-reset-is-off",

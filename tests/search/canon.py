@@ -23,6 +23,7 @@ from operator import itemgetter
 from typing import Any
 
 from o2cb_controld.state import Requests
+from ocfs2_controld.core.driver import Driver
 from protocol.frozen import FrozenMap
 
 Names = list[tuple[str, Any]]
@@ -207,6 +208,8 @@ class Canon:
         return encoder(value, names)
 
     def _make(self, kind: type) -> Encoder:
+        if issubclass(kind, Driver):
+            return _plain
         if issubclass(kind, Enum):
             return _enum
         if issubclass(kind, tuple):

@@ -11,6 +11,7 @@ from typing import Any
 from libo2cb.kernel.dlm.port import Waits
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, Tick
+from ocfs2_controld.drivers.dlm.state import dlm_state
 from protocol import ordering
 from protocol.identity import NodeIdentity
 from tests.cluster.dlm.lawful import DlmLawful
@@ -52,7 +53,7 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
             yield Option(("umount", me), False, "umount")
         if b.client and joins:
             yield Option(("client dies", me), False, "client")
-        if b.deadline and state is not None and state.join is not None and not node.ocfs2_todo:
+        if b.deadline and state is not None and dlm_state(state).join is not None and not node.ocfs2_todo:
             yield Option(("deadline", me), False, "deadline")
         yield from (option for option in super()._clients(node) if option.spends == "grace")
 
@@ -77,7 +78,8 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
                 self.kill_mount(n, self.scene.wanted)
             case "deadline":
                 state = self.nodes[n].ocfs2
-                self.nodes[n].ocfs2 = replace(state, join=replace(state.join, deadline=0.0))
+                due = replace(dlm_state(state), join=replace(dlm_state(state).join, deadline=0.0))
+                self.nodes[n].ocfs2 = replace(state, driver_state=due)
                 self.ocfs2(n, Tick())
             case _:
                 super()._take(choice)

@@ -14,6 +14,7 @@ from types import ModuleType
 from typing import Any, Final
 
 from libo2cb.moved import Moved
+from ocfs2_controld.core.driver import Rules
 from protocol import group
 from protocol.group import codec
 
@@ -96,9 +97,10 @@ class Compared:
         assert codec._packed(new) == self.old["protocol.group"]._packed(old)
         self.tables[id(new)] = new, old
 
-    def reconcile(self, view: group.View, statements: Any, *, dlm: bool) -> Any:
+    def reconcile(self, view: group.View, statements: Any, rules: Rules) -> Any:
         """A change, by both."""
-        outcome = self.new[0](view, statements, dlm=dlm)
+        outcome = self.new[0](view, statements, rules)
+        dlm = rules.replays_fenced
         if outcome.minor == self.old["protocol.group"].MINOR:
             said = [self._read(s) for s in statements]
             old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said, **({"dlm": dlm} if dlm else {}))

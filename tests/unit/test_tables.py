@@ -22,6 +22,7 @@ from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import state as o2
 from o2cb_controld.topology import Nothing
 from ocfs2_controld.core import events as told
+from ocfs2_controld.core import filesystem
 from ocfs2_controld.core import table as phases
 from ocfs2_controld.core.cluster import Channel, Engine, Fence, FencePhase
 from ocfs2_controld.core.filesystem import Local, Role, Service, Session, Usage
@@ -29,6 +30,7 @@ from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links import mounts
+from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.drivers.links.holders import kind_of
 from ocfs2_controld.fence import coordinator
 from ocfs2_controld.group import reconcile as change
@@ -186,7 +188,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
         return after
 
     def spied_reconcile(g: Group, *rest: Any) -> tuple[Group, tuple[Life, ...]]:
-        after, out = reconcile(g, *rest)
+        after, out = reconcile(g, *rest, LINKS.rules)
         note("change", g.phase, after.phase)
         return after, out
 
@@ -231,9 +233,9 @@ def test_every_pair_is_decided_and_every_arrow_drawn(chapter: tables.Chapter) ->
 
 def test_a_missing_pair_is_no_table() -> None:
     moves = {(s, e): m for s, e, m in mounts.USAGE}
-    del moves[Usage.IDLE, requests.MountEvent.MOUNT]
+    del moves[Usage.IDLE, filesystem.MountEvent.MOUNT]
     with pytest.raises(ValueError, match=r"undecided pairs: \(IDLE, MOUNT\)"):
-        Table("broken", Usage, requests.MountEvent, moves)
+        Table("broken", Usage, filesystem.MountEvent, moves)
 
 
 # truth, in random single situations
@@ -353,7 +355,7 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
     member = ViewMember(1, 1)
     up = r.random() < 0.8
     return State(
-        Settings("b1", "i", 1, fencing=fencing_kind),
+        Settings("b1", "i", 1, LINKS, fencing=fencing_kind),
         engine=Engine(up=up, cluster=CLUSTER if up else "", local=1, nodes=NODES, ring=RING, quorate=r.random() < 0.7),
         channel=Channel(ring=RING, members=(member,), change=r.choice((None, "c"))),
         table=GroupTable(FrozenMap({F: a_group(r, r.choice(tuple(Phase)))})) if r.random() < 0.7 else None,
@@ -368,14 +370,14 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
 
 def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(2)  # noqa: S311 (a seed is a situation)
-    others = {requests.MountEvent.MOUNT, requests.MountEvent.UNMOUNT}
+    others = {filesystem.MountEvent.MOUNT, filesystem.MountEvent.UNMOUNT}
     for state in Usage:
-        for happening in requests.MountEvent:
+        for happening in filesystem.MountEvent:
             for _ in range(ROUNDS):
                 local = a_local(r, state)
-                if happening is requests.MountEvent.ADOPTED:
+                if happening is filesystem.MountEvent.ADOPTED:
                     local = replace(local, region=True, connection=None, waiting=None, services=FrozenMap())
-                details = requests.Details(
+                details = filesystem.Details(
                     connection=2 if happening in others else 1,
                     service=r.choice(("ocfs2", "/mnt/a", "fsck.ocfs2", "mine")),
                     code=r.choice((0, 5)),
@@ -536,7 +538,7 @@ def test_whole_lives_of_clusters_follow_the_tables_and_the_further_arrows(
 
 def test_a_cell_that_lies_is_found() -> None:
     spy = Spy("USAGE")
-    pair = Usage.IDLE, requests.MountEvent.MOUNT
+    pair = Usage.IDLE, filesystem.MountEvent.MOUNT
     with pytest.raises(AssertionError, match="IDLE MOUNT leads to TOLD"):
         spy.judge(pair, mounts.USAGE[pair], Usage.TOLD)
     with pytest.raises(AssertionError, match="no state after MOUNT"):

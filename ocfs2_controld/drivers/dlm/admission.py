@@ -7,45 +7,37 @@ UNMOUNT change nothing, and neither does a client's death.
 from errno import EBUSY, EINVAL, ETIMEDOUT
 
 from libo2cb.events import Event, log
-from ocfs2_controld.core.filesystem import Role, Usage
+from ocfs2_controld.core.filesystem import Details, MountEvent, Role, Usage
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm.state import Mounter
-from ocfs2_controld.mount.requests import (
-    ALREADY,
-    Details,
-    MountEvent,
-    answer_mount,
-    answer_unmount,
-    defer_answer,
-    with_warning,
-)
+from ocfs2_controld.drivers.dlm.state import Mounter, dlm_state, update
+from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, with_warning
 from ocfs2_controld.status.reasons import admission_wait, wrong_cluster
 from protocol.group import Join, Withdraw
 
 
-def happen(s: Step, happening: MountEvent, fs: str, d: Details) -> None:
+def handle_request(s: Step, happening: MountEvent, fs: str, d: Details) -> None:
     """What a client says or does."""
     state = s.state
     if happening is MountEvent.MOUNT:
         defer_answer(s, fs, d)
         mounter = Mounter(d.cluster, d.label, s.now + state.settings.mount_seconds)
-        state.mounters = state.mounters.put(d.connection, mounter)
+        update(state, mounters=dlm_state(state).mounters.put(d.connection, mounter))
     elif happening is MountEvent.UNMOUNT:
         answer_unmount(s, fs, d, 0, "OK")
-    elif happening is MountEvent.CLIENT_GONE and d.connection in state.mounters:
+    elif happening is MountEvent.CLIENT_GONE and d.connection in dlm_state(state).mounters:
         s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
-        state.mounters = state.mounters.without(d.connection)
+        update(state, mounters=dlm_state(state).mounters.without(d.connection))
 
 
 def settle(s: Step) -> None:
     """Answer each MOUNT that need not wait any more, or may not."""
     state = s.state
-    for connection, mounter in state.mounters.items():
+    for connection, mounter in dlm_state(state).mounters.items():
         fs = state.sessions[connection].fs
         if (answer := _judge(s, fs, mounter)) is None:
             _have_unseen_fenced(s, fs)
         else:
-            state.mounters = state.mounters.without(connection)
+            update(state, mounters=dlm_state(state).mounters.without(connection))
             answer_mount(s, fs, connection, *answer, role=Role.TOLD if answer[0] in (0, ALREADY) else Role.FREE)
 
 

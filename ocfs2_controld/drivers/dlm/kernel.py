@@ -10,7 +10,6 @@ from typing import Final
 
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.port import DlmLockspacesPort, DlmNodesPort, Running
-from libo2cb.kernel.port import KernelPort
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone, KernelFound
 from protocol.frozen import EMPTY
@@ -29,7 +28,6 @@ class DlmHands:
     """fs/dlm, as the mind's actions speak of it.
 
     Args:
-        kernel: what resets this node.
         lockspaces: the kernel's.
         nodes: likewise; they are only read.
         port: the cluster's.
@@ -38,13 +36,11 @@ class DlmHands:
 
     def __init__(
         self,
-        kernel: KernelPort,
         lockspaces: DlmLockspacesPort,
         nodes: DlmNodesPort,
         port: int,
         pause: Callable[[CallKernel, KernelRefusal], None],
     ) -> None:
-        self.kernel = kernel
         self._spaces = lockspaces
         self._nodes = nodes
         self._port = port

@@ -18,12 +18,12 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone
-from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.filesystem import RefusedJoin, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import recovery
-from ocfs2_controld.drivers.dlm.state import NEW, RefusedJoin, SinceStart, WaitingJoin
+from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import echo, kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import no_room
@@ -35,15 +35,15 @@ from protocol.frozen import FrozenMap
 from protocol.group import Leave, Withdraw
 from protocol.ordering import check_lockspace
 
-MOST_REFUSED: Final = 16
+MAX_REFUSED: Final = 16
 """Refused joins that status remembers."""
 
 
-def asked(s: Step, fs: str, waits: Waits) -> None:
+def handle_uevent(s: Step, fs: str, waits: Waits) -> None:
     """The kernel waits for an answer."""
-    state = s.state
+    state, join = s.state, dlm_state(s.state).join
     answered = any(isinstance(a, CallKernel) and a.call is Call.ANSWER for a in s.actions)
-    if answered or (state.join is not None and (state.join.fs, Waits.JOIN) == (fs, waits)):
+    if answered or (join is not None and (join.fs, Waits.JOIN) == (fs, waits)):
         return  # the same event once more: the next one cannot come before our answer has reached the kernel
     s.do(log(Event.LOCKSPACE_ASKED, fs=fs, what=waits.value))
     if waits is Waits.LEAVE:
@@ -52,12 +52,12 @@ def asked(s: Step, fs: str, waits: Waits) -> None:
         return
     if state.local(fs).usage is Usage.USED:
         leave(s, fs)  # the one that we know of has ended without an event, just before this daemon came
-    state.join = WaitingJoin(fs, s.now + state.settings.join_seconds)
-    if unfit := _unfit(state, fs):
+    update(state, join=WaitingJoin(fs, s.now + state.settings.join_seconds))
+    if unfit := _invalid(state, fs):
         refuse(s, fs, *unfit)
 
 
-def _unfit(state: State, fs: str) -> tuple[int, str] | None:
+def _invalid(state: State, fs: str) -> tuple[int, str] | None:
     try:
         check_lockspace(fs)
     except BadMessage as error:
@@ -67,16 +67,16 @@ def _unfit(state: State, fs: str) -> tuple[int, str] | None:
 
 def settle_join(s: Step) -> None:
     """Hand the waiting join to its group, once an earlier leave is through; or refuse it."""
-    state, join = s.state, s.state.join
+    state, join = s.state, dlm_state(s.state).join
     if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
         return
-    if hopeless := _hopeless(state, join, s.now):
+    if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
     elif state.local(join.fs).usage is Usage.IDLE and state.barred is None and state.fencing.join_obstacle is None:
         set_usage(s, join.fs, Usage.JOINING)
 
 
-def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
+def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
     """Errno and sentence where to wait any longer would only hold up the other mounts and umounts of this node."""
     engine = state.engine
     if state.barred is not None and state.barred.sure:
@@ -99,15 +99,15 @@ def _hopeless(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | 
 
 def refuse(s: Step, fs: str, errno: int, why: str) -> None:
     """Let the join fail, if it still waits. It has taken no lock, so the group may hear of it later."""
-    state = s.state
-    if state.join is None or state.join.fs != fs:
+    state, join = s.state, dlm_state(s.state).join
+    if join is None or join.fs != fs:
         return
     refused = RefusedJoin(fs, errno, why, remedies.for_group(state, fs, s.now), s.now)
     if state.local(fs).usage is Usage.JOINING:
         set_usage(s, fs, Usage.IDLE)
         kernel_calls.take_down(s, fs)
     _answer(s, fs, Waits.JOIN, errno, f"{why}; do: {refused.do}" if refused.do else why)
-    state.refused_joins = (*state.refused_joins, refused)[-MOST_REFUSED:]
+    update(state, refused_joins=(*dlm_state(state).refused_joins, refused)[-MAX_REFUSED:])
 
 
 def takes_part(state: State, fs: str) -> bool:
@@ -151,7 +151,7 @@ def _started(s: Step, fs: str) -> None:
     So it is answered at once. The mounter hears last all the same (law 10): its kernel waits until all have started.
     """
     kernel_calls.run(s, fs, s.state.group(fs))
-    s.local(fs).space = NEW
+    s.local(fs).driver_state = None
     if s.state.local(fs).usage is Usage.JOINING:
         set_usage(s, fs, Usage.USED)
         _answer(s, fs, Waits.JOIN)
@@ -160,14 +160,14 @@ def _started(s: Step, fs: str) -> None:
 def leave(s: Step, fs: str) -> None:
     """Its programs have given back all locks. To stop alone is harmless, so this needs no quorum and no engine."""
     stop_group(s, fs, "this node leaves")
-    set_usage(s, fs, Usage.LEAVING).space = NEW
+    set_usage(s, fs, Usage.LEAVING).driver_state = None
     kernel_calls.take_down(s, fs)
 
 
 def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = None) -> None:
     """Last of all (rule `order`): a STOP after it would never return, and a successor finds the event until then."""
-    s.state.join = None
-    s.state.refused_joins = tuple(x for x in s.state.refused_joins if x.fs != fs)
+    update(s.state, join=None)
+    update(s.state, refused_joins=tuple(x for x in dlm_state(s.state).refused_joins if x.fs != fs))
     said = log(Event.LOCKSPACE_ANSWERED, "error" if errno else "info", fs=fs, what=waits.value, errno=errno, cause=why)
     s.do(CallKernel(Call.ANSWER, fs, errno), said)
 
@@ -182,12 +182,12 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     """
     fs = space.name
     if space.waits is Waits.JOIN and not space.links:
-        asked(s, fs, Waits.JOIN)
+        handle_uevent(s, fs, Waits.JOIN)
         return
     local = set_usage(s, fs, Usage.USED)
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
     local.found = space.running in (Running.STARTING, Running.RUNNING)
-    local.space, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
+    local.driver_state, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
     local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source
     s.do(log(Event.ADOPTED, fs=fs, links=list(space.links)))
     if space.running is Running.STOPPED:
@@ -195,11 +195,11 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     if space.running in (Running.ENDING, Running.GONE):
         leave(s, fs)
     elif space.waits is Waits.LEAVE:
-        asked(s, fs, Waits.LEAVE)
+        handle_uevent(s, fs, Waits.LEAVE)
     elif space.waits is Waits.JOIN and local.found:
         _answer(s, fs, Waits.JOIN)
     elif space.waits is Waits.JOIN:
         # Whether it was started once, nothing tells: it can neither go on as a member nor join as a new one.
         leave(s, fs)
-        s.state.join = WaitingJoin(fs, s.now)
+        update(s.state, join=WaitingJoin(fs, s.now))
         refuse(s, fs, EAGAIN, "ocfs2_controld was restarted in the midst of the join: try again")

@@ -16,7 +16,7 @@ from ocfs2_controld.core.events import Call
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm.state import NEW
+from ocfs2_controld.drivers.dlm.state import dlm_state, since_start, update
 from ocfs2_controld.group import node_locks
 from ocfs2_controld.group.kernel_calls import ask_kernel
 from protocol.frozen import replace
@@ -25,7 +25,7 @@ from protocol.identity import UNKNOWN_BOOT, Life
 from protocol.ordering import Forget, Forgotten
 
 
-def owed(state: State, fs: str) -> list[Life]:
+def lives_to_forget(state: State, fs: str) -> list[Life]:
     """The lives that have to be forgotten for this lockspace's recovery, until that is over (rule `started`).
 
     Rule `inherited`: F runs on A and B. B dies, A's daemon is killed, and B is back before it: no table knows of the
@@ -35,15 +35,15 @@ def owed(state: State, fs: str) -> list[Life]:
     if local.usage is not Usage.USED or g.phase is not Phase.RECOVER:
         return []
     lives = [x for x in g.lost if not x.unknown]
-    if local.space.inherited:
-        nodes = {*local.space.inherited, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
+    if since_start(local).inherited:
+        nodes = {*since_start(local).inherited, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
         lives += [Life(n, UNKNOWN_BOOT) for n in sorted(nodes) if FIRST_NODE <= n <= LAST_NODE]
     # Rule `settled`: where another life of the node is in a group with this one, `bars` has let it in. So nothing is
     # owed, whatever a table says after a merge; and its link would keep the entry for ever.
-    return [x for x in lives if x.node != state.engine.local and _fellow(state, x.node) in (None, x)]
+    return [x for x in lives if x.node != state.engine.local and _co_member(state, x.node) in (None, x)]
 
 
-def _fellow(state: State, node: int) -> Life | None:
+def _co_member(state: State, node: int) -> Life | None:
     """The life of a node that is a member of some group together with this node."""
     if node not in state.present and node not in state.away:
         return None
@@ -55,33 +55,33 @@ def unforgotten(state: State, fs: str) -> list[Life]:
     """Those of them for which the next START still waits."""
     local = state.local(fs)
     made = local.started == state.group(fs).start
-    return [] if made else [x for x in owed(state, fs) if x not in local.space.forgotten]
+    return [] if made else [x for x in lives_to_forget(state, fs) if x not in since_start(local).forgotten]
 
 
-def bars(state: State, life: Life) -> str:
+def blocking_lockspace(state: State, life: Life) -> str:
     """The lockspace for whose sake this life may not be locked or linked yet; empty when it may (rule `barrier`).
 
     B dies in F, is back, and wants G. With the lock for that, A would keep B's old entry from going, and F from
     starting. And where B had left F before it died, but is still linked there, G would get the old life's entry.
     """
     node = life.node
-    if asking := min((fs for x, fs in state.forgetting if x.node == node), default=""):
+    if asking := min((fs for x, fs in dlm_state(state).forgetting if x.node == node), default=""):
         return asking
-    if node == state.engine.local or _fellow(state, node) == life:
+    if node == state.engine.local or _co_member(state, node) == life:
         return ""
     for fs, local in state.locals.items():
-        if local.links.get(node, life) != life or any(x.node == node for x in owed(state, fs)):
+        if local.links.get(node, life) != life or any(x.node == node for x in lives_to_forget(state, fs)):
             return fs
     return ""
 
 
-def look(s: Step) -> None:
+def mark_changing(s: Step) -> None:
     """Lockspaces wait for each other, so each step looks at all that are in a change."""
     state = s.state
     for fs, local in state.locals.items() if state.complete else ():
         phase = state.group(fs).phase
-        if local.space.inherited and phase is not Phase.RECOVER:
-            s.local(fs).space = NEW  # the table has known it all the time, and it has lost nobody
+        if since_start(local).inherited and phase is not Phase.RECOVER:
+            s.local(fs).driver_state = None  # the table has known it all the time, and it has lost nobody
         if phase is not Phase.RUN:
             s.dirty.add(fs)
 
@@ -100,19 +100,23 @@ def prepare(s: Step, fs: str, g: Group) -> None:
         ask_kernel(s, fs, Call.UNLINK, *gone)
     for life in unforgotten(state, fs) if state.locks.connected else ():
         # A FORGET cannot be taken back, so it is asked only when no link can keep it waiting.
-        if life.node not in stay and (life, fs) not in state.forgetting and not node_locks.linked(s, life.node):
-            state.forgetting |= {(life, fs)}
+        if (
+            life.node not in stay
+            and (life, fs) not in dlm_state(state).forgetting
+            and not node_locks.linked(s, life.node)
+        ):
+            update(state, forgetting=dlm_state(state).forgetting | {(life, fs)})
             why = "in case it was lost while this daemon was away" if life.unknown else None
             s.do(SayOrdering(Forget(life, fs)), log(Event.FORGET_ASKED, fs=fs, life=str(life), cause=why))
 
 
-def answered(s: Step, answer: Forgotten) -> None:
+def handle_forgotten(s: Step, answer: Forgotten) -> None:
     """It counts for the lockspace and the life that it names, and for no other (rule `named`)."""
     life, fs = answer.life, answer.lockspace
-    if (life, fs) not in s.state.forgetting:
+    if (life, fs) not in dlm_state(s.state).forgetting:
         return
-    s.state.forgetting -= {(life, fs)}
+    update(s.state, forgetting=dlm_state(s.state).forgetting - {(life, fs)})
     s.do(log(Event.FORGOTTEN, fs=fs, life=str(life)))
     if s.state.local(fs).usage is Usage.USED:
         local = s.local(fs)
-        local.space = replace(local.space, forgotten=local.space.forgotten | {life})
+        local.driver_state = replace(since_start(local), forgotten=since_start(local).forgotten | {life})

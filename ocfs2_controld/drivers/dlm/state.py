@@ -1,8 +1,10 @@
-"""What the mind keeps with the driver dlm alone."""
+"""What the dlm driver keeps in `State.driver_state` and `Local.driver_state`."""
 
 from typing import Final
 
-from protocol.frozen import frozen
+from ocfs2_controld.core.filesystem import Local, RefusedJoin
+from ocfs2_controld.core.state import State
+from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import Life
 
 
@@ -31,28 +33,44 @@ class WaitingJoin:
 
 
 @frozen
-class RefusedJoin:
-    """A join that was refused. Its program has got the errno alone, so status tells the rest.
-
-    Attributes:
-        fs: the lockspace.
-        errno: what mount(2) has failed with.
-        why: for people.
-        do: what an operator does about it; empty where another try will do.
-        at: when.
-    """
-
-    fs: str
-    errno: int
-    why: str
-    do: str
-    at: float
-
-
-@frozen
 class Mounter:
     """A MOUNT that waits for admission: the volume's cluster and label, and when it is given up."""
 
     cluster: str
     label: str
     deadline: float
+
+
+@frozen
+class DlmState:
+    """What concerns the whole node.
+
+    Attributes:
+        join: the join for which the kernel waits.
+        refused_joins: the latest ones, oldest first; one for each lockspace, until it joins.
+        mounters: clients whose MOUNT waits for admission, by connection.
+        forgetting: FORGETs that o2cb_controld has not answered.
+    """
+
+    join: WaitingJoin | None = None
+    refused_joins: tuple[RefusedJoin, ...] = ()
+    mounters: FrozenMap[int, Mounter] = EMPTY
+    forgetting: frozenset[tuple[Life, str]] = frozenset()
+
+
+_INITIAL: Final = DlmState()
+
+
+def dlm_state(state: State) -> DlmState:
+    """The driver's part of the state."""
+    return state.driver_state if isinstance(state.driver_state, DlmState) else _INITIAL
+
+
+def update(state: State, **changes: object) -> None:
+    """Change fields of the driver's part of the state."""
+    state.driver_state = replace(dlm_state(state), **changes)  # type: ignore[arg-type]  # fields of DlmState
+
+
+def since_start(local: Local) -> SinceStart:
+    """The driver's part of a filesystem."""
+    return local.driver_state if isinstance(local.driver_state, SinceStart) else NEW

@@ -6,7 +6,6 @@ sandbox's lock, for the kernel's heartbeat callbacks), and the loop must not.
 
 from collections.abc import Iterable
 from errno import EEXIST, ENOENT
-from typing import Protocol
 
 from libo2cb.errors import KernelRefusal, ModuleNotLoaded, NotThere, O2cbError
 from libo2cb.kernel.port import KernelPort
@@ -22,18 +21,6 @@ _DONE_ALREADY = {
     Call.REMOVE_REGION: ENOENT,
 }
 """The refusal that says of each call that its effect stands already: what a killed predecessor did is done."""
-
-
-class KernelHands(Protocol):
-    """What the shell asks of the hands of any driver."""
-
-    kernel: KernelPort
-
-    def found(self) -> KernelFound:
-        """What an earlier run has left."""
-
-    def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
-        """Make calls, one after the other; what came of them."""
 
 
 class Hands:

@@ -25,21 +25,21 @@ from typing import TypeAlias
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import CheckDevice, HoldService, KeepRefs, WatchProcess
-from ocfs2_controld.core.filesystem import Local, Role, Service, ServiceKind, Session, Usage
+from ocfs2_controld.core.filesystem import (
+    NO_DETAILS,
+    Details,
+    Local,
+    MountEvent,
+    Role,
+    Service,
+    ServiceKind,
+    Session,
+    Usage,
+)
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.holders import ended, hands, holders, kind_of, mounts
 from ocfs2_controld.group import echo
-from ocfs2_controld.mount.requests import (
-    ALREADY,
-    NO_DETAILS,
-    Details,
-    MountEvent,
-    answer_mount,
-    answer_unmount,
-    defer_answer,
-    set_usage,
-    with_warning,
-)
+from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, set_usage, with_warning
 from ocfs2_controld.status.reasons import why_mount_waits
 from protocol.client import MOUNT_SERVICE
 from protocol.frozen import EMPTY, FrozenMap

@@ -9,11 +9,10 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
+from ocfs2_controld.core.events import NOT_LOOKED
 from ocfs2_controld.core.state import State
 from protocol.dlm_controld import OURS, running_version
 from protocol.frozen import frozen
-
-NOT_LOOKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"
 
 
 @frozen

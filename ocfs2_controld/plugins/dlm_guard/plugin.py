@@ -10,9 +10,10 @@ from libo2cb.engine.corosync.handles import group_members
 from libo2cb.engine.port import ChannelEvent, ChannelMembers
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
+from ocfs2_controld.core.events import NOT_LOOKED
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
-from ocfs2_controld.plugins.dlm_guard.guard import NOT_LOOKED, Rivals, TurnAway, bar, decide, heard
+from ocfs2_controld.plugins.dlm_guard.guard import Rivals, TurnAway, bar, decide, heard
 from protocol.dlm_controld import GROUP, handshake
 
 POLL_SECONDS: Final = 1.0

@@ -15,6 +15,7 @@ from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from o2cb_controld import actions as o2do
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, KernelDone
+from ocfs2_controld.drivers.dlm.state import dlm_state
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.identity import Life
 from tests.cluster.dlm.port import ModelPort
@@ -178,6 +179,6 @@ class DlmLawful(Lawful, DlmWorld):
 
     def _judge_event(self, node: SimNode) -> None:
         """Law 20: a leave that was read is answered; a join is, or has a deadline."""
-        event, join = ModelPort(node).waiting(), node.ocfs2.join
+        event, join = ModelPort(node).waiting(), dlm_state(node.ocfs2).join
         if event is not None and not node.kernel.uevent and (join is None or event != (join.fs, Waits.JOIN)):
             raise Broken(f"law 20: n{node.number} leaves the {event[1].value} of {short(event[0])} waiting")

@@ -239,7 +239,7 @@ class DlmWorld(World):
 
     def _hands(self, node: SimNode) -> DlmHands:
         port = ModelPort(node)
-        return DlmHands(None, port, port, PORT, _never)
+        return DlmHands(port, port, PORT, _never)
 
     def _found(self, node: SimNode) -> list[told.Event]:
         return [self._hands(node).found(), *self._uevents(node)]

@@ -6,6 +6,7 @@ from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import FenceDone, KernelFound, MountsRead, Proof
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
+from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.group.membership import has_left
 from protocol.frozen import FrozenMap
 from protocol.identity import Life, NodeIdentity, Ring
@@ -17,7 +18,7 @@ NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3, 
 
 def told(*members: Members, spoke: Ring) -> State:
     """n4's mind after these words of the membership; n1 last spoke on the channel in that ring."""
-    state = controller.begin(Settings("boot", "run", 100))
+    state = controller.begin(Settings("boot", "run", 100, LINKS))
     state, _ = controller.step(state, 0.0, (EngineUp("demo", 4, NODES), *members))
     return state.__class__(**{**{f: getattr(state, f) for f in state.__slots__}, "spoke": FrozenMap({1: spoke})})
 
@@ -46,7 +47,7 @@ def test_who_is_not_a_member_any_more_has_left() -> None:
 
 def test_a_fence_goes_by_what_a_node_was_called_while_it_was_configured() -> None:
     # n3 dies, and is taken out of the configuration before it is fenced, as for another address.
-    state = controller.begin(Settings("boot", "run", 100))
+    state = controller.begin(Settings("boot", "run", 100, LINKS))
     state, _ = controller.step(state, 0.0, (EngineUp("demo", 4, NODES), Configured(NODES[:2] + NODES[3:])))
     assert state.engine.node(3) is None
     assert (state.engine.name(3), state.engine.known(3)) == ("n3", NODES[2])
@@ -61,17 +62,19 @@ def test_a_fence_goes_by_what_a_node_was_called_while_it_was_configured() -> Non
 def test_an_address_that_the_kernel_pins_is_kept_until_nothing_pins_it() -> None:
     old, new = NodeIdentity(4, "10.0.0.14", 7777, "n4"), NodeIdentity(4, "10.0.0.99", 7777, "n4")
     moved = (*NODES[:3], ConfiguredNode(4, "n4", new.address))
-    state = controller.begin(Settings("boot", "run", 100))
+    state = controller.begin(Settings("boot", "run", 100, LINKS))
     found = (MountsRead(FrozenMap({FS: ("/mnt",)})), KernelFound(FrozenMap({FS: (4,)}), old))
     state, _ = controller.step(state, 0.0, (*found, EngineUp("demo", 4, moved)))
     assert state.identity == old, "B must not link this node at an address that its own kernel does not have"
-    without, _ = controller.step(controller.begin(Settings("boot", "run", 100)), 0.0, (EngineUp("demo", 4, moved),))
+    without, _ = controller.step(
+        controller.begin(Settings("boot", "run", 100, LINKS)), 0.0, (EngineUp("demo", 4, moved),)
+    )
     assert without.identity == new
 
 
 def test_a_fence_that_fails_for_days_is_tried_again() -> None:
     # At a try a minute a power switch that is away for a weekend has refused thousands.
-    state = controller.begin(Settings("boot", "run", 100, fence_retry_seconds=5.0, fence_retry_most=60.0))
+    state = controller.begin(Settings("boot", "run", 100, LINKS, fence_retry_seconds=5.0, fence_retry_most=60.0))
     state.fences = FrozenMap({Life(1, "b1"): Fence(FencePhase.RUNNING, attempts=5000)})
     state, _ = controller.step(state, 300_000.0, (FenceDone(1, Proof.NOTHING, "no route to the power switch"),))
     fence = state.fences[Life(1, "b1")]

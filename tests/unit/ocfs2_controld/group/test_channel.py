@@ -27,6 +27,7 @@ from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import apply
+from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.group import phases
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.group import (
@@ -89,7 +90,7 @@ def view(ring: Ring, *numbers: int) -> View:
 
 def started() -> State:
     """n1's mind on the channel with n2 and n3, before it has said anything."""
-    state = controller.begin(Settings("boot1", "run1", 101, blocks=BLOCKS))
+    state = controller.begin(Settings("boot1", "run1", 101, LINKS, blocks=BLOCKS))
     state, _ = told(
         state,
         MountsRead(EMPTY),
@@ -226,7 +227,7 @@ def test_a_newcomer_cannot_put_out_who_has_a_table() -> None:
 
 def test_what_the_engine_says_of_its_configuration_is_kept() -> None:
     up = EngineUp("demo", 1, NODES[:2], two_node=True, notes=("n2 calls itself web2",))
-    state, _ = told(controller.begin(Settings("boot1", "run1", 101)), up)
+    state, _ = told(controller.begin(Settings("boot1", "run1", 101, LINKS)), up)
     assert (state.engine.two_node, state.engine.notes) == (True, up.notes)
     state, _ = told(state, Configured(NODES))
     assert (state.engine.two_node, state.engine.notes) == (False, ())
@@ -258,5 +259,5 @@ def test_a_number_that_ocfs2_cannot_have_is_not_stated_as_a_node_that_may_write(
 def test_who_is_absent_is_doubted_if_it_could_have_a_quorum_by_the_engines_count(votes, nodes, here, doubts):
     configured = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in range(1, nodes + 1))
     events = (EngineUp("demo", 1, configured, votes=votes), ChannelRing(Ring(8, 1), here))
-    state, _ = step(begin(Settings("boot", "run", 1)), 0.0, events)
+    state, _ = step(begin(Settings("boot", "run", 1, LINKS)), 0.0, events)
     assert state.channel.doubt == doubts

@@ -89,8 +89,8 @@ def test_who_is_back_when_another_dies_owes_a_stop(world: Judged, monkeypatch: p
     owing: list[set[int]] = []
     real = views.reconcile
 
-    def reconcile(view: View, statements: Sequence[Statement], **_) -> Outcome:
-        outcome = real(view, statements)
+    def reconcile(view: View, statements: Sequence[Statement], *more) -> Outcome:
+        outcome = real(view, statements, *more)
         owing.append({x.node for x in outcome.table.groups[F].unstopped})
         return outcome
 

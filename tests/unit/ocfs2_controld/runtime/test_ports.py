@@ -10,6 +10,8 @@ from libo2cb.daemon.logs import Logger, Origin
 from libo2cb.kernel.dlm.port import Transport
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.tree import boot
+from ocfs2_controld.drivers.dlm.driver import DLM
+from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.runtime.ports import settings
 from protocol.handshake import LOCK_MANAGER, decode
 
@@ -34,11 +36,11 @@ def test_with_the_driver_dlm_the_handshake_says_what_the_kernel_is_set_up_for(tm
     config = configured(tmp_path, "dlm")
     choose_tree(config, choose_kernel(config)).create_cluster("demo")
     protocol, port = (int(SandboxDlm(tmp_path).read(f"{CLUSTER}/{name}")) for name in ("protocol", "tcp_port"))
-    said = decode(settings(config, Logger(Origin("ocfs2_controld", "1"))).blocks)[LOCK_MANAGER]
+    said = decode(settings(config, DLM, Logger(Origin("ocfs2_controld", "1"))).blocks)[LOCK_MANAGER]
     assert said.decode() == f"dlm {Transport(protocol).name.lower()} {port}"
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
 def test_with_another_driver_it_says_nothing_of_locks(tmp_path: Path, driver: str) -> None:
-    said = settings(configured(tmp_path, driver), Logger(Origin("ocfs2_controld", "1"))).blocks
+    said = settings(configured(tmp_path, driver), LINKS, Logger(Origin("ocfs2_controld", "1"))).blocks
     assert LOCK_MANAGER not in decode(said)

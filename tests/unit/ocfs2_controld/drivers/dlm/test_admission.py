@@ -4,6 +4,7 @@ from errno import EAGAIN, EBUSY, ENOTCONN, ETIMEDOUT
 
 from ocfs2_controld.core.events import Acknowledged, Barred
 from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.status.waits import waits
 from tests.cluster.dlm.judged import DlmJudged
 
@@ -26,7 +27,7 @@ def client(world, number):
 def refused(world, number):
     world.join(number, "F")
     world.settle()
-    return [x.errno for x in world.nodes[number].ocfs2.refused_joins]
+    return [x.errno for x in DLM.refused_joins(world.nodes[number].ocfs2)]
 
 
 def test_without_quorum_a_join_is_refused_at_once_and_a_mount_waits_outside():

@@ -1,6 +1,7 @@
 """What no story can tell: the engine's model never loses one node and gains another in the same ring."""
 
 from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.group.reconcile import reconcile
 from protocol.frozen import replace
 from tests.transcripts.cluster_story import Story
@@ -15,4 +16,4 @@ def test_who_has_answered_knows_better_than_a_node_that_was_apart():
     apart, answered, mounter = (story.world.nodes[number].ocfs2 for number in (1, 2, 3))
     statements = [replace(it.channel.statements[it.member], table=it.table) for it in (apart, answered)]
     view = replace(answered.view, members=(apart.member, answered.member))
-    assert mounter.me in needs_fence(reconcile(view, statements, dlm=True).table)
+    assert mounter.me in needs_fence(reconcile(view, statements, DLM.rules).table)

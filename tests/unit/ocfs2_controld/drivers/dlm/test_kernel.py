@@ -19,7 +19,7 @@ def lab(tmp_path):
 
 
 def hands(lab, pause=lambda call, refusal: pytest.fail(f"{call}: {refusal}")):
-    return DlmHands(None, lab.lockspaces, lab.nodes, PORT, pause)
+    return DlmHands(lab.lockspaces, lab.nodes, PORT, pause)
 
 
 def errnos(of, *calls):

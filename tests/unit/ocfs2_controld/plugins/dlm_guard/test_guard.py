@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from libo2cb.engine.port import ChannelDown, ChannelMembers, Delivered
-from ocfs2_controld.plugins.dlm_guard.guard import NOT_LOOKED, EvictRival, Rivals, TurnAway, bar, decide, heard
+from ocfs2_controld.core.events import NOT_LOOKED
+from ocfs2_controld.plugins.dlm_guard.guard import EvictRival, Rivals, TurnAway, bar, decide, heard
 from protocol.dlm_controld import handshake
 from tests.unit.ocfs2_controld.plugin_support import A, B, C, state_of
 

@@ -15,6 +15,7 @@ from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
+from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.plugins.plocks import journal, plugin
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol.frozen import FrozenMap
@@ -45,7 +46,7 @@ class SideNode:
         self.look(Group((A, B)))
 
     def look(self, group, fenced=()):
-        settings, table = Settings("boot", "x", 1, naming_seconds=0), GroupTable(FrozenMap({FS: group}), fenced)
+        settings, table = Settings("boot", "x", 1, LINKS, naming_seconds=0), GroupTable(FrozenMap({FS: group}), fenced)
         self.side.update(State(settings, Engine(local=self.number), table=table, locals=FrozenMap({FS: Local()})))
 
     def ask(self, *what, fs=FS):

@@ -1,0 +1,153 @@
+"""The interface between the controller and a kernel driver. No code outside drivers/ asks which one is in use.
+
+drivers/dlm/driver.py and drivers/links/driver.py implement it. A driver is pure and has no state of its own: what it
+remembers is in `State.driver_state` and `Local.driver_state`, which nobody else reads.
+"""
+
+# ruff: noqa: ARG002, B027 (a default may do nothing, and ignores arguments that the other driver uses)
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, ClassVar
+
+from ocfs2_controld.core.events import Event, KernelFound, MountsRead
+from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin
+from protocol.frozen import frozen
+from protocol.group import Group
+from protocol.identity import Life
+
+if TYPE_CHECKING:
+    from ocfs2_controld.core.state import State
+    from ocfs2_controld.core.step import Step
+
+
+@frozen
+class Rules:
+    """The differences between drivers that shared code acts on. The handshake ensures that all nodes have the same.
+
+    Attributes:
+        stop_freezes: the kernel itself has a running and a stopped state, which outlive the daemon.
+        replays_fenced: a fenced member stays lost even if it reappears, because its journal must be replayed.
+        keeps_unseen_members: rule `unseen` (group/reconcile.py) holds even beside daemons older than protocol 1.2.
+        locks_per_boot: a node-entry lock is valid for one boot of the node, not for as long as its address is.
+        always_acknowledges: joins are acknowledged (group/echo.py) even beside daemons older than protocol 1.3.
+    """
+
+    stop_freezes: bool = False
+    replays_fenced: bool = False
+    keeps_unseen_members: bool = False
+    locks_per_boot: bool = False
+    always_acknowledges: bool = False
+
+
+@frozen
+class Condition:
+    """One condition of a START.
+
+    Attributes:
+        name: ring, quorum, fencing, stopped, forgotten, locks or kernel.
+        ok: whether it holds.
+        why: why not.
+    """
+
+    name: str
+    ok: bool
+    why: str = ""
+
+
+@frozen
+class PendingMount:
+    """A MOUNT that waits before this node has any part in the group: its label, when it came, and when it times out."""
+
+    fs: str
+    label: str
+    since: float
+    deadline: float
+
+
+class Driver(ABC):
+    """What the controller asks of a driver."""
+
+    rules: ClassVar[Rules]
+
+    # Events.
+
+    def begin(self, state: "State") -> None:
+        """Complete the state of a daemon that has just started."""
+
+    @abstractmethod
+    def adopt(self, s: "Step", found: KernelFound) -> None:
+        """Take over what an earlier run left in the kernel, and remove nothing that is in use (invariant 5)."""
+
+    @abstractmethod
+    def handle(self, s: "Step", event: Event) -> bool:
+        """Handle an event of the kernel, or another that only the driver understands; False if it does not."""
+
+    @abstractmethod
+    def mount_event(self, s: "Step", event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
+        """Handle a client's request, or the outcome of this node's join or leave."""
+
+    @abstractmethod
+    def mount_points_changed(self, s: "Step", fs: str, before: tuple[str, ...], table: MountsRead) -> None:
+        """The mount table shows a filesystem at other mount points than before."""
+
+    @abstractmethod
+    def give_up_join_by(self, s: "Step", fs: str, deadline: float) -> None:
+        """Bring the timeout of this node's join forward, if it is later than this."""
+
+    def ordering_reset(self, s: "Step") -> None:
+        """The connection to o2cb_controld was made or lost, so no earlier request will be answered."""
+
+    # The end of each step, in this order.
+
+    def before_groups(self, s: "Step") -> None:
+        """Called before the changed groups are settled."""
+
+    def after_locks(self, s: "Step") -> None:
+        """Called whenever node-entry locks have been requested or released for them."""
+
+    @abstractmethod
+    def settle(self, s: "Step") -> None:
+        """Called when groups and fences are settled."""
+
+    def deadlines(self, state: "State") -> Iterable[float]:
+        """The times at which the driver needs a Tick."""
+        return ()
+
+    # STOP and START.
+
+    def stop(self, s: "Step", fs: str) -> None:
+        """Stop a running group in the kernel."""
+
+    def prepare(self, s: "Step", fs: str, g: Group) -> None:
+        """Do what can be done for a START whose conditions may not be met yet."""
+
+    def may_start(self, s: "Step", fs: str, g: Group) -> bool:
+        """Whether to bring the links into line with a START whose conditions are met."""
+        return True
+
+    def link_blocked_by(self, state: "State", life: Life) -> str:
+        """The filesystem that has to recover before this boot of a node may be locked or linked; empty if none."""
+        return ""
+
+    @abstractmethod
+    def start(self, s: "Step", fs: str, g: Group) -> None:
+        """Start a group whose members are all linked."""
+
+    # Status.
+
+    def conditions(self, state: "State", fs: str) -> Iterable[Condition]:
+        """The driver's own conditions of a START."""
+        return ()
+
+    def needs_o2cb(self, state: "State", fs: str) -> bool:
+        """Whether a filesystem waits for o2cb_controld for another reason than a node-entry lock."""
+        return False
+
+    def pending_mounts(self, state: "State") -> Iterable[PendingMount]:
+        """The MOUNTs that wait for admission, oldest first."""
+        return ()
+
+    def refused_joins(self, state: "State") -> tuple[RefusedJoin, ...]:
+        """The kernel's joins that were refused lately, oldest first."""
+        return ()

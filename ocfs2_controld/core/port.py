@@ -1,0 +1,59 @@
+"""The interface between the event loop and a kernel driver: the system calls that Driver's decisions need."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+
+from libo2cb.kernel.port import KernelPort
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.driver import Driver
+from ocfs2_controld.core.events import Event, KernelDone, KernelFound
+
+
+class DriverPort(ABC):
+    """A driver's access to the kernel.
+
+    Attributes:
+        driver: the decisions that go with this port.
+        kernel: what resets this node.
+        needs_sources: the mount table has to supply devices and labels, since no client need name them.
+    """
+
+    driver: Driver
+    kernel: KernelPort
+    needs_sources: bool = False
+
+    # Called on the event loop.
+
+    @abstractmethod
+    async def open(self, post: Callable[[Event], None], wake: Callable[[], None]) -> None:
+        """Start listening. `post` queues an event; `wake` asks for a step, in which `poll` is called."""
+
+    def poll(self) -> Iterable[Event]:
+        """Events that have to be read between two steps."""
+        return ()
+
+    def watch_process(self, pid: int, started: float) -> None:
+        """Post ProcessEnded when this process exits. Only for a driver that asks for it."""
+        raise NotImplementedError
+
+    @abstractmethod
+    async def close(self, *, for_good: bool) -> None:
+        """Stop listening. `for_good`: no successor of this daemon is expected."""
+
+    # Called in a thread, since they can block.
+
+    def refusal(self) -> tuple[int, str] | None:
+        """The errno and reason, if this kernel cannot serve any MOUNT."""
+        return None
+
+    @abstractmethod
+    def found(self) -> KernelFound:
+        """Read what an earlier run left in the kernel. Raises if it cannot: that must not be taken for nothing."""
+
+    @abstractmethod
+    def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
+        """Make the calls in order, and return their results."""
+
+    def keep_refs(self, fs: str, count: int) -> None:
+        """Store how many hold a region by hand, for a later run. Only for a driver that asks for it."""
+        raise NotImplementedError

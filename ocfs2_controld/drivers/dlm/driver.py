@@ -1,0 +1,161 @@
+"""The driver "dlm": a mount group is a lockspace of the kernel's DLM.
+
+How it differs from "links":
+
+- The kernel announces each join and leave by a uevent (lockspaces.py). A client's MOUNT only asks for admission
+  (admission.py), and programs such as lvmlockd join without asking.
+- STOP and START are calls to the kernel, and a stopped lockspace grants no locks.
+- A failed node's entry is removed before the START, which makes the kernel replay its journal (recovery.py).
+"""
+
+from collections.abc import Iterable, Iterator
+
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.driver import Condition, Driver, PendingMount, Rules
+from ocfs2_controld.core.events import Call, Event, KernelDone, KernelFound, LockspaceWaits, MountsRead, OrderingSaid
+from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery
+from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
+from ocfs2_controld.mount.requests import set_usage
+from ocfs2_controld.status.reasons import named, previous_boot_wait, title
+from protocol.frozen import replace
+from protocol.group import Group, Started
+from protocol.identity import Life
+from protocol.ordering import Forgotten
+
+
+class DlmDriver(Driver):
+    """Drives lockspaces. See Driver for when each method is called."""
+
+    rules = Rules(
+        stop_freezes=True, replays_fenced=True, keeps_unseen_members=True, locks_per_boot=True, always_acknowledges=True
+    )
+
+    def begin(self, state: State) -> None:
+        """The service lock is held for the whole run (monitor.py)."""
+        state.service, state.driver_state = True, DlmState()
+
+    def adopt(self, s: Step, found: KernelFound) -> None:
+        """Take over each lockspace."""
+        for space in found.lockspaces:
+            lockspaces.adopt(s, space, found.sources.get(space.name, ("", "")))
+
+    def handle(self, s: Step, event: Event) -> bool:
+        """Uevents, results of kernel calls, and FORGOTTEN."""
+        match event:
+            case KernelDone():
+                lockspaces.kernel_done(s, event)
+            case LockspaceWaits():
+                lockspaces.handle_uevent(s, event.fs, event.waits)
+            case OrderingSaid(Forgotten() as answer):
+                recovery.handle_forgotten(s, answer)
+            case _:
+                return False
+        return True
+
+    def mount_event(self, s: Step, event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
+        """The group's answers concern the kernel's join or leave; clients concern only admission."""
+        if event is MountEvent.REFUSED:
+            lockspaces.refuse(s, fs, details.code, details.text)
+        elif event is MountEvent.LEFT:
+            set_usage(s, fs, Usage.IDLE)
+        else:
+            admission.handle_request(s, event, fs, details)
+
+    def mount_points_changed(self, s: Step, fs: str, _before: tuple[str, ...], table: MountsRead) -> None:
+        """The mount table only supplies names for status."""
+        local = s.local(fs)
+        local.path, local.label = table.sources.get(fs, (local.path, local.label))
+
+    def give_up_join_by(self, s: Step, _fs: str, deadline: float) -> None:
+        """The kernel has only one join at a time."""
+        if (join := dlm_state(s.state).join) is not None:
+            update(s.state, join=replace(join, deadline=min(join.deadline, deadline)))
+
+    def ordering_reset(self, s: Step) -> None:
+        """FORGETs that are still needed are sent again."""
+        update(s.state, forgetting=frozenset())
+
+    def before_groups(self, s: Step) -> None:
+        """Lockspaces wait for each other, and the kernel's join for all of them."""
+        recovery.mark_changing(s)
+        lockspaces.settle_join(s)
+
+    def after_locks(self, s: Step) -> None:
+        """The kernel's join may have waited for a leave that has just ended."""
+        lockspaces.settle_join(s)
+
+    def settle(self, s: Step) -> None:
+        """Answer the MOUNTs that can be answered."""
+        admission.settle(s)
+
+    def deadlines(self, state: State) -> Iterator[float]:
+        """The timeouts of the kernel's join and of waiting MOUNTs."""
+        own = dlm_state(state)
+        if own.join is not None:
+            yield own.join.deadline
+        yield from (mounter.deadline for mounter in own.mounters.values())
+
+    def stop(self, s: Step, fs: str) -> None:
+        """Actions are carried out in order, so the STOP has returned before any message of this step is sent."""
+        s.do(CallKernel(Call.STOP, fs))
+
+    def prepare(self, s: Step, fs: str, g: Group) -> None:
+        """Unlink fenced nodes and have their entries removed."""
+        recovery.prepare(s, fs, g)
+
+    def may_start(self, s: Step, fs: str, g: Group) -> bool:
+        """Not if this node is on its way out, and never twice for one START.
+
+        Rule `once`: A has made this START, and stopped again because its quorum went and came. B runs, so A would start
+        alone. Instead A reports that it has made the START, and then that it is stopped: all start anew.
+        """
+        if not lockspaces.takes_part(s.state, fs):
+            return False
+        if s.state.local(fs).started == g.start:
+            s.say(Started(fs, g.start))
+            return False
+        return True
+
+    def link_blocked_by(self, state: State, life: Life) -> str:
+        """A lockspace that still has to forget the node's previous boot."""
+        return recovery.blocking_lockspace(state, life)
+
+    def start(self, s: Step, fs: str, _g: Group) -> None:
+        """Ask the kernel; the group hears of it when the call has returned."""
+        lockspaces.start(s, fs)
+
+    def conditions(self, state: State, fs: str) -> Iterable[Condition]:
+        """The entries of failed nodes have been removed."""
+        why = _forget_wait(state, fs)
+        return (Condition("forgotten", not why, why),)
+
+    def needs_o2cb(self, state: State, fs: str) -> bool:
+        """For admission, and to remove entries."""
+        return any(x.fs == fs for x in self.pending_mounts(state)) or bool(recovery.unforgotten(state, fs))
+
+    def pending_mounts(self, state: State) -> Iterator[PendingMount]:
+        """The MOUNTs that wait for admission."""
+        for connection, mounter in dlm_state(state).mounters.items():
+            session = state.sessions[connection]
+            yield PendingMount(session.fs, mounter.label, session.since, mounter.deadline)
+
+    def refused_joins(self, state: State) -> tuple[RefusedJoin, ...]:
+        """Their programs got only an errno, so status shows the reason."""
+        return dlm_state(state).refused_joins
+
+
+DLM = DlmDriver()
+
+
+def _forget_wait(state: State, fs: str) -> str:
+    """Which entry of a lost life keeps a lockspace from starting, or a node from joining it; empty when none does."""
+    for life in recovery.unforgotten(state, fs):
+        what = f"the removal of {named(state, life)} from the kernel"
+        if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:
+            return f"{what}: {pins[0]} still links it"
+        return f"{what}: {state.locks.why or 'o2cb_controld has not answered'}"
+    g = state.group(fs)
+    return previous_boot_wait(state, () if g.joiner is None else (*g.members, g.joiner))

@@ -1,0 +1,62 @@
+"""The dlm driver's port: kernel.py makes the calls, and monitor.py holds the monitor device and reads uevents."""
+
+from collections.abc import Callable, Iterable
+
+from libo2cb.choose import choose_dlm
+from libo2cb.config import Config
+from libo2cb.daemon import parking
+from libo2cb.events import Log
+from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
+from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.kernel.locks import LockDirectory
+from libo2cb.kernel.port import KernelPort
+from ocfs2_controld.core.actions import CallKernel
+from ocfs2_controld.core.events import Event, KernelDone, KernelFound
+from ocfs2_controld.core.port import DriverPort
+from ocfs2_controld.drivers.dlm.driver import DLM
+from ocfs2_controld.drivers.dlm.kernel import DlmHands
+from ocfs2_controld.drivers.dlm.monitor import Presence
+
+
+class DlmPort(DriverPort):
+    """The kernel's DLM.
+
+    Args:
+        config: the configuration.
+        kernel: what resets this node.
+        locks: the run directory's lock files.
+        write_log: takes log entries.
+        claim: the descriptor of the lock that keeps dlm_controld out.
+    """
+
+    driver = DLM
+    needs_sources = True
+
+    def __init__(
+        self, config: Config, kernel: KernelPort, locks: LockDirectory, write_log: Callable[[Log], None], claim: int
+    ) -> None:
+        fs = choose_dlm(config)
+        lockspaces = DlmLockspaces(fs, parking.handed_back())
+        self.kernel = kernel
+        self._monitor = Presence(lockspaces, locks, write_log, claim)
+        self._calls = DlmHands(lockspaces, DlmNodes(fs), config.cluster.port, self._monitor.pause)
+
+    async def open(self, _post: Callable[[Event], None], wake: Callable[[], None]) -> None:
+        """Hold the monitor device and listen for uevents."""
+        await self._monitor.open(wake)
+
+    def poll(self) -> Iterable[Event]:
+        """The join or leave that waits for an answer."""
+        return self._monitor.news()
+
+    async def close(self, *, for_good: bool) -> None:
+        """Stop listening; the service manager keeps the monitor device open for a successor."""
+        await self._monitor.close(for_good=for_good)
+
+    def found(self) -> KernelFound:
+        """All lockspaces."""
+        return self._calls.found()
+
+    def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
+        """Write to configfs and sysfs."""
+        return self._calls.carry_out(cluster, calls)

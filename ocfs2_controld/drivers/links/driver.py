@@ -1,0 +1,134 @@
+"""The drivers "links" and "sandbox": a mount group is an o2cb heartbeat region with a symlink for each live member.
+
+Clients drive everything: a MOUNT joins the group, and the mount table tells when to leave it (mounts.py). The kernel
+has no STOP, so a stopped group freezes nothing, and a START is done as soon as the links are right.
+"""
+
+from errno import ESHUTDOWN
+
+from libo2cb.events import Event as Logged
+from libo2cb.events import log
+from ocfs2_controld.core.actions import CheckDevice, HoldService, ReleaseService
+from ocfs2_controld.core.driver import Driver, Rules
+from ocfs2_controld.core.events import (
+    DeviceAnswer,
+    Event,
+    KernelDone,
+    KernelFound,
+    MountsRead,
+    ProcessEnded,
+    ServiceAnswer,
+    Tick,
+)
+from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, ServiceKind, Usage
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.drivers.links import holders
+from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.group import kernel_calls
+from ocfs2_controld.group.kernel_calls import RETRY_FIRST
+from protocol.frozen import FrozenMap
+from protocol.group import Group, Started
+from protocol.identity import Life
+
+
+class LinksDriver(Driver):
+    """Drives heartbeat regions. See Driver for when each method is called."""
+
+    rules = Rules()
+
+    def adopt(self, s: Step, found: KernelFound) -> None:
+        """Take over each region, with the mounts and holders that the kernel shows."""
+        for fs, numbers in sorted(found.regions.items()):
+            links: dict[int, Life | None] = dict.fromkeys(numbers)
+            local = s.quietly(fs)
+            local.region, local.links, local.mount_points = True, FrozenMap(links), s.state.mounts.get(fs, ())
+            local.found = True  # only this daemon stops a group of links
+            local.path, local.label = found.sources.get(fs, ("", ""))
+            local.services = holders.found(found.tools.get(fs, ()), found.hands.get(fs, 0))
+            local.since = local.stopped_at = s.now
+            s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
+            dispatch(s, MountEvent.ADOPTED, fs)
+
+    def handle(self, s: Step, event: Event) -> bool:
+        """Results of kernel calls and device checks, holders that exit, the service lock, and timers."""
+        match event:
+            case KernelDone():
+                kernel_calls.kernel_done(s, event)
+            case ProcessEnded():
+                _process_ended(s, event)
+            case DeviceAnswer():
+                dispatch(s, MountEvent.FREE if event.free else MountEvent.BUSY, event.fs, Details(text=event.why))
+            case ServiceAnswer():
+                _service_answered(s, event.held)
+            case Tick():
+                _run_timers(s)
+            case _:
+                return False
+        return True
+
+    def mount_event(self, s: Step, event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
+        """Follow the table in mounts.py."""
+        dispatch(s, event, fs, details)
+        if event is MountEvent.MOUNT and not s.state.engine.cluster and fs in s.state.locals:
+            s.local(fs).cluster = details.cluster  # checked when corosync has told ours
+
+    def mount_points_changed(self, s: Step, fs: str, before: tuple[str, ...], _table: MountsRead) -> None:
+        """Only the first mount and the last unmount matter."""
+        points = s.state.local(fs).mount_points
+        if points and not before:
+            dispatch(s, MountEvent.MOUNT_SEEN, fs)
+        elif before and not points:
+            dispatch(s, MountEvent.MOUNT_GONE, fs)
+
+    def give_up_join_by(self, s: Step, fs: str, deadline: float) -> None:
+        """The join ends with its client's MOUNT."""
+        local = s.quietly(fs)
+        if local.deadline is not None:
+            local.deadline = min(local.deadline, deadline)
+
+    def settle(self, s: Step) -> None:
+        """Hold the service lock exactly while some filesystem needs o2cb_controld."""
+        state = s.state
+        if not state.locals and state.service is True:
+            state.service = False
+            s.do(ReleaseService())
+        elif state.locals and state.service is False and state.service_at <= s.now:
+            state.service = None
+            s.do(HoldService())
+
+    def start(self, s: Step, fs: str, g: Group) -> None:
+        """The links are all that the kernel needs."""
+        local = s.state.local(fs)
+        if not local.running:  # else it is this START's: an elder one has been stopped for it
+            kernel_calls.run(s, fs, g)
+        s.say(Started(fs, g.start))
+
+
+LINKS = LinksDriver()
+
+
+def _process_ended(s: Step, event: ProcessEnded) -> None:
+    for fs, local in s.state.locals.items():
+        for name, service in local.services.items():
+            ours = (service.pid, service.started) == (event.pid, event.started)
+            if ours and service.kind is ServiceKind.TOOL:
+                dispatch(s, MountEvent.HOLDER_GONE, fs, Details(service=name))
+
+
+def _service_answered(s: Step, held: bool) -> None:
+    """o2cb_controld is ending when its lock cannot be shared: a MOUNT is refused with that reason."""
+    s.state.service, s.state.service_at = held, s.now + RETRY_FIRST
+    for fs, local in s.state.locals.items():
+        s.dirty.add(fs)
+        if not held and local.usage is Usage.JOINING:
+            text = "o2cb_controld is ending on this node: mount again when it is back"
+            dispatch(s, MountEvent.REFUSED, fs, Details(code=ESHUTDOWN, text=text))
+
+
+def _run_timers(s: Step) -> None:
+    for fs, local in s.state.locals.items():
+        if local.deadline is not None and local.deadline <= s.now:
+            dispatch(s, MountEvent.DEADLINE, fs)
+        if local.check_at is not None and local.check_at <= s.now:
+            s.local(fs).check_at = None
+            s.do(CheckDevice(fs, local.path))
