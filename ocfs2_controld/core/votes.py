@@ -1,9 +1,15 @@
 """What depends on the votes: whether quorum is a real majority, and which nodes can be evicted. Pure."""
 
 from collections.abc import Iterable
+from typing import Final
 
+from libo2cb.engine.votes import ONE_EACH, Votes
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.state import State
+from protocol.group import (
+    Phase,
+)
+from protocol.identity import Life
 
 
 def is_majority(engine: Engine, nodes: Iterable[int], *, with_device: bool = True) -> bool:
@@ -50,3 +56,44 @@ def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
             left -= {node}
             go.append(node)
     return tuple(go), tuple(n for n in waiting if n not in go)
+
+
+def in_doubt(
+    here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = ONE_EACH
+) -> bool:
+    """Whether the configured nodes that are not here could have a quorum among themselves.
+
+    With two_node either of two has one alone. A and B have nothing mounted and are cut apart: both would mount F as its
+    first, and neither would know of the other. A quorum device is no help: it may vote for B, which mounts F, and later
+    for A.
+    """
+    every = set(configured)
+    absent = every - set(here)
+    if two_node:
+        return bool(absent)
+    return 2 * len(absent) > len(every) or votes.suffice(absent, every, with_device=True)
+
+
+ALL_DRIVERS_ACKNOWLEDGE: Final = 3
+"""The minor version from which on all nodes acknowledge. With the driver dlm every version that is admitted does."""
+
+
+def joins_are_acknowledged(state: State) -> bool:
+    """Whether a joiner waits for acknowledgements before its first START (group/echo.py)."""
+    return state.driver.rules.always_acknowledges or state.minor >= ALL_DRIVERS_ACKNOWLEDGE
+
+
+def unacknowledged(state: State, fs: str) -> tuple[Life, ...]:
+    """Who has not acknowledged, as long as there could be a quorum without any node that knows of the join."""
+    echo, g, engine = state.local(fs).echo, state.group(fs), state.engine
+    if (
+        echo is None
+        or not joins_are_acknowledged(state)
+        or (g.phase, g.start, g.joiner) != (Phase.START, echo.start, state.me)
+    ):
+        return ()
+    know = echo.by | {x.node for x in g.members}
+    # With two_node nobody is waited for: either node fences the other when it loses it, member or not.
+    if not in_doubt(know, (n.number for n in engine.nodes), votes=engine.votes):
+        return ()
+    return tuple(p.life for node, p in sorted(state.present.items()) if node not in know)

@@ -11,7 +11,6 @@ cluster that is updated node by node has the new rules from the change on in whi
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
-from libo2cb.engine.votes import ONE_EACH, Votes
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.core.fencing import FENCING_MINOR
 from ocfs2_controld.core.table import advance, settled
@@ -60,22 +59,6 @@ def name_of(statements: Iterable[Statement]) -> str:
     """The name of the change that these statements make: 16 hexadecimal digits."""
     text = "\n".join(f"{s.life.node} {s.nonce}" for s in sorted(statements, key=lambda s: s.life))
     return hashlib.sha256(text.encode()).hexdigest()[:16]
-
-
-def in_doubt(
-    here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = ONE_EACH
-) -> bool:
-    """Whether the configured nodes that are not here could have a quorum among themselves.
-
-    With two_node either of two has one alone. A and B have nothing mounted and are cut apart: both would mount F as its
-    first, and neither would know of the other. A quorum device is no help: it may vote for B, which mounts F, and later
-    for A.
-    """
-    every = set(configured)
-    absent = every - set(here)
-    if two_node:
-        return bool(absent)
-    return 2 * len(absent) > len(every) or votes.suffice(absent, every, with_device=True)
 
 
 def _newest(s: Statement) -> StartName:

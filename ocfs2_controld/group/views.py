@@ -14,10 +14,11 @@ from ocfs2_controld.core.cluster import Eviction, Present
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.votes import in_doubt
 from ocfs2_controld.fence import coordinator, storage, timing
 from ocfs2_controld.group import node_locks
 from ocfs2_controld.group.log import log_table_change
-from ocfs2_controld.group.reconcile import RUNS_ON, in_doubt, reconcile
+from ocfs2_controld.group.reconcile import RUNS_ON, reconcile
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import (

@@ -7,12 +7,12 @@ import re
 from collections.abc import Iterable, Iterator
 
 from libo2cb.wording import shown
+from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.driver import Condition
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.group import echo
 from ocfs2_controld.status.fencing import held
 from protocol.group import NOBODY, Group, Phase
 from protocol.identity import Life
@@ -228,7 +228,7 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
         ask = "; the status there says what they wait for" if state.driver.rules.locks_per_boot else ""
         return f"the nodes' locks on {names(state, holders)}{ask}"
-    if silent := echo.owing(state, fs):
+    if silent := votes.unacknowledged(state, fs):
         return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
     return f"START of {title(state, fs)} on {names(state, owing)}" if owing else ""
 

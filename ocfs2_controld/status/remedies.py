@@ -3,10 +3,10 @@
 from typing import Final
 
 from libo2cb.engine.advice import for_quorum
+from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.group import echo
 from ocfs2_controld.status.fencing import held
 from ocfs2_controld.status.reasons import named, unfenced, unheard
 from protocol.identity import Life, NodeIdentity
@@ -70,7 +70,7 @@ def for_group(state: State, fs: str, now: float) -> str:
         return AS_SAID
     if do := next(filter(None, (_elsewhere(state, x) for x in sorted(local.needs))), ""):
         return do
-    if echo.owing(state, fs):
+    if votes.unacknowledged(state, fs):
         return "look at the status there, and restart an ocfs2_controld that hangs"
     return for_refusal(state, fs)
 

@@ -346,7 +346,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "no-doubt-of-two-nodes",
         "rule doubt",
-        CHANGE,
+        EVICTIONS,
         "    if two_node:\n",
         "    if False:\n",
     ),

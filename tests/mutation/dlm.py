@@ -345,7 +345,7 @@ OF_DLM = (
         "a-joiner-believes-its-own-words",
         "law 11, rule echo",
         ECHO,
-        "    return question in state.said or bool(owing(state, fs))",
+        "    return question in state.said or bool(unacknowledged(state, fs))",
         "    return question in state.said",
     ),
     Mutation(

@@ -16,6 +16,7 @@ from typing import Final
 
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
+from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone
 from ocfs2_controld.core.filesystem import RefusedJoin, Usage
@@ -24,7 +25,7 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import recovery
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
-from ocfs2_controld.group import echo, kernel_calls
+from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import no_room
 from ocfs2_controld.mount.requests import set_usage
@@ -92,7 +93,7 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     if owed and state.settings.fencing is FencingKind.MANUAL:
         return EAGAIN, fence_wait(state, owed[0], now)
     if join.deadline <= now:
-        after = "" if echo.owing(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
+        after = "" if votes.unacknowledged(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
         return ETIMEDOUT, f"gave up{after}: {why_mount_waits(state, join.fs, now)}"
     return None
 

@@ -24,6 +24,7 @@ from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
+from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CheckDevice, HoldService, KeepRefs, WatchProcess
 from ocfs2_controld.core.filesystem import (
     NO_DETAILS,
@@ -38,7 +39,6 @@ from ocfs2_controld.core.filesystem import (
 )
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.holders import ended, hands, holders, kind_of, mounts
-from ocfs2_controld.group import echo
 from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, set_usage, with_warning
 from ocfs2_controld.status.reasons import why_mount_waits
 from protocol.client import MOUNT_SERVICE
@@ -349,7 +349,7 @@ def _deadline_over(s: Step, fs: str) -> str:
     """Log that a MOUNT has waited for long enough, and for what; the sentence for its client."""
     why = why_mount_waits(s.state, fs, s.now)
     s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
-    after = "" if echo.owing(s.state, fs) else f" after {s.state.settings.mount_seconds:.0f} s"
+    after = "" if votes.unacknowledged(s.state, fs) else f" after {s.state.settings.mount_seconds:.0f} s"
     return f"gave up{after}: {why}"
 
 
