@@ -76,6 +76,7 @@ class Event(StrEnum):
     FENCE_FAILED = "fence_failed"  # life, attempt, cause, retry (seconds)
     FENCE_ANSWERED = "fence_answered"  # life, code, output, seconds, cause: what came of a fence command
     FENCE_TESTED = "fence_tested"  # name, agent, ok, cause: a test of a device that fences nobody
+    RESERVATION = "reservation"  # action (register or reserve), device, key: done to a shared disk
     EXPELLED = "expelled"  # peer, cause
     PUT_OUT = "put_out"  # cause: this node's life was recovered by others, it resets
     NODE_PUT_OUT = "node_put_out"  # peer, cause: asked of the engine; counts as no fence

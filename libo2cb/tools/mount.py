@@ -154,6 +154,7 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
     if not volume.local:
         common.check_driver(config, COMMAND)
         common.check_stack(volume, device, config)
+        _refuse_uncovered(config, device)
     _refuse_twice(config, device, directory)
     if home is None and not Path(directory).is_dir():
         raise Failure(f"{directory} is no directory to mount on: mkdir it first")
@@ -180,6 +181,14 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
 def with_stack(how: MountOptions, volume: Superblock) -> MountOptions:
     """The options with which the kernel checks that volume and running stack fit, as Debian's helper says them."""
     return MountOptions(how.flags, (*how.data, "heartbeat=none" if volume.local else f"cluster_stack={volume.stack}"))
+
+
+def _refuse_uncovered(config: Config, device: str) -> None:
+    if config.fencing.device:
+        from libo2cb.fence.scsi.advice import refusal  # noqa: PLC0415 (only fence agents need its imports)
+
+        if why := refusal(config.fencing, device):
+            raise Failure(why)
 
 
 def _refuse_twice(config: Config, device: str, directory: str) -> None:

@@ -72,6 +72,8 @@ class Node:
         registering: its daemon has announced that its registration is not complete.
         member: it is in our partition.
         mounted: it has a lockspace, or had one and is not fenced yet.
+        disks: the world-wide identifiers of its shared disks, where they are known.
+        uncovered: a volume that it uses on another disk; empty if there is none.
     """
 
     number: int
@@ -81,6 +83,8 @@ class Node:
     registering: bool = False
     member: bool = True
     mounted: bool = False
+    disks: frozenset[str] = frozenset()
+    uncovered: str = ""
 
 
 @frozen
@@ -214,12 +218,18 @@ def unfence_step(
 def _trouble(own: Registration, readings: Sequence[Reading]) -> Fenced | Blocked | None:
     if own.fenced:
         return Fenced(f"another node has removed this node's key {own.key:#x} from {own.fenced}")
+    trouble = unreadable(readings)
+    return trouble and replace(trouble, may_fence=bool(own.disks) and not own.lost)
+
+
+def unreadable(readings: Sequence[Reading]) -> Blocked | None:
+    """Why these readings cannot be judged."""
     if not readings:
         return Blocked("no shared disk is known", "name the disks in the option devices in controld.toml")
     for each in readings:
         if each.error:
             why = f"cannot read the reservation of {each.disk}: {each.error}"
-            return Blocked(why, "check this node's connection to the disk", bool(own.disks) and not own.lost)
+            return Blocked(why, "check this node's connection to the disk")
     return None
 
 
@@ -288,7 +298,7 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
             return Blocked(f"this node has no key on {each.disk}")
         if not each.reserved:
             return Blocked(f"{each.disk} is not reserved, so a node can write to it without a key")
-    kept = _surviving_keys(victim, own, readings, cluster)
+    kept = _out_of_reach(victim, cluster) or _surviving_keys(victim, own, readings, cluster)
     if isinstance(kept, Blocked):
         return kept
     victims = {node.key for node in cluster.nodes if node.number == victim}
@@ -296,6 +306,17 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
         if extra := each.keys - kept:
             return Preempt(each.disk, min(extra & victims or extra))
     return Done()
+
+
+def _out_of_reach(victim: int, cluster: Cluster) -> Blocked | None:
+    """A disk that the victim could still write to after its key is gone from ours."""
+    ours = next((node.disks for node in cluster.nodes if node.number == cluster.local), frozenset())
+    for node in (node for node in cluster.nodes if node.number in {victim, cluster.local}):
+        if node.uncovered:
+            return Blocked(f"the reservations do not cover {node.uncovered}, which {node.name} uses")
+        if ours and (others := node.disks - ours):
+            return Blocked(f"{node.name} also has the disk {min(others)}, which is not among this node's devices")
+    return None
 
 
 def _surviving_keys(

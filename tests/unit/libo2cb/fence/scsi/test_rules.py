@@ -184,3 +184,11 @@ def test_presence_needs_all_disks():
     assert presence(disks({1, 2}, {1}), cluster()) == ({1}, {3})
     assert presence(disks({1}, reserved=False), cluster()) == ({1}, set())
     assert presence([*disks({1}), Reading("c", error="no answer")], cluster()) == (set(), set())
+
+
+def test_a_fence_does_not_count_while_the_victim_can_reach_another_disk():
+    ours, more = {"disks": frozenset("a")}, {"disks": frozenset("ac")}
+    assert "do not cover /srv" in fence(disks({1, 3}), cluster(n2=LOST | {"uncovered": "/srv"})).why
+    assert "do not cover /srv" in fence(disks({1, 3}), cluster(n1={"uncovered": "/srv"}, n2=LOST)).why
+    assert "the disk c" in fence(disks({1, 3}), cluster(n1=ours, n2=LOST | more)).why
+    assert fence(disks({1, 3}), cluster(n1=more, n2=LOST | ours, n3={"uncovered": "/srv"})) == Done()

@@ -1,0 +1,256 @@
+"""One shared disk: reading its reservation, and changing it through fence_scsi or fence_mpath. Every call blocks.
+
+The agents do more than they are asked to. `on` also reserves the disk, and in fence-agents 4.16 `off` of
+fence_scsi first registers the caller, which lets a fenced node back in. So an agent never gets the real sg_persist or
+mpathpersist, but a guard that passes on only the commands that the step needs.
+"""
+
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
+from pathlib import Path
+from typing import Final
+
+from libo2cb.config import Fencing
+from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
+from libo2cb.fence.running import FenceResult, execute
+from libo2cb.fence.scsi import topology
+from libo2cb.fence.scsi.rules import Reading
+from libo2cb.fence.secret_file import DeviceTrouble
+from protocol.frozen import frozen
+
+MAX_ATTEMPTS: Final = 4
+"""Of a command. After a change by another node, a disk fails one command for each unit attention that it has queued."""
+
+
+@frozen
+class Tool:
+    """The program through which an agent sends its commands.
+
+    Attributes:
+        option: the agent's option that names it.
+        package: the Debian package that has it.
+        read: its arguments for reading; -k or -r follows.
+        register: its arguments for registering a key, whichever was registered before.
+        reserve: its arguments for a reservation of type 5, "write exclusive, registrants only".
+        registering: the arguments that mark the agent's commands for registering.
+        preempting: the argument that marks its command for removing a key.
+    """
+
+    option: str
+    package: str
+    read: str
+    register: str
+    reserve: str
+    registering: tuple[str, ...]
+    preempting: str
+
+
+# -y opens the disk read-only: udev probes a disk again each time that it was open for writing.
+SG_PERSIST: Final = Tool(
+    "sg_persist_path",
+    "sg3-utils",
+    read="-n -i -y",
+    register="-n -o -I -S {key:x}",
+    reserve="-n -o -R -T 5 -K {key:x}",
+    registering=("-I", "-P"),
+    preempting="-A",
+)
+MPATHPERSIST: Final = Tool(
+    "mpathpersist_path",
+    "multipath-tools",
+    read="-i",
+    register="-o --register-ignore --param-sark={key:x}",
+    reserve="-o --reserve --prout-type=5 --param-rk={key:x}",
+    registering=("--register",),
+    preempting="--preempt-abort",
+)
+
+
+def tool_of(agent: FenceAgent) -> Tool | None:
+    """The agent's tool; None if it does not fence by reservations."""
+    return next((tool for tool in (SG_PERSIST, MPATHPERSIST) if tool.option in agent.metadata.options), None)
+
+
+def guard(program: str, allowed: Iterable[str]) -> str:
+    """A command line that runs a program for reads and for commands with one of these arguments, and else fails."""
+    marks = "|".join(("-i", "-V", *allowed))
+    run = shlex.join(_words(program))
+    script = f'for a; do case $a in {marks}) exec {run} "$@";; esac; done; echo "refused: $*" >&2; exit 1'
+    return shlex.join(("/bin/sh", "-c", script, "guard"))
+
+
+def _words(program: str) -> list[str]:
+    try:
+        return shlex.split(program)  # as the agents do
+    except ValueError as error:
+        raise DeviceTrouble(f"{program} is no command line: {error}", "correct it in controld.toml") from None
+
+
+def parse(disk: str, reservation: str, keys: str) -> Reading:
+    """The reading in the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
+    holder = re.search(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", reservation, re.MULTILINE)
+    found = [int(key, 16) for key in re.findall(r"^\s+0x([0-9a-f]+)\s*$", keys, re.MULTILINE)]
+    count = re.search(r"(\d+) registered reservation key", keys)
+    kind = re.search(r"scope.*type\s*[:=]\s*(.*\S)", reservation)
+    unknown = any(
+        text.strip() and not it and "PR generation" not in text for text, it in ((reservation, holder), (keys, found))
+    )
+    if unknown or (count and int(count[1]) != len(found)):
+        return Reading(disk, error="the answer is incomplete or not understood")
+    if kind and "registrants" not in kind[1].lower():
+        return Reading(disk, error=f'another program has reserved it as "{kind[1]}"')
+    # The types for "all registrants" show the holder 0.
+    if holder and (not found or int(holder[1], 16) not in {0, *found}):
+        return Reading(disk, error="the reservation keeps changing")
+    return Reading(disk, frozenset(found), reserved=bool(holder))
+
+
+def read(path: str, program: str, tool: Tool, timeout: float) -> Reading:
+    """Read a disk's reservation and then its keys, so that a holder who has gone in between is noticed."""
+    reading = Reading(path)
+    for _ in range(MAX_ATTEMPTS):
+        try:
+            answers = [send(path, program, tool, f"{tool.read} {what}", timeout) for what in ("-r", "-k")]
+        except DeviceTrouble as trouble:
+            return Reading(path, error=str(trouble))
+        if not (reading := parse(path, *answers)).error:
+            break
+    return reading
+
+
+def send(path: str, program: str, tool: Tool, arguments: str, timeout: float) -> str:
+    """Send a command that does no harm when it is repeated; returns the answer.
+
+    Raises:
+        DeviceTrouble: it failed.
+    """
+    command = (*_words(program), *arguments.split(), "-d", path)
+    result = FenceResult(None, "", 0.0)
+    for _ in range(MAX_ATTEMPTS):
+        result = execute(Path(command[0]).name, command, timeout, kept=OUTPUT_BYTES)
+        if result.ok:
+            return result.output
+        if result.code in {None, 126, 127} or not Path(path).exists():
+            break
+    if result.code in {126, 127}:
+        raise DeviceTrouble(
+            f"{command[0]} is not installed (package {tool.package})", f"apt-get install {tool.package}"
+        )
+    why = result.text if Path(path).exists() else "there is no such device"
+    raise DeviceTrouble(why, "check this node's connection to the disk")
+
+
+@frozen
+class Disk:
+    """A shared disk.
+
+    Attributes:
+        path: as it is configured.
+        identity: the same on every node; empty if the kernel knows none.
+        agent: this node's own agent for it.
+        tool: the agent's.
+        timeout: seconds for each command.
+    """
+
+    path: str
+    identity: str
+    agent: FenceAgent
+    tool: Tool
+    timeout: float
+
+    @property
+    def _program(self) -> str:
+        return self.agent.option(self.tool.option)
+
+    def read(self) -> Reading:
+        """Read it now."""
+        return read(self.path, self._program, self.tool, self.timeout)
+
+    def register(self, key: int, *, present: bool) -> None:
+        """Register a key without reserving the disk.
+
+        Args:
+            key: this node's.
+            present: the disk lists it already, perhaps for a connection of the previous boot.
+
+        Raises:
+            DeviceTrouble: it failed.
+        """
+        failure = self._call(self.agent, "on", key, self.tool.registering)
+        if present:
+            # The agents take the listed key for success, and fence_scsi 4.12 does not even try if it holds the disk.
+            arguments = self.tool.register.format(key=key) + (" -Z" if self.agent.option("aptpl") else "")
+            for path in topology.paths(self.path) if self.tool is SG_PERSIST else [self.path]:
+                send(path, self._program, self.tool, arguments, self.timeout)
+        elif failure and key not in self.read().keys:  # the agent also fails because the guard has refused to reserve
+            raise failure
+
+    def adopt(self, key: int) -> None:
+        """Have the agent note the key in its own files, which its `off` needs. Nothing is written to the disk."""
+        self._call(self.agent, "on", key, ())
+
+    def reserve(self, key: int) -> None:
+        """Reserve it.
+
+        Raises:
+            DeviceTrouble: it failed, perhaps because another node was faster.
+        """
+        send(self.path, self._program, self.tool, self.tool.reserve.format(key=key), self.timeout)
+
+    def preempt(self, key: int, agent: FenceAgent) -> DeviceTrouble | None:
+        """Remove a key, with the victim's agent if that is for the same tool. Only a reading tells if it has worked."""
+        return self._call(agent if tool_of(agent) is self.tool else self.agent, "off", key, (self.tool.preempting,))
+
+    def _call(self, agent: FenceAgent, action: str, key: int, allowed: Sequence[str]) -> DeviceTrouble | None:
+        """Call an agent for this disk alone: with several it would go on after losing the first."""
+        guarded = copy(agent)
+        kept = {k: v for k, v in agent.options.items() if k not in {"plug", "port", "nodename", "delay"}}
+        program = guard(agent.option(self.tool.option), allowed)
+        guarded.options = kept | {"devices": self.path, "key": f"{key:x}", self.tool.option: program}
+        try:
+            guarded.call(action)
+        except DeviceTrouble as trouble:
+            return trouble
+        return None
+
+
+def named_disks(options: Mapping[str, str]) -> list[str]:
+    """The paths in the option `devices`."""
+    return options.get("devices", "").replace(",", " ").split()
+
+
+def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
+    """Those of a node's agents that fence by reservations.
+
+    Raises:
+        DeviceTrouble: one of them cannot be used.
+    """
+    found = []
+    for table in fencing.devices_of(node):
+        try:
+            agent = FenceAgent(table, fencing.timeout)
+        except DeviceTrouble:
+            if topology.names_reservations(table):
+                raise
+        else:
+            found += [agent] if tool_of(agent) else []
+    return found
+
+
+def disks_of(agents: Iterable[FenceAgent], timeout: float) -> list[Disk]:
+    """The disks of this node's agents, in an order that is the same on all nodes.
+
+    Raises:
+        DeviceTrouble: they cannot be listed.
+    """
+    disks: dict[Path, Disk] = {}
+    for agent in agents:
+        tool = tool_of(agent) or SG_PERSIST
+        paths = named_disks(agent.options)
+        if not paths and tool is SG_PERSIST:  # fence_scsi then takes the disks of the shared volume groups
+            paths = list(topology.shared_volumes(_words(agent.option("vgs_path")), timeout))
+        for path in paths:
+            disks.setdefault(Path(path).resolve(), Disk(path, topology.identity(path), agent, tool, timeout))
+    return sorted(disks.values(), key=lambda disk: (disk.identity, disk.path))

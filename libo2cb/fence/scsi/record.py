@@ -1,0 +1,56 @@
+"""What ocfs2_controld knows of the reservations, in a file of the run directory. It lasts until the node reboots.
+
+The disk cannot tell whether a missing key was ever registered in this boot, so the next daemon needs this record.
+Fences and tests read it too. Only the daemon's plugin writes it.
+"""
+
+import json
+from dataclasses import asdict
+from pathlib import Path
+from typing import Final
+
+from libo2cb.fence.scsi.rules import Cluster, Node, Registration
+from protocol.frozen import frozen
+
+FILE: Final = "reservations.json"
+VERSION: Final = 1
+
+
+@frozen
+class Record:
+    """The file's content.
+
+    Attributes:
+        boot: the id of the boot that it belongs to.
+        own: this node's registration.
+        cluster: the nodes and their keys.
+    """
+
+    boot: str
+    own: Registration
+    cluster: Cluster
+
+
+def save(run_dir: Path, record: Record) -> None:
+    """Replace the file.
+
+    Raises:
+        OSError: it cannot be written. The previous record stays.
+    """
+    new = run_dir / f"{FILE}.new"
+    new.write_text(json.dumps({"version": VERSION, **asdict(record)}, default=sorted))
+    new.replace(run_dir / FILE)
+
+
+def load(run_dir: Path | None) -> Record | None:
+    """The record; None if there is no usable one."""
+    if run_dir is None:
+        return None
+    try:
+        data = json.loads((run_dir / FILE).read_bytes())
+        own, cluster = data["own"], data["cluster"]
+        nodes = tuple(Node(**node | {"disks": frozenset(node["disks"])}) for node in cluster["nodes"])
+        registration = Registration(own["key"], frozenset(own["disks"]), frozenset(own["lost"]), own["fenced"])
+        return Record(data["boot"], registration, Cluster(**cluster | {"nodes": nodes}))
+    except (OSError, ValueError, LookupError, TypeError):
+        return None

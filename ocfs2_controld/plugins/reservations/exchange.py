@@ -1,0 +1,80 @@
+"""The exchange of keys between the daemons.
+
+A key that is derived from the configuration can be wrong: positions in the nodelist shift, and nodes take up a new
+configuration one by one. So each daemon announces the key that it really has.
+"""
+
+from collections.abc import Callable
+
+from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
+from libo2cb.events import Event, log
+from ocfs2_controld.core.plugin import PluginContext
+from protocol.framing import BadMessage
+from protocol.reservations import CHANNEL, Announcement, decode, encode
+
+
+class KeyExchange:
+    """Announces our key, and keeps the last announcement of each node.
+
+    Args:
+        context: the plugin's.
+        changed: called after each event.
+
+    Attributes:
+        announced: by node id. That of a lost node stays, because its fence needs it.
+    """
+
+    def __init__(self, context: PluginContext, changed: Callable[[], None]) -> None:
+        self.announced: dict[int, Announcement] = {}
+        self._context = context
+        self._changed = changed
+        self._channel = context.channel(CHANNEL)
+        self._ours: Announcement | None = None
+        self._local = 0
+        self._awaited: set[ChannelMember] | None = None
+        self._delivered: Announcement | None = None
+
+    @property
+    def complete(self) -> bool:
+        """Whether we have every member's announcement, and every member has our latest."""
+        return self._awaited == set() and self._delivered == self._ours
+
+    async def announce(self, local: int, ours: Announcement) -> None:
+        """Announce our key if it has changed. The first call joins the group."""
+        before, self._ours, self._local = self._ours, ours, local
+        self.announced[local] = ours
+        if before is None:
+            await self._channel.start(self._context.guard(self._receive))
+        elif ours != before and self._awaited is not None:
+            self._channel.send(encode(ours))
+
+    async def close(self) -> None:
+        """Leave the group."""
+        if self._ours is not None:
+            self._ours = None
+            await self._channel.close()
+
+    def _receive(self, event: ChannelEvent) -> None:
+        match event:
+            case ChannelDown():
+                self._awaited = None
+            case ChannelMembers() if self._ours is not None:
+                self._awaited = set(event.members)
+                self._channel.send(encode(self._ours))
+            case Delivered(sender, payload) if self._awaited is not None:
+                self._awaited.discard(sender)
+                self._take(sender.node, payload)
+            case _:
+                return
+        self._changed()
+
+    def _take(self, node: int, payload: bytes) -> None:
+        try:
+            announcement = decode(payload)
+        except BadMessage as error:
+            self._context.logger.write(log(Event.VIOLATION, "warning", peer=f"nodeid {node}", cause=str(error)))
+            return
+        if node == self._local:
+            self._delivered = announcement
+        else:
+            self.announced[node] = announcement

@@ -1,0 +1,265 @@
+"""Unfences this node, and watches its key. The decisions are in libo2cb/fence/scsi/rules.py.
+
+One task reads the disks and carries out the next step, so a reading never overlaps with a registration. It keeps the
+record up to date, from which fences take the keys.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from libo2cb.daemon.threads import Worker, in_thread
+from libo2cb.errors import O2cbError
+from libo2cb.events import Event, log
+from libo2cb.fence.scsi import record, request, rules
+from libo2cb.fence.scsi.disk import Disk
+from libo2cb.fence.scsi.topology import names_reservations
+from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.trial import outcome
+from libo2cb.status.schema import Ocfs2Report
+from ocfs2_controld.core.events import FencingReadiness, KeysRead, SelfFenced
+from ocfs2_controld.core.plugin import Plugin, PluginContext
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.plugins.reservations import view
+from ocfs2_controld.plugins.reservations.exchange import KeyExchange
+from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey
+from protocol.frozen import replace
+from protocol.reservations import Announcement
+
+METHOD: Final = "scsi"
+READ_SECONDS: Final = 5.0
+"""Between two readings, and between two attempts of a step that has failed."""
+URGENT_READ_SECONDS: Final = 1.0
+"""Between two readings while a node is lost: it may be fencing us."""
+SURVEY_SECONDS: Final = 60.0
+"""A disk can be added to a volume group without any event here."""
+STARTING: Final = rules.Blocked("the reservations of the shared disks have not been read yet")
+
+
+class Reservations(Plugin):
+    """Does nothing on a node whose agents turn out to be of other kinds."""
+
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._fencing = context.config.fencing
+        self._run = context.config.sockets.run
+        self._exchange = KeyExchange(context, self._follow)
+        self._writer = Worker("reservations")
+        self._wake = asyncio.Event()
+        self._server: asyncio.Server | None = None
+        self._requests: dict[asyncio.StreamWriter, bool] = {}  # whether each is an operator's
+        self._state: State | None = None
+        self._survey: Survey | None = None
+        self._surveyed: tuple[object, float] = (None, 0.0)  # from which inputs, and when
+        self._own = rules.Registration(0)
+        self._seen: object = None
+        self._saved: record.Record | None = None
+        self._reported: rules.UnfenceStep = rules.Done()
+
+    async def start(self) -> None:
+        """Hold mounts back until the disks have been read."""
+        if any(map(names_reservations, self._fencing.device)):
+            self._report(STARTING)
+        self.context.spawn(self._watch())
+
+    def update(self, state: State) -> None:
+        """Follow the cluster."""
+        old, self._state = self._state, state
+        parts = ("engine", "channel", "table", "locals", "mounts", "found")
+        if old is None or any(getattr(state, part) is not getattr(old, part) for part in parts):
+            self._follow()
+
+    def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
+        """Show a volume that the reservations do not cover."""
+        if not (self._survey and self._survey.uncovered):
+            return report
+        why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
+        test = outcome(report.local_name or "", METHOD, why, "run on every node: ocfs2_ctl fence setup scsi DEVICE")
+        fencing = report.fencing.model_copy(update={"tests": (*report.fencing.tests, test)})
+        return report.model_copy(update={"fencing": fencing})
+
+    async def on_failure(self) -> None:
+        """Nobody would notice any more that this node is fenced, so it must not mount. A fence reads for itself."""
+        if self._survey is not None or isinstance(self._reported, rules.Blocked):
+            self._report(rules.Blocked("the reservations are no longer watched", "ocfs2_ctl replace", may_fence=True))
+        await self.close()
+
+    async def close(self) -> None:
+        """Leave the key registered: to remove it could release the reservation."""
+        if self._server is not None:
+            self._server.close()
+        for asker in self._requests:
+            asker.close()
+        self._writer.close()
+        await self._exchange.close()
+
+    # The view of the cluster, and the record.
+
+    def _cluster(self) -> rules.Cluster:
+        assert self._state is not None  # noqa: S101 (for the type checker)
+        assert self._survey is not None  # noqa: S101 (likewise)
+        keys, exchange, positional = self._survey.keys, self._exchange, self._survey.positional
+        return view.cluster(self._state, keys, exchange.announced, exchanged=exchange.complete, positional=positional)
+
+    def _follow(self) -> None:
+        """Record a change at once, even while a disk hangs, and have the task look at it."""
+        if self._state is None:
+            return
+        if self._survey is not None and self._own.key:
+            self._save().add_done_callback(lambda saving: saving.cancelled() or saving.exception())
+        seen = (inputs(self._state), self._state.found, self._survey and self._cluster())
+        if seen != self._seen:
+            self._seen = seen
+            self._wake.set()
+
+    def _save(self) -> asyncio.Future[None]:
+        return self._writer.do(partial(self._write, record.Record(self._boot, self._own, self._cluster())))
+
+    def _write(self, new: record.Record) -> None:
+        if new != self._saved:
+            record.save(self._run, new)
+            self._saved = new
+
+    @property
+    def _boot(self) -> str:
+        return self.context.logger.origin.boot
+
+    async def _restore(self) -> None:
+        """Take over from the previous daemon of this boot."""
+        known = await self._writer.do(partial(record.load, self._run))
+        if known is not None and known.boot == self._boot:
+            self._own = known.own
+            for node in filter(lambda node: node.announced, known.cluster.nodes):
+                said = Announcement(node.key, node.registering, tuple(sorted(node.disks)), node.uncovered)
+                self._exchange.announced[node.number] = said
+
+    # The task.
+
+    async def _watch(self) -> None:
+        await self._restore()
+        while True:
+            self._wake.clear()
+            state, requests = self._state, dict(self._requests)
+            if state is not None and state.found and state.engine.known(state.engine.local):
+                step = await self._attempt(state, operator=any(requests.values()))
+                self._report(step)
+                self._answer(list(requests), step)
+                if self._survey is None and isinstance(step, rules.Done):
+                    return
+            urgent = state is not None and state.table is not None and (state.table.begun or needs_fence(state.table))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(URGENT_READ_SECONDS if urgent else READ_SECONDS):
+                    await self._wake.wait()
+
+    async def _attempt(self, state: State, *, operator: bool) -> rules.UnfenceStep:
+        try:
+            found = await self._look_around(state)
+            return await self._unfence(found, operator=operator) if found else rules.Done()
+        except DeviceTrouble as trouble:
+            step = rules.Blocked(str(trouble), trouble.do)
+        except (O2cbError, OSError) as error:
+            step = rules.Blocked(f"cannot watch the reservations: {error}", "free space or memory on this node")
+        return replace(step, may_fence=bool(self._own.disks) and not self._own.lost)
+
+    async def _look_around(self, state: State) -> Survey | None:
+        now, old = asyncio.get_running_loop().time(), self._survey
+        settled = isinstance(self._reported, rules.Done) and now < self._surveyed[1] + SURVEY_SECONDS
+        if old is None or not settled or self._surveyed[0] != inputs(state):
+            try:
+                self._survey = await in_thread(partial(survey, self._fencing, state), "reservations")
+            except DeviceTrouble:
+                if old is None:
+                    raise
+                # corosync or LVM is away for now, and our key must be watched all the same.
+            self._surveyed = inputs(state), now
+        if self._survey is not None and self._server is None:
+            self._server = await asyncio.start_unix_server(self._requested, self._run / request.SOCKET)
+            (self._run / request.SOCKET).chmod(0o600)
+        return self._survey
+
+    async def _unfence(self, found: Survey, *, operator: bool) -> rules.UnfenceStep:
+        """Read and act until there is nothing more to do. No step is tried twice."""
+        cluster = self._cluster()
+        if not self._own.disks:  # once it is registered, a key stays for the rest of the boot
+            self._own = rules.Registration((cluster.mounted and found.noted) or found.keys[cluster.local])
+        tried: dict[rules.UnfenceStep, DeviceTrouble | None] = {}
+        while True:
+            readings = await self._read(found)
+            step = rules.unfence_step(self._own, readings, self._cluster(), operator=operator)
+            if not isinstance(step, rules.Register | rules.Reserve):
+                return step
+            if step in tried:
+                raise tried[step] or DeviceTrouble(f"{step.disks[0]} ignores our key", "see the log of the storage")
+            disks = [(found.disks[each.disk], each) for each in readings if each.disk in step.disks]
+            tried[step] = await self._carry_out(step, disks)
+
+    async def _read(self, found: Survey) -> list[rules.Reading]:
+        readings = await in_thread(lambda: [disk.read() for disk in found.disks.values()], "reservations")
+        self._own = rules.observe(self._own, readings)
+        if self._own.fenced:  # before anything that could fail or wait
+            self._report(rules.unfence_step(self._own, readings, self._cluster()))
+        for each in rules.adoptable(self._own, readings, self._cluster()):
+            await in_thread(partial(found.disks[each.disk].adopt, self._own.key), "reservations")
+            self._own = rules.registered(self._own, [each])
+        registering = bool(self._own.lost or found.disks.keys() - self._own.disks)
+        identities = tuple(sorted(disk.identity for disk in found.disks.values() if disk.identity))
+        ours = Announcement(self._own.key, registering, identities, found.uncovered)
+        await self._exchange.announce(self._cluster().local, ours)
+        if not rules.unreadable(readings):
+            self.context.post(KeysRead(*rules.presence(readings, self._cluster())))
+        await self._save()
+        return readings
+
+    async def _carry_out(
+        self, step: rules.Register | rules.Reserve, disks: Sequence[tuple[Disk, rules.Reading]]
+    ) -> DeviceTrouble | None:
+        key, verb = self._own.key, "register with" if isinstance(step, rules.Register) else "reserve"
+        for disk, reading in disks:
+            try:
+                if isinstance(step, rules.Reserve):
+                    await in_thread(partial(disk.reserve, key), "reservations")
+                else:
+                    await in_thread(partial(disk.register, key, present=key in reading.keys), "reservations")
+                    self._own = rules.registered(self._own, [await in_thread(disk.read, "reservations")])
+            except DeviceTrouble as trouble:
+                return DeviceTrouble(f"cannot {verb} {disk.path}: {trouble}", trouble.do)
+            action = type(step).__name__.lower()
+            self.context.logger.write(log(Event.RESERVATION, action=action, device=disk.path, key=f"{key:#x}"))
+        return None
+
+    def _report(self, step: rules.UnfenceStep) -> None:
+        if step == self._reported or isinstance(self._reported, rules.Fenced):
+            return
+        self._reported = step
+        match step:
+            case rules.Fenced(why):
+                self.context.post(SelfFenced(why))
+            case rules.Blocked(why, do, may_fence):
+                self.context.post(FencingReadiness(METHOD, why, do, may_fence))
+            case _:
+                self.context.post(FencingReadiness(METHOD))
+
+    # Requests of `ocfs2_ctl fence unfence`.
+
+    async def _requested(self, reader: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:
+        try:
+            async with asyncio.timeout(READ_SECONDS):
+                self._requests[asker] = await reader.readline() == request.OPERATOR
+        except (OSError, ValueError):
+            asker.close()
+        self._wake.set()
+
+    def _answer(self, askers: Sequence[asyncio.StreamWriter], step: rules.UnfenceStep) -> None:
+        answer = request.answer()
+        registered = self._survey and self._own.disks >= self._survey.disks.keys() and not self._own.lost
+        if isinstance(step, rules.Fenced):
+            answer = request.answer(f"this node has been fenced: {step.why}", "reboot it")
+        elif isinstance(step, rules.Blocked) and not registered:
+            answer = request.answer(step.why, step.do)
+        for asker in askers:
+            del self._requests[asker]
+            asker.write(answer)
+            asker.close()

@@ -1,0 +1,87 @@
+"""What the configuration means on this node just now: its disks, everybody's keys, and what is not covered. Blocks."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.config import Fencing
+from libo2cb.fence.scsi import topology
+from libo2cb.fence.scsi.disk import SG_PERSIST, Disk, agents_of, disks_of
+from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
+from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.kernel.mounts import KernelMounts
+from libo2cb.wording import shown
+from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.reservations.view import lockspaces
+from protocol.frozen import FrozenMap, frozen
+
+GFS2: Final = Path("/sys/fs/gfs2")
+_VOLUME_GROUP: Final = "lvm_"
+"""The prefix of lvmlockd's lockspaces."""
+
+
+@frozen
+class Survey:
+    """The result.
+
+    Attributes:
+        disks: by path, in the order that all nodes share.
+        keys: by node id. A node whose key cannot be derived is left out.
+        positional: our key comes from our position in the nodelist.
+        noted: the key with which fence_scsi was last switched on here; 0 if it was not.
+        uncovered: a volume in use that lies on another disk; empty if there is none.
+    """
+
+    disks: dict[str, Disk]
+    keys: FrozenMap[int, int]
+    positional: bool
+    noted: int
+    uncovered: str
+
+
+def inputs(state: State) -> object:
+    """All that a survey takes from the state."""
+    return state.engine.local, state.engine.nodes, state.mounts, lockspaces(state)
+
+
+def survey(fencing: Fencing, state: State) -> Survey | None:
+    """Survey this node; None if it is not fenced by reservations.
+
+    Raises:
+        DeviceTrouble: its agents cannot be used, or its disks or its key cannot be found.
+    """
+    engine = state.engine
+    local = engine.name(engine.local)
+    if not (agents := agents_of(fencing, local)):
+        return None
+    derive = Keys(agents[0], engine.cluster, fencing.timeout)
+    keys = {engine.local: derive.of(agents)}
+    for node in engine.nodes:
+        with suppress(DeviceTrouble):  # that node reports it
+            keys[node.number] = derive.of(agents_of(fencing, node.name))
+    disks = {disk.path: disk for disk in disks_of(agents, fencing.timeout)}
+    noted = noted_by_agent() if any(disk.tool is SG_PERSIST for disk in disks.values()) else 0
+    uncovered = ""
+    # A disk that is missing would make its own volumes look uncovered. It is reported as unreadable.
+    if topology.relied_on(fencing, local) and all(map(topology.in_sysfs, disks)):
+        outside = ((name, topology.uncovered(device, disks)) for name, device in _volumes(state, fencing.timeout))
+        uncovered = next((f"{name} on {' '.join(below)}" for name, below in outside if below), "")
+    return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered)
+
+
+def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:
+    """The name and the device of each shared volume in use. The kernel names no device when it joins a lockspace."""
+    points = {point for each in state.mounts.values() for point in each}
+    for mount in KernelMounts().mounts() if points else ():
+        if mount.mount_point in points:
+            yield shown(mount.mount_point), topology.by_number(mount.device.device)
+    spaces = lockspaces(state)
+    for volume in GFS2.glob("*:*"):
+        if volume.name.partition(":")[2] in spaces:
+            yield f"GFS2 {shown(volume.name)}", (volume / "device").resolve()
+    if groups := {name.removeprefix(_VOLUME_GROUP) for name in spaces if name.startswith(_VOLUME_GROUP)} - {"global"}:
+        with suppress(DeviceTrouble):
+            for path in topology.shared_volumes(("/sbin/vgs",), timeout, groups):
+                if device := topology.in_sysfs(path):
+                    yield "a shared volume group", device

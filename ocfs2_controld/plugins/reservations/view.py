@@ -1,0 +1,69 @@
+"""The cluster as the rules of reservations need it, from the controller's state and the announced keys. Pure."""
+
+from collections.abc import Mapping
+
+from libo2cb.fence.scsi.rules import Cluster, Node
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.votes import lowered
+from protocol.reservations import Announcement
+
+
+def cluster(
+    state: State,
+    derived: Mapping[int, int],
+    announced: Mapping[int, Announcement],
+    *,
+    exchanged: bool = True,
+    positional: bool = False,
+) -> Cluster:
+    """The view.
+
+    Args:
+        state: the controller's.
+        derived: each node's key by our configuration.
+        announced: each node's last announcement, ours included.
+        exchanged: every daemon has announced its key since the last one joined.
+        positional: our configuration derives keys from positions in the nodelist.
+    """
+    engine, mounted = state.engine, _mounted(state)
+
+    def node(number: int) -> Node:
+        said = announced.get(number) or Announcement(derived.get(number, 0))
+        return Node(
+            number,
+            engine.name(number),
+            said.key,
+            announced=number in announced,
+            registering=said.registering,
+            member=number in engine.members,
+            mounted=number in mounted,
+            disks=frozenset(said.disks),
+            uncovered=said.uncovered,
+        )
+
+    nodes = tuple(map(node, sorted({each.number for each in engine.nodes} | engine.members | mounted)))
+    return Cluster(
+        engine.local,
+        nodes,
+        quorate=state.good and state.complete and exchanged,
+        contested=engine.two_node or lowered(state),
+        being_fenced=state.table is not None and any(life.node == engine.local for life in state.table.begun),
+        shifted=positional and any(each.key != derived.get(each.number, 0) for each in nodes),
+    )
+
+
+def lockspaces(state: State) -> frozenset[str]:
+    """Those that this node's kernel has."""
+    return frozenset(name for name, local in state.locals.items() if local.region)
+
+
+def _mounted(state: State) -> frozenset[int]:
+    """A node that was never seen does not count: its fence precedes the first mount, and needs the reservation."""
+    found: set[int] = set()
+    if table := state.table:
+        for group in table.groups.values():
+            found.update(life.node for life in (*group.members, *group.queue, group.joiner) if life)
+            found.update(life.node for life in group.lost if not life.unknown and life not in table.fenced)
+    # For this node the kernel knows best: the table may still list its previous boot.
+    local = {state.engine.local}
+    return frozenset(found | local if state.mounts or lockspaces(state) else found - local)

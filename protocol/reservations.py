@@ -1,0 +1,52 @@
+"""What a daemon announces about its SCSI reservation key, on a CPG group of its own.
+
+One JSON object, sent after each change of its content or of the group's membership. Unknown fields are ignored.
+Daemons before 0.2.0 are not in the group; the others derive their keys from the configuration.
+"""
+
+import json
+from dataclasses import asdict
+from typing import Final
+
+from protocol.framing import BadMessage
+from protocol.frozen import frozen
+
+CHANNEL: Final = "ocfs2_controld.keys"
+MAX_KEY: Final = 2**64 - 1
+
+
+@frozen
+class Announcement:
+    """A node's key.
+
+    Attributes:
+        key: the key that it has registered, or is going to.
+        registering: its registration is not complete.
+        disks: the world-wide identifiers of its shared disks, as far as it knows them.
+        uncovered: a volume that it uses on another disk than these; empty if there is none.
+    """
+
+    key: int
+    registering: bool = False
+    disks: tuple[str, ...] = ()
+    uncovered: str = ""
+
+
+def encode(announcement: Announcement) -> bytes:
+    """The message."""
+    return json.dumps(asdict(announcement)).encode()
+
+
+def decode(payload: bytes) -> Announcement:
+    """The announcement in a message. Raises BadMessage."""
+    try:
+        data = json.loads(payload)
+    except (ValueError, RecursionError):
+        raise BadMessage("an announcement of a key is not valid JSON") from None
+    match data:
+        case {"key": int(key), "registering": bool(registering), "disks": list(disks), "uncovered": str(uncovered)} if (
+            0 < key <= MAX_KEY and all(isinstance(disk, str) for disk in disks)
+        ):
+            return Announcement(key, registering, tuple(disks), uncovered)
+        case _:
+            raise BadMessage("an announcement of a key lacks a field, or has one of the wrong type")
