@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from libo2cb.config.problems import ConfigError, Problem
-from libo2cb.config.text import decode, plain
+from libo2cb.config.reading import read_text, refuse
+from libo2cb.config.text import plain
 from libo2cb.engine.corosync.addresses import is_ipv4
 from libo2cb.kernel.limits import LAST_PORT, bad_cluster_name
 from libo2cb.wording import shown
@@ -75,7 +76,12 @@ def read_cluster_conf(path: Path) -> list[OldCluster]:
     Raises:
         ConfigError: names line and key of the first mistake.
     """
-    stanzas = [*_stanzas(path)]
+    return parse_cluster_conf(plain(read_text(path, MOST_BYTES)), path)
+
+
+def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
+    """The same of a text; path is named in errors."""
+    stanzas = [*_stanzas(text, path)]
     clusters: dict[str, OldCluster] = {}
     for stanza in (s for s in stanzas if s.kind == "cluster"):
         name = stanza.name()
@@ -83,13 +89,14 @@ def read_cluster_conf(path: Path) -> list[OldCluster]:
             stanza.refuse("name", f"cluster {name}: {why}")
         counted = stanza.number("node_count", 0, LAST_NUMBER + 1) if "node_count" in stanza.values else None
         clusters[name] = OldCluster(name, counted, stanza.values.get("heartbeat_mode", "").lower() == "global")
+    by_lower_case = {name.lower(): cluster for name, cluster in reversed(clusters.items())}
     for stanza in (s for s in stanzas if s.kind == "node"):
         name = stanza.text("cluster")
-        cluster = clusters.get(name) or next((c for c in clusters.values() if c.name.lower() == name.lower()), None)
+        cluster = clusters.get(name) or by_lower_case.get(name.lower())
         if cluster is None:
             stanza.refuse("cluster", f'no stanza "cluster:" has the name {shown(name)}')
         cluster.nodes.append(_node(stanza, cluster.nodes))
-    return [c for c in clusters.values() if c.nodes] or _refuse(path, 'has no stanza "node:": is it the right file?')
+    return [c for c in clusters.values() if c.nodes] or refuse(path, 'has no stanza "node:": is it the right file?')
 
 
 def _node(stanza: _Stanza, others: list[NodeIdentity]) -> NodeIdentity:
@@ -110,9 +117,9 @@ def _node(stanza: _Stanza, others: list[NodeIdentity]) -> NodeIdentity:
     return node
 
 
-def _stanzas(path: Path) -> Iterator[_Stanza]:
+def _stanzas(text: str, path: Path) -> Iterator[_Stanza]:
     stanza = None
-    for number, typed in enumerate(_text(path).split("\n"), 1):
+    for number, typed in enumerate(text.split("\n"), 1):
         line = re.split(r"[#;]", typed)[0].strip()
         if not line:
             continue
@@ -121,28 +128,11 @@ def _stanzas(path: Path) -> Iterator[_Stanza]:
         if key in _KEYS and not value and "=" not in line:
             yield (stanza := _Stanza(path, key, number))
         elif stanza is None:
-            _refuse(path, f'"{shown(line)}" stands before the first stanza, "cluster:" or "node:"', number)
+            refuse(path, f'"{shown(line)}" stands before the first stanza, "cluster:" or "node:"', number)
         elif key not in _KEYS[stanza.kind]:
             known = ", ".join(_KEYS[stanza.kind])
-            _refuse(path, f'"{shown(line)}" is no stanza, and no KEY = VALUE of a {stanza.kind}: {known}', number)
+            refuse(path, f'"{shown(line)}" is no stanza, and no KEY = VALUE of a {stanza.kind}: {known}', number)
         elif key in stanza.values:
-            _refuse(path, f'{key} stands in line {stanza.lines[key]} too: is a line "node:" missing?', number)
+            refuse(path, f'{key} stands in line {stanza.lines[key]} too: is a line "node:" missing?', number)
         else:
             stanza.values[key], stanza.lines[key] = value.strip("\"'"), number
-
-
-def _text(path: Path) -> str:
-    try:
-        with path.open("rb") as file:
-            raw = file.read(MOST_BYTES + 1)
-        if len(raw) > MOST_BYTES:
-            _refuse(path, f"is larger than {MOST_BYTES} bytes: is it the right file?")
-        return plain(decode(raw))
-    except OSError as error:
-        _refuse(path, f"cannot be read: {error.strerror}")
-    except UnicodeDecodeError:
-        _refuse(path, "is UTF-16, and breaks off: save it anew, as UTF-8")
-
-
-def _refuse(path: Path, why: str, line: int | None = None) -> NoReturn:
-    raise ConfigError(path, (Problem("", why, line),))

@@ -4,7 +4,6 @@ from libo2cb.config.fencing import Fencing
 from libo2cb.config.model import (
     DEFAULT_PATH,
     ENVIRONMENT,
-    MAX_FILE_BYTES,
     Cluster,
     Config,
     Engine,
@@ -18,6 +17,7 @@ from libo2cb.config.model import (
     parse,
 )
 from libo2cb.config.problems import ConfigError
+from libo2cb.config.reading import MAX_FILE_BYTES
 from libo2cb.config.values import SUN_PATH_BYTES
 
 __all__ = [

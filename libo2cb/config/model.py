@@ -5,7 +5,6 @@ chosen because something else is missing. Each error names file, line and key.
 """
 
 import os
-import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
@@ -19,8 +18,9 @@ from pydantic import (
 )
 
 from libo2cb.config.fencing import Fencing
-from libo2cb.config.problems import ConfigError, Problem, problems_of, syntax_problem
-from libo2cb.config.text import decode, plain, stray_byte
+from libo2cb.config.problems import ConfigError, Problem, problems_of
+from libo2cb.config.reading import parse_toml, read_text
+from libo2cb.config.text import plain
 from libo2cb.config.values import (
     AbsolutePath,
     AtKey,
@@ -36,7 +36,6 @@ from libo2cb.config.values import (
 
 DEFAULT_PATH: Final = Path("/etc/ocfs2/controld.toml")
 ENVIRONMENT: Final = "OCFS2_CONTROLD_CONFIG"
-MAX_FILE_BYTES: Final = 64 * 1024
 
 
 class Cluster(ConfigTable):
@@ -242,18 +241,7 @@ def load(path: Path) -> Config:
     Raises:
         ConfigError: it cannot be read, is no TOML, or says something that it may not.
     """
-    try:
-        with path.open("rb") as file:
-            raw = file.read(MAX_FILE_BYTES + 1)
-    except OSError as error:
-        raise ConfigError(path, (Problem("", f"cannot be read: {error.strerror}"),)) from error
-    if len(raw) > MAX_FILE_BYTES:
-        raise ConfigError(path, (Problem("", f"is larger than {MAX_FILE_BYTES} bytes: is it the right file?"),))
-    try:
-        text = decode(raw)
-    except UnicodeDecodeError as error:
-        raise ConfigError(path, (Problem("", "is UTF-16, and breaks off: save it anew, as UTF-8"),)) from error
-    return parse(text, path)
+    return parse(read_text(path), path)
 
 
 def parse(text: str, path: Path = DEFAULT_PATH) -> Config:
@@ -262,14 +250,8 @@ def parse(text: str, path: Path = DEFAULT_PATH) -> Config:
     Raises:
         ConfigError: it is no TOML, or says something that it may not.
     """
-    text = plain(text)
-    if (line := stray_byte(text)) is not None:
-        raise ConfigError(path, (Problem("", "TOML is written in UTF-8, and this is not: save it as UTF-8", line),))
-    try:
-        data = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise ConfigError(path, (syntax_problem(str(error), text),)) from error
+    data = parse_toml(text, path)
     try:
         return Config.model_validate(data)
     except ValidationError as error:
-        raise ConfigError(path, problems_of(text, error, Config)) from error
+        raise ConfigError(path, problems_of(plain(text), error, Config)) from error

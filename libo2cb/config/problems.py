@@ -6,14 +6,19 @@ import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any, Final, get_args
 
 from pydantic import BaseModel, ValidationError
 
 from libo2cb.config.syntax import diagnosis
 from libo2cb.config.text import Key, lines_of
 from libo2cb.config.values import SECRET, AtKey
+from libo2cb.wording import shown
 from protocol.frozen import frozen
+
+MAX_PROBLEMS: Final = 500
+"""With more, only the first is told."""
+_MAX_QUOTED: Final = 200
 
 
 @frozen
@@ -52,10 +57,14 @@ def line_of(text: str, key: Key) -> int | None:
 
 def problems_of(text: str, error: ValidationError, root: type[BaseModel]) -> tuple[Problem, ...]:
     """Everything that the model of the whole file finds wrong with the text."""
-    lines = lines_of(text)
     details = error.errors(include_url=False)
     misspelt = {(*d["loc"][:-1], _small(d["loc"][-1])) for d in details if d["type"] == "extra_forbidden"}
-    return tuple(_problem(lines, d, root) for d in details if d["type"] != "missing" or d["loc"] not in misspelt)
+    details = [d for d in details if d["type"] != "missing" or d["loc"] not in misspelt]
+    if len(details) > MAX_PROBLEMS:
+        first = _problem({}, details[0], root)
+        return (Problem("", f"has {len(details)} mistakes; the first is {first.key}: {first.text}"),)
+    lines = lines_of(text)
+    return tuple(_problem(lines, d, root) for d in details)
 
 
 def _problem(lines: dict[Key, int], detail: Any, root: type[BaseModel]) -> Problem:
@@ -65,12 +74,14 @@ def _problem(lines: dict[Key, int], detail: Any, root: type[BaseModel]) -> Probl
         key = (*key, cause.key)
     above = [key[:length] for length in range(len(key), 0, -1)]
     line = next((lines[each] for each in above if each in lines), None)
-    return Problem(".".join(map(str, key)), _masked(_sentence(key, detail, root)), line)
+    return Problem(".".join(shown(str(part), _MAX_QUOTED) for part in key), _masked(_sentence(key, detail, root)), line)
 
 
 def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
     """What pydantic found, in the words of someone who edits the file."""
     found = detail["input"]
+    if isinstance(found, str):
+        found = found[:_MAX_QUOTED] + "..." * (len(found) > _MAX_QUOTED)
     match detail["type"]:
         case "extra_forbidden":
             return _unknown(key, root)
@@ -91,7 +102,7 @@ def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
         case "string_type" if isinstance(found, int | float):
             return f"is a text, in quotes: a valid string, not {found!r}"
         case _:
-            return f"{detail['msg'][:1].lower()}{detail['msg'][1:]}, not {found!r}"
+            return f"{detail['msg'][:1].lower()}{detail['msg'][1:]}, not {shown(repr(found), _MAX_QUOTED)}"
 
 
 def _list(text: str) -> str:

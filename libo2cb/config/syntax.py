@@ -104,7 +104,7 @@ _SLIPS: Final[tuple[tuple[str, Callable[[str], str]], ...]] = (
 def _reads(line: str) -> bool:
     try:
         tomllib.loads(line)
-    except tomllib.TOMLDecodeError:
+    except (tomllib.TOMLDecodeError, RecursionError):  # a correction may turn other signs into brackets
         return False
     return True
 

@@ -10,6 +10,14 @@ from typing import Any, Final, TypeAlias
 
 Key: TypeAlias = tuple[str | int, ...]
 
+MAX_DEPTH: Final = 16
+"""Brackets within each other, and dots in one key. A configuration needs four of either."""
+MAX_WORD: Final = 1000
+"""Characters of a number, or of a key without quotes."""
+MAX_LINES: Final = 1 << 16
+MAX_ENTRIES: Final = 12_000
+"""Keys, tables and items of lists. 128 nodes with three fence devices each have about 5,000."""
+
 _LINE_ENDS: Final = re.compile("\r\n?")
 _RARE_LINE_ENDS: Final = "\u0085\u2028\u2029"
 _STRAY: Final = re.compile("[\udc80-\udcff]")
@@ -26,6 +34,7 @@ _PART: Final = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+_TOKEN: Final = re.compile(r"(?P<word>[\w+-]+)|[\[\]{}=,.]|\n\s*")
 
 
 def decode(raw: bytes) -> str:
@@ -59,7 +68,7 @@ def plain(text: str) -> str:
             return "\n"
         return {"Zs": " ", "Cf": ""}.get(unicodedata.category(part[0]), part[0])
 
-    return _PART.sub(looks, text)
+    return text if text.isascii() else _PART.sub(looks, text)
 
 
 def lines_of(text: str) -> dict[Key, int]:
@@ -75,6 +84,8 @@ def places(text: str) -> Iterator[tuple[Key, int]]:
     table: Key = ()
     last: dict[Key, int] = {}
     for line, statement in statements(text):
+        if statement.lstrip()[:1] in {"", "#"}:
+            continue
         try:
             keys = [*_keys(tomllib.loads(statement))]
         except tomllib.TOMLDecodeError:
@@ -125,9 +136,38 @@ def statements(text: str) -> Iterator[tuple[int, str]]:
 
 def stray_byte(text: str) -> int | None:
     """The line, from 1, of the first byte that is no UTF-8, unless it stands in a comment; None when there is none."""
-    for part in _PART.finditer(text):
+    for part in _PART.finditer(text) if _STRAY.search(text) else ():
         if part.lastgroup in {"string", "strange"} and _STRAY.search(part[0]):
             return text.count("\n", 0, part.start()) + 1
+    return None
+
+
+def excess(text: str) -> tuple[str, int] | None:
+    """What is beyond the limits, and its line from 1; None when nothing is.
+
+    The TOML parser ends in a RecursionError for deep brackets and in a ValueError for a long number, and its time grows
+    with the square of the dots in a key.
+    """
+    if text.count("\n") > MAX_LINES:
+        return f"has more than {MAX_LINES} lines", MAX_LINES + 1
+    bare = _PART.sub(lambda part: "\n" * part[0].count("\n") if part["comment"] or part["string"] else part[0], text)
+    depth = dots = entries = 0
+    for token in _TOKEN.finditer(bare):
+        found = token[0]
+        depth = max(0, depth + (found in "[{") - (found in "]}"))
+        dots = dots + 1 if found == "." else dots if token["word"] else 0
+        entries += found in "=,.[{"
+        if depth > MAX_DEPTH:
+            what = f"has more than {MAX_DEPTH} brackets within each other"
+        elif dots > MAX_DEPTH:
+            what = f"has a key with more than {MAX_DEPTH} dots"
+        elif len(found) > MAX_WORD and token["word"]:
+            what = f"has a number or key of more than {MAX_WORD} characters"
+        elif entries > MAX_ENTRIES:
+            what = f"has more than {MAX_ENTRIES} keys and values"
+        else:
+            continue
+        return what, bare.count("\n", 0, token.start()) + 1
     return None
 
 

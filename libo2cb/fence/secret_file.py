@@ -35,6 +35,17 @@ class Secret(NamedTuple):
     line: int
 
 
+def lines_with_comment(path: Path) -> list[int]:
+    """The lines whose value seems to end in a comment. It is part of the value, for a password may hold a #.
+
+    Raises:
+        DeviceTrouble: the file cannot be used.
+    """
+    lines = enumerate(re.split(r"\r\n?|\n", _text(path)), 1)
+    values = ((number, line.partition("=")[2].strip()) for number, line in lines if not line.lstrip().startswith("#"))
+    return [number for number, value in values if re.search(r"\s#", re.sub(r"""^("[^"]*"|'[^']*')""", "", value))]
+
+
 def read_secrets(path: Path) -> list[Secret]:
     """The options in the file.
 

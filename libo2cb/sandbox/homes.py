@@ -17,11 +17,12 @@ import json
 import os
 import sys
 import time
-import tomllib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from libo2cb.config import ConfigError
+from libo2cb.config.reading import parse_toml, read_text
 from libo2cb.kernel.processes import Process
 from protocol.frozen import frozen
 
@@ -78,8 +79,8 @@ class NodeHome:
     def has_dlm(self) -> bool:
         """Whether its configuration names the driver dlm. What is wrong with the file, the daemons say."""
         try:
-            return bool(tomllib.loads(self.config.read_text())["kernel"]["driver"] == "dlm")
-        except (OSError, ValueError, KeyError, TypeError):
+            return bool(parse_toml(read_text(self.config), self.config)["kernel"]["driver"] == "dlm")
+        except (ConfigError, KeyError, TypeError):
             return False
 
     @property

@@ -8,11 +8,11 @@ from contextlib import suppress
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.fencing import of_test
 from libo2cb.check.line import CheckLine, note
-from libo2cb.config import Config
+from libo2cb.config import Config, Fencing
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceTrouble, lines_with_comment
 from libo2cb.fence.trial import SOCKET, FenceTester
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
@@ -47,6 +47,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         found = tester.test(name, runs=name in context.members)
         tests += found
         yield from map(of_test, found)
+    yield from comment_notes(config.fencing)
     if not tests:
         yield note("fencing", "there is no other node to fence")
     if _daemon_differs(config, tests):
@@ -57,6 +58,15 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         if _daemon_differs(config, tests):
             do = "if controld.toml was changed since its start: ocfs2_hb_ctl --replace"
             yield note("fencing", "ocfs2_controld does not have these results", do)
+
+
+def comment_notes(fencing: Fencing) -> Iterator[CheckLine]:
+    """A note for each password that seems to be followed by a comment."""
+    for path in dict.fromkeys(device.secrets for device in fencing.device if device.secrets):
+        with suppress(DeviceTrouble):  # the device's test tells of that
+            for line in lines_with_comment(path):
+                what = f"{path} line {line}: the # and what follows it are part of the value"
+                yield note("fencing", what, "give a comment a line of its own; if it is meant, put the value in quotes")
 
 
 def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:

@@ -4,19 +4,19 @@ A daemon reads its file once, at start. The daemons of A run, and a filesystem i
 for `port`: status still finds them, and says that none of them could start anew.
 """
 
-import tomllib
-
 from pydantic import ValidationError
 
 from libo2cb.config import Config, ConfigError
-from libo2cb.config.text import decode, plain
+from libo2cb.config.reading import parse_toml, read_text
 
 
 def without_mistakes(error: ConfigError) -> Config | None:
     """The configuration that is left without the keys that are wrong; None where too little is left, or no TOML."""
+    if not all(problem.key for problem in error.problems):
+        return None  # the file as a whole is wrong
     try:
-        data = tomllib.loads(plain(decode(error.path.read_bytes())))
-    except (OSError, ValueError):
+        data = parse_toml(read_text(error.path), error.path)
+    except ConfigError:
         return None
     for problem in error.problems:
         table, _, key = problem.key.partition(".")

@@ -172,7 +172,7 @@ def test_a_file_is_read_and_its_limits_are_named(tmp_path: Path) -> None:
     path.write_bytes(b"#\nx = '\xff'\n" + REAL.encode())
     with pytest.raises(ConfigError, match=r"c\.toml line 2: TOML is written in UTF-8"):
         load(path)
-    path.write_bytes(b"#" * 70_000)
+    path.write_bytes(b"#" * 300_000)
     with pytest.raises(ConfigError, match="larger than"):
         load(path)
     with pytest.raises(ConfigError, match="Is a directory"):

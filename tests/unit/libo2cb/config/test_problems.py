@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.config import MAX_FILE_BYTES, Config, ConfigError, load, parse
+from libo2cb.config import Config, ConfigError, load, parse
 
 FILE = """\
 # the shop's cluster
@@ -24,6 +24,7 @@ command = ["/usr/sbin/fence", "--off"]
 timeout = 60
 """
 EXPECTED = parse(FILE)
+SIZE = 1 << 16
 
 
 def saved(tmp_path: Path, content: bytes | str) -> Config | str:
@@ -175,6 +176,6 @@ def test_four_times_the_size_takes_no_sixteen_times_the_time(tmp_path: Path, lon
         return time.process_time() - begin
 
     small = min(cost(FILE) for _ in range(5))
-    quarter = min(cost(long(MAX_FILE_BYTES // 4)) for _ in range(3))
-    assert isinstance(saved(tmp_path, long(MAX_FILE_BYTES)), str)
-    assert min(cost(long(MAX_FILE_BYTES)) for _ in range(3)) < 9 * quarter + 20 * small
+    quarter = min(cost(long(SIZE // 4)) for _ in range(3))
+    assert isinstance(saved(tmp_path, long(SIZE)), str)
+    assert min(cost(long(SIZE)) for _ in range(3)) < 9 * quarter + 20 * small

@@ -1,0 +1,55 @@
+"""Reads the files that users write, within limits that keep every refusal quick."""
+
+import os
+import tomllib
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+from libo2cb.config.problems import ConfigError, Problem, syntax_problem
+from libo2cb.config.text import decode, excess, plain, stray_byte
+
+MAX_FILE_BYTES: Final = 256 * 1024
+"""128 nodes with three fence devices each take 76 KB, and twice that in UTF-16."""
+
+
+def refuse(path: Path, why: str, line: int | None = None) -> NoReturn:
+    """Raise the error for a problem that belongs to no key."""
+    raise ConfigError(path, (Problem("", why, line),))
+
+
+def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
+    """The text of a file, which may also be a pipe.
+
+    Raises:
+        ConfigError: it cannot be read, or is too large.
+    """
+    try:
+        # A plain open of a named pipe that nobody writes to would never return.
+        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
+            os.set_blocking(file.fileno(), True)
+            raw = file.read(max_bytes + 1)
+    except OSError as error:
+        refuse(path, f"cannot be read: {error.strerror}")
+    if len(raw) > max_bytes:
+        refuse(path, f"is larger than {max_bytes} bytes: is it the right file?")
+    try:
+        return decode(raw)
+    except UnicodeDecodeError:
+        refuse(path, "is UTF-16, and breaks off: save it anew, as UTF-8")
+
+
+def parse_toml(text: str, path: Path) -> dict[str, Any]:
+    """The tables of a text; path is named in errors.
+
+    Raises:
+        ConfigError: it is no TOML, or beyond the limits.
+    """
+    text = plain(text)
+    if (line := stray_byte(text)) is not None:
+        refuse(path, "TOML is written in UTF-8, and this is not: save it as UTF-8", line)
+    if found := excess(text):
+        refuse(path, f"{found[0]}: is it the right file?", found[1])
+    try:
+        return tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        raise ConfigError(path, (syntax_problem(str(error), text),)) from error
