@@ -1,6 +1,8 @@
-"""Translate o2cb's cluster.conf into corosync.conf and controld.toml.
+"""Translate o2cb's cluster.conf, or dlm_controld's dlm.conf.
 
-Prints both files and the steps of the migration. It changes nothing.
+For cluster.conf it prints corosync.conf, controld.toml and the steps of the
+migration. For dlm.conf it prints controld.toml, with a comment on each option,
+and names the options that have no equivalent. It changes nothing.
 """
 
 import argparse
@@ -10,16 +12,16 @@ from typing import Final
 from libo2cb.ctl.parser import nonempty
 from libo2cb.tools.convert import convert
 
-EXAMPLES: Final = "ocfs2_ctl convert /etc/ocfs2/cluster.conf"
+EXAMPLES: Final = "ocfs2_ctl convert /etc/ocfs2/cluster.conf\nocfs2_ctl convert /etc/dlm/dlm.conf"
+DEFAULTS: Final = (Path("/etc/ocfs2/cluster.conf"), Path("/etc/dlm/dlm.conf"))
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    parser.add_argument(
-        "file", metavar="FILE", nargs="?", type=nonempty, default="/etc/ocfs2/cluster.conf", help="default: %(default)s"
-    )
+    default = f"default: {DEFAULTS[0]}, or {DEFAULTS[1]} if only that exists"
+    parser.add_argument("file", metavar="FILE", nargs="?", type=nonempty, help=default)
 
 
 def run(options: argparse.Namespace) -> int:
     """Print the translation."""
-    return convert(Path(options.file))
+    return convert(Path(options.file) if options.file else next(filter(Path.exists, DEFAULTS), DEFAULTS[0]))

@@ -1,21 +1,34 @@
-"""`ocfs2_hb_ctl --convert`: prints what replaces a cluster.conf, and the steps there. It changes nothing."""
+"""`ocfs2_ctl convert`: prints what replaces a cluster.conf or a dlm.conf. It changes nothing."""
 
+import asyncio
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
 from statistics import mode
 
+from libo2cb.check.cluster import ask_engine
+from libo2cb.check.line import CheckLine
 from libo2cb.check.volumes import FSTAB_OPTIONS
-from libo2cb.cluster_conf import OldCluster, read_cluster_conf
+from libo2cb.cluster_conf import MOST_BYTES, OldCluster, parse_cluster_conf
+from libo2cb.config import Config, Engine, Kernel
+from libo2cb.config.reading import read_text
+from libo2cb.config.text import plain
+from libo2cb.dlm_conf import is_dlm_conf, parse_dlm_conf
 from libo2cb.engine.advice import TWO
 from libo2cb.engine.corosync.nodelist import SEATS
 from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.tools import common
+from libo2cb.tools.convert_dlm import translate
 
 
 def convert(path: Path) -> int:
-    """Print the files and steps for each cluster of the file; the exit code."""
-    clusters = read_cluster_conf(path)
+    """Print what replaces the file: for a cluster.conf, the files and steps for each of its clusters. The exit code."""
+    text = plain(read_text(path, MOST_BYTES))
+    if is_dlm_conf(path, text):
+        conf = parse_dlm_conf(text, path)
+        common.answer(translate(conf, _node_names() if any(d.nodes for d in conf.devices.values()) else {}))
+        return 0
+    clusters = parse_cluster_conf(text, path)
     for cluster in clusters:
         if len(cluster.nodes) > SEATS:
             raise common.Failure(f"cluster {cluster.name} has {len(cluster.nodes)} nodes, and corosync serves {SEATS}")
@@ -23,6 +36,12 @@ def convert(path: Path) -> int:
         common.answer(f"# A machine is in one cluster: take the part for {' or '.join(c.name for c in clusters)}.\n")
     common.answer("\n\n".join(map(_plan, clusters)))
     return 0
+
+
+def _node_names() -> dict[int, str]:
+    """The nodes of the corosync that runs here, if one does. dlm.conf knows them only by id."""
+    asked = asyncio.run(ask_engine(Config(engine=Engine(kind="corosync"), kernel=Kernel(driver="dlm"))))
+    return {} if isinstance(asked, CheckLine) else {node.number: node.name for node in asked[0].nodes}
 
 
 def _plan(cluster: OldCluster) -> str:

@@ -1,0 +1,120 @@
+"""From a dlm.conf to controld.toml: what is printed is a configuration, and says what became of each line."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from libo2cb.config import ConfigError, parse
+from libo2cb.ctl.__main__ import main
+from libo2cb.dlm_conf import parse_dlm_conf
+from libo2cb.tools.convert_dlm import translate
+
+CONF = """\
+# the shop
+post_join_delay=10
+port = 21064
+protocol=sctp
+enable_plock=1
+debug_logfile=1
+colour=red
+device  pdu:1 fence_apc ipaddr=1.1.1.1 login=x password=s3cret action=reboot
+connect pdu:1 node=1 port=1
+connect pdu:1 node=2 port=2
+
+device  pdu:2 fence_apc ipaddr=5.5.5.5
+connect pdu:2 node=1 port=1 passwd=s3cret
+connect pdu:2 node=2 port=2
+
+device  san fence_brocade ipaddr=2.2.2.2
+connect san node=2 port=12
+unfence san
+
+lockspace foo nodir=1
+master    foo node=1
+"""
+DOCUMENTED = """daemon_debug log_debug protocol bind_all mark debug_logfile enable_plock plock_debug plock_rate_limit
+plock_ownership drop_resources_time drop_resources_count drop_resources_age post_join_delay enable_fencing
+enable_concurrent_fencing enable_startup_fencing enable_quorum_fencing enable_quorum_lockspace repeat_failed_fencing
+enable_helper"""
+
+
+def converted(text, names=None):
+    return translate(parse_dlm_conf(text, Path("dlm.conf")), names or {})
+
+
+def test_settings_and_devices_are_carried_over():
+    config = parse(converted(CONF, {1: "n1", 2: "n2"}))
+    assert (config.timeouts.join_delay, config.cluster.port, config.log.level) == (10, 21064, "debug")
+    assert [(d.agent, d.level, dict(d.options), d.unfence) for d in config.fencing.devices_of("n2")] == [
+        ("fence_apc", 1, {"ip": "1.1.1.1", "username": "x", "plug": "2"}, False),
+        ("fence_apc", 1, {"ip": "5.5.5.5", "plug": "2"}, False),
+        ("fence_brocade", 2, {"ip": "2.2.2.2", "plug": "12"}, True),
+    ]
+
+
+def test_what_has_no_equivalent_is_named():
+    assert re.findall(r"(\w+): NO EQUIVALENT", converted(CONF)) == ["protocol", "colour", "lockspace", "master"]
+
+
+@pytest.mark.parametrize("value", ["0", "1"])
+def test_each_option_of_the_manual_is_known(value):
+    printed = converted("".join(f"{name}={value}\n" for name in DOCUMENTED.split()))
+    assert re.findall(r"^# line \d+: (\w+)", printed, re.MULTILINE) == DOCUMENTED.split()
+    assert "not in dlm.conf" not in printed
+    assert parse(printed).fencing.kind == "manual", "never none, which loses data"
+
+
+def test_passwords_are_not_printed():
+    printed = converted(CONF)
+    assert "s3cret" not in printed
+    files = [device.secrets for device in parse(printed).fencing.devices_of("NAME-OF-NODE-1")]
+    assert f"line 8: copy password=... into {files[0]}" in printed
+    assert f"line 13: copy password=... into {files[1]}" in printed
+
+
+def test_fence_all_serves_every_node():
+    [device] = parse(converted("fence_all /usr/sbin/fence_mpath key=1\nunfence_all\n")).fencing.devices_of("any")
+    assert (device.agent, device.unfence) == ("/usr/sbin/fence_mpath", True)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "fence_all dlm_stonith",
+        "fence_all /usr/local/bin/cut-power",
+        "device a:1 fence_apc\nconnect a:1 node=1\ndevice a:2 /root/cut\nconnect a:2 node=1",
+    ],
+)
+def test_a_program_that_is_no_standard_agent_is_not_made_a_device(text):
+    printed = converted(text)
+    assert "NO EQUIVALENT" in printed
+    assert parse(printed).fencing.kind == "manual"
+
+
+def test_a_value_beyond_our_limits_is_named():
+    assert "Correct this below: cluster.port" in converted("port=99999")
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("\nconnect pdu node=1", 'line 2: no line "device pdu AGENT"'),
+        ("device a fence_x\nconnect a port=1", "line 2: connect needs node=NODEID"),
+        ("device a fence_x password=my s3cret", "line 1: the arguments of an agent"),
+        ("device fence_x password=s3cret", "line 1: is no NAME=VALUE"),
+        ("device a fence_x\ndevice a fence_y", "line 2: a is defined in line 1 too"),
+        ("device a fence_x\nfence_all fence_y", "line 2: fence_all and lines device exclude"),
+    ],
+)
+def test_a_mistake_is_named_with_its_line(text, said):
+    with pytest.raises(ConfigError, match=said) as error:
+        converted(text)
+    assert "s3cret" not in str(error.value)
+
+
+@pytest.mark.parametrize(("name", "text"), [("dlm.conf", "# nothing\n"), ("saved", "post_join_delay=7\r\n")])
+def test_the_command_tells_the_file_from_a_cluster_conf(tmp_path, capsys, name, text):
+    (tmp_path / name).write_text(text, "utf-16")
+    assert main(["convert", str(tmp_path / name)]) == 0
+    assert parse(capsys.readouterr().out).timeouts.join_delay == (7 if "7" in text else 30)
