@@ -97,7 +97,7 @@ def read(run: Path, daemon: str) -> End | None:
         with _path(run, daemon).open("rb") as file:
             said = json.loads(file.read(_MOST_BYTES))
         end, pid = End(str(said["cause"]), str(said["at"])), said["pid"]
-    except (OSError, ValueError, KeyError, TypeError):
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
         return End() if killed else None
     return End() if killed and left is not None and left.pid != pid else end
 

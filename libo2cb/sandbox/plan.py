@@ -45,7 +45,7 @@ class Plan:
             raw = json.loads(path.read_bytes())
             nodes = tuple(sorted(ConfiguredNode(int(i), str(name), str(address)) for i, name, address in raw["nodes"]))
             return cls(nodes, str(raw["cluster"]), bool(raw["two_node"]), int(raw["seed"]))
-        except (ValueError, KeyError, TypeError) as error:
+        except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
             raise ValueError(f"{path} is not what `o2cb_sandbox up` writes: {error}") from error
 
     def write(self, path: Path) -> None:

@@ -52,7 +52,10 @@ def decode(line: bytes) -> Json:
     Raises:
         ValueError: it is no JSON object.
     """
-    message = json.loads(line)
+    try:
+        message = json.loads(line)
+    except RecursionError:
+        raise ValueError("a message is nested too deeply") from None
     if not isinstance(message, dict):
         raise ValueError("a message is a JSON object")  # noqa: TRY004 (whoever sent it hears one kind of error)
     return message

@@ -1,0 +1,248 @@
+"""Fuzzes every parser of ours: `python -m tests.fuzz.parsers [--runs N] [--seed N] [NAME...]`.
+
+Each gets valid samples with a few mutations. It must give a result, or the error that it documents. The inputs follow
+from the seed, so a failure can be repeated.
+"""
+
+import argparse
+import os
+import random
+import re
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from hypothesis import HealthCheck, given, settings
+
+from libo2cb import config
+from libo2cb.check.volumes import parse_fstab
+from libo2cb.check.words import CheckWord
+from libo2cb.cluster_conf import read_cluster_conf
+from libo2cb.config.text import plain
+from libo2cb.daemon import last_end, pidfile
+from libo2cb.dlm_conf import parse_dlm_conf
+from libo2cb.engine.corosync import nodelist, votes
+from libo2cb.fence import secret_file
+from libo2cb.fence.metadata import parse_metadata
+from libo2cb.kernel import superblock
+from libo2cb.kernel.dlm.told import Told
+from libo2cb.kernel.mounts import parse_mountinfo
+from libo2cb.sandbox.engine import wire
+from libo2cb.sandbox.plan import Plan
+from libo2cb.status import schema
+from libo2cb.tools import mount_options
+from libo2cb.tools.convert_dlm import translate
+from libo2cb.tools.salvage import without_mistakes
+from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, ordering, plocks
+from protocol.framing import BadMessage, Decoder
+from tests.unit import samples
+from tests.unit.libo2cb.kernel.test_superblock import AT, IMAGE
+from tests.unit.libo2cb.tools import test_convert, test_convert_dlm
+from tests.unit.protocol import test_client, test_group, test_ordering, test_plocks
+from tests.unit.test_docs import DOCS, blocks
+
+TOKENS: Final = (
+    *(bytes([byte]) for byte in b"\0\xff\x80\r\n\t \"'\\#=,.:-[]{}<>&"),
+    *(b"-1", b"0", b"256", b"4294967296", b"1e999", b"nan", b"0x" + b"f" * 900, b"9" * 900, b"9" * 5000),
+    *(b"null", b"true", b"[]", b"{}", b'""', b"1979-05-27", b"\\ud800", b"\\u0000", b"[" * 2000, b".a" * 2000),
+    *(text.encode() for text in ("\u00b2", "\u0663", "\u2028", "\ufeff", "\u201c", "\uff3b" * 900)),
+)
+_WORD: Final = re.compile(rb'"[^"\n]*"|\w+')
+
+
+class Parser(NamedTuple):
+    """How to call a parser with bytes, inputs that it accepts, and the errors with which it refuses others."""
+
+    call: Callable[[bytes], object]
+    samples: Sequence[bytes]
+    errors: tuple[type[Exception], ...] = ()
+
+
+def mutated(chance: random.Random, examples: Sequence[bytes]) -> bytes:
+    data = chance.choice(examples)
+    for _ in range(chance.choice((1, 1, 2, 4))):
+        begin = chance.randrange(len(data) + 1)
+        end = begin + chance.choice((0, 1, 1, 4, 30, len(data)))
+        # Whole words keep the syntax intact, so that the checks behind it are reached.
+        if chance.randrange(2) and (word := _WORD.search(data, begin)):
+            begin, end = word.span()
+        other = chance.choice(examples)
+        at = chance.randrange(len(other) + 1)
+        pieces = (*chance.choices(TOKENS, k=2), chance.randbytes(min(end - begin, 8)), other[at : at + 30], b"")
+        data = data[:begin] + chance.choice(pieces) + data[end:]
+    return data
+
+
+def _in_file(read: Callable[[Path], object], name: str = "input") -> Callable[[bytes], object]:
+    def call(data: bytes) -> object:
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, name)
+            path.touch(0o600)
+            path.write_bytes(data)
+            return read(path)
+
+    return call
+
+
+def _as_text(parse: Callable[[str], object]) -> Callable[[bytes], object]:
+    return lambda data: parse(data.decode("utf-8", "surrogateescape"))
+
+
+def _configuration(path: Path) -> object:
+    try:
+        return config.load(path)
+    except config.ConfigError as error:
+        without_mistakes(error)
+        raise
+
+
+def _dlm_conf(text: str) -> None:
+    printed = translate(parse_dlm_conf(plain(text), Path("dlm.conf")), {1: "n1"})
+    if "Correct this below" not in printed:
+        try:
+            config.parse(printed)
+        except config.ConfigError as error:
+            raise AssertionError(printed) from error
+
+
+def _cmap(text: str) -> object:
+    pairs = (line.partition(" ")[::2] for line in text.split("\n"))
+    keys = {key: int(value) if re.fullmatch(r"[0-9]{1,9}", value) else value for key, value in pairs}
+    return nodelist.read(keys, 1, "n1", {}), votes.votes(keys)
+
+
+def _envelopes() -> list[bytes]:
+    found = []
+
+    @settings(derandomize=True, database=None, max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
+    @given(test_group.envelopes)
+    def collect(envelope: group.Envelope) -> None:
+        found.extend(group.encode(envelope, 1))
+
+    collect()
+    return found
+
+
+@cache
+def parsers() -> dict[str, Parser]:
+    toml = [body.encode() for page in sorted(DOCS.glob("*.md")) for info, body in blocks(page) if info == "toml"]
+    refresh = grow.Refresh("LVM-" + "a" * 64, 1 << 30, "F", "vg")
+    ours, size = handshake.standard(7777, dlm="tcp"), dlm_tool.HEADER.size
+    request = dlm_tool.HEADER.pack(dlm_tool.MAGIC, dlm_tool.VERSION, 4, 0, size, 0, 0, 0, b"F")
+    reports = (samples.healthy(), samples.dead(), samples.queued())
+    bad_file, bad_message = (config.ConfigError,), (BadMessage,)
+    return {
+        "controld.toml": Parser(_in_file(_configuration), toml, bad_file),
+        "cluster.conf": Parser(_in_file(read_cluster_conf), [test_convert.CONF.encode()], bad_file),
+        "dlm.conf": Parser(_as_text(_dlm_conf), [test_convert_dlm.CONF.encode(), b"fence_all fence_x a=1\n"], bad_file),
+        "secrets": Parser(
+            _in_file(lambda path: (secret_file.lines_with_comment(path), secret_file.read_secrets(path))),
+            [b"# ipmi\npassword = 'a b' # old\nkey=1\n"],
+            (secret_file.DeviceTrouble,),
+        ),
+        "fstab": Parser(_as_text(parse_fstab), [b'LABEL="v\\040m" /srv ocfs2 _netdev,nofail 0 0\n']),
+        "mount options": Parser(_as_text(lambda text: mount_options.parse([text])), [b'ro,x-a=1,context="a,b",acl']),
+        "mountinfo": Parser(parse_mountinfo, [b"36 35 8:16 / /srv/v\\040m rw shared:1 - ocfs2 /dev/sdb rw\n"]),
+        "superblock": Parser(
+            lambda data: superblock.parse_superblock(IMAGE[:AT] + data + IMAGE[AT + len(data) : AT + 4096]),
+            [IMAGE[AT : AT + 512]],
+            (superblock.SuperblockError,),
+        ),
+        "kernel log": Parser(
+            _as_text(lambda text: [*map(Told().logged, (line[:1024] for line in text.split("\n")))]),
+            [b"dlm: F: joining the lockspace group...\ndlm: F: dlm_recover 1\ndlm: F: group event done 0"],
+        ),
+        "cmap": Parser(
+            _as_text(_cmap),
+            [
+                (
+                    b"totem.cluster_name prod\nquorum.two_node 1\nquorum.expected_votes 2\nnodelist.node.0.nodeid 1\n"
+                    b"nodelist.node.0.name n1\nnodelist.node.0.ring0_addr 10.0.0.1\nnodelist.node.0.quorum_votes 1\n"
+                    b"nodelist.node.1.nodeid 2\nnodelist.node.1.ring0_addr n2\nquorum.auto_tie_breaker 1\n"
+                    b"quorum.auto_tie_breaker_node 2 1"
+                )
+            ],
+        ),
+        "agent metadata": Parser(
+            _as_text(lambda text: parse_metadata(os.fsencode(text).decode("utf-8", "replace"))),
+            [
+                (
+                    b'<resource-agent name="fence_x"><parameter name="ip" obsoletes="ipaddr"><content default="1"/>'
+                    b'</parameter><action name="on" automatic="1"/></resource-agent>'
+                )
+            ],
+        ),
+        "pid file": Parser(_in_file(pidfile.content), [b"4711 123456\n"]),
+        "last end": Parser(
+            _in_file(lambda path: last_end.read(path.parent, "d"), "d.ended"), [b'{"cause":"x","at":"y","pid":1}']
+        ),
+        "report": Parser(
+            _as_text(lambda text: schema.parse(text, schema.Ocfs2Report if "groups" in text else schema.O2cbReport)),
+            [schema.dump(report).encode() for facts in reports for report in (facts.o2cb, facts.ocfs2) if report],
+            (schema.ReportError,),
+        ),
+        "records": Parser(lambda data: Decoder().feed(data), [client.encode(client.Report()) * 2]),
+        "clients": Parser(client.parse, [text for text, _ in test_client.GRAMMAR], bad_message),
+        "ordering": Parser(ordering.parse, [text for text, _ in test_ordering.GRAMMAR], bad_message),
+        "handshake": Parser(
+            lambda data: (str(ours.judge(ours.blocks(), data, "A", "B")), handshake.program_of(data)), [ours.blocks()]
+        ),
+        "group": Parser(lambda data: group.Assembler().feed(data), _envelopes(), (group.BadEnvelope,)),
+        "plocks": Parser(plocks.decode, [test_plocks.BYTES], (plocks.BadLockMessage,)),
+        "grow request": Parser(grow.parse_request, [grow.text(refresh)], bad_message),
+        "grow": Parser(
+            grow.parse,
+            [grow.text(grow.RefreshAsked(1, refresh)), grow.text(grow.Refreshed(1, 2, 3, "no"))],
+            bad_message,
+        ),
+        "check": Parser(CheckWord.decode, [CheckWord("look!", "1/2", nodes={"1": "n1"}).encode()]),
+        "dlm_tool": Parser(lambda data: dlm_tool.parse(data[:size].ljust(size, b"\0")), [request], bad_message),
+        "dlm_controld": Parser(dlm_controld.running_version, [dlm_controld.handshake(1)]),
+        "sandbox plan": Parser(
+            _in_file(Plan.read),
+            [b'{"cluster": "demo", "two_node": false, "seed": 1, "nodes": [[1, "n1", "127.0.0.1"]]}'],
+            (ValueError,),
+        ),
+        "sandbox hub": Parser(wire.decode, [b'{"op": "hello", "node": 1}'], (ValueError,)),
+    }
+
+
+def fuzz(name: str, seed: int, runs: int) -> None:
+    """Raises what the parser should not have raised, with the input as a note."""
+    parser = parsers()[name]
+    for sample in parser.samples:
+        parser.call(sample)
+    chance = random.Random(f"{name} {seed}")  # noqa: S311 (to be the same again)
+    for _ in range(runs):
+        data = mutated(chance, parser.samples)
+        try:
+            with suppress(*parser.errors):
+                parser.call(data)
+        except Exception as error:
+            error.add_note(f"{name}, seed {seed}: " + re.sub(r"(.{1,12}?)\1{20,}", r"\1...(repeated)", repr(data)))
+            raise
+
+
+def main() -> int:
+    arguments = argparse.ArgumentParser(prog="python -m tests.fuzz.parsers", description=__doc__)
+    arguments.add_argument("names", nargs="*", metavar="NAME", help=", ".join(parsers()))
+    arguments.add_argument("--runs", type=int, default=20_000, help="for each parser")
+    arguments.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32))
+    options = arguments.parse_args()
+    failures = 0
+    for name in options.names or parsers():
+        try:
+            fuzz(name, options.seed, options.runs)
+        except Exception as error:  # noqa: BLE001 (each is told, and the next parser is tried)
+            failures += 1
+            print(f"{type(error).__name__}: {error}"[:500], *getattr(error, "__notes__", [name]), sep="\n")
+    print(f"seed {options.seed}: {failures} parsers failed")
+    return int(failures > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
