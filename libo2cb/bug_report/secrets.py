@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 from libo2cb.config import Config
 from libo2cb.config.fencing import option_name
-from libo2cb.config.model import MAX_FILE_BYTES
+from libo2cb.config.reading import MAX_FILE_BYTES
 from libo2cb.config.text import decode, plain
 from libo2cb.config.values import SECRET
 from libo2cb.status.human import clean
