@@ -28,6 +28,7 @@ SUBCOMMANDS: Final = {
     "check": "check that this node can mount, and can recover from a failure",
     "fence": "set up, test and run fencing",
     "fence test": "test the fence devices without fencing a node",
+    "fence now": "fence a node at once, even a healthy one",
     "fence ack": "confirm that a failed node is powered off",
     "fence unfence": "restore this node's access to the storage after a reboot",
     "grow": "grow a shared logical volume and its filesystem",

@@ -38,7 +38,7 @@ class FencingState:
         keyless: nodes whose reservation key was gone at the last read, while ours was there. None without reservations.
         unable: members of the present change that have sent CanFence(False).
         older_peers: nodes whose last statement was of a version that fences a node whose corosync restarts.
-        forced_quorum: with last_man_standing, quorum came without a change of members, so an operator has given it.
+        forced_quorum: this minority has got quorum without a change of members, so an operator has given it.
     """
 
     holds: FrozenMap[int, Hold] = EMPTY

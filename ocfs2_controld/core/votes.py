@@ -1,7 +1,6 @@
 """What depends on the votes: whether quorum is a real majority, and which nodes can be evicted. Pure."""
 
 from collections.abc import Iterable
-from typing import Final
 
 from libo2cb.engine.votes import ONE_EACH, Votes
 from ocfs2_controld.core.cluster import Engine
@@ -20,11 +19,18 @@ def is_majority(engine: Engine, nodes: Iterable[int], *, with_device: bool = Tru
 def lowered(state: State) -> bool:
     """Whether there is quorum only because an operator has lowered the expected votes (`pvecm expected 1`).
 
-    With last_man_standing corosync lowers them itself, but only in the one partition that has kept its quorum.
+    With two_node and last_man_standing a minority can keep its quorum, but only an operator can give it one.
     """
     engine = state.engine
-    by_hand = state.fencing.forced_quorum or not engine.votes.shrinking
-    return engine.quorate and by_hand and not is_majority(engine, engine.members)
+    if engine.two_node or engine.votes.shrinking:
+        return engine.quorate and state.fencing.forced_quorum
+    return engine.quorate and not is_majority(engine, engine.members)
+
+
+def rests_on_device(engine: Engine) -> bool:
+    """Whether the members are a majority only if the quorum device votes for them, which no event tells us."""
+    votes = engine.votes
+    return bool(votes.device) and not votes.shrinking and not is_majority(engine, engine.members, with_device=False)
 
 
 def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
@@ -74,26 +80,20 @@ def in_doubt(
     return 2 * len(absent) > len(every) or votes.suffice(absent, every, with_device=True)
 
 
-ALL_DRIVERS_ACKNOWLEDGE: Final = 3
-"""The minor version from which on all nodes acknowledge. With the driver dlm every version that is admitted does."""
-
-
-def joins_are_acknowledged(state: State) -> bool:
-    """Whether a joiner waits for acknowledgements before its first START (group/echo.py)."""
-    return state.driver.rules.always_acknowledges or state.minor >= ALL_DRIVERS_ACKNOWLEDGE
+def never_acknowledge(state: State) -> frozenset[int]:
+    """The members that do not acknowledge a join (group/echo.py): before protocol 1.3, only the driver dlm did."""
+    if state.driver.rules.always_acknowledges:
+        return frozenset()
+    return state.fencing.older_peers.intersection(state.present)
 
 
 def unacknowledged(state: State, fs: str) -> tuple[Life, ...]:
     """Who has not acknowledged, as long as there could be a quorum without any node that knows of the join."""
     echo, g, engine = state.local(fs).echo, state.group(fs), state.engine
-    if (
-        echo is None
-        or not joins_are_acknowledged(state)
-        or (g.phase, g.start, g.joiner) != (Phase.START, echo.start, state.me)
-    ):
+    if echo is None or (g.phase, g.start, g.joiner) != (Phase.START, echo.start, state.me):
         return ()
     know = echo.by | {x.node for x in g.members}
     # With two_node nobody is waited for: either node fences the other when it loses it, member or not.
     if not in_doubt(know, (n.number for n in engine.nodes), votes=engine.votes):
         return ()
-    return tuple(p.life for node, p in sorted(state.present.items()) if node not in know)
+    return tuple(p.life for node, p in sorted(state.present.items()) if node not in know | never_acknowledge(state))

@@ -10,7 +10,7 @@ the table ignores both. Members need not acknowledge: the mount waits for each o
 
 from ocfs2_controld.core.filesystem import Echo, Usage
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.core.votes import joins_are_acknowledged, unacknowledged
+from ocfs2_controld.core.votes import never_acknowledge, unacknowledged
 from protocol.frozen import replace
 from protocol.group import Phase, Started, Stopped
 from protocol.identity import Life
@@ -20,7 +20,7 @@ def awaited(s: Step, fs: str) -> bool:
     """Whether this node's START has to wait. It asks again if a change or a leave may have cost it an answer."""
     state, local, g = s.state, s.state.local(fs), s.state.group(fs)
     joining = local.usage in (Usage.JOINING, Usage.WITHDRAWING) and not local.running
-    if not joining or not joins_are_acknowledged(state) or state.engine.members <= {x.node for x in g.members}:
+    if not joining or state.engine.members <= {x.node for x in g.members}:
         return False
     question, echo = Stopped(fs, g.start), Echo(g.start, state.channel.change, g.members)
     if local.echo is None or replace(local.echo, by=frozenset()) != echo:
@@ -36,13 +36,14 @@ def heard(s: Step, sender: Life, word: Stopped | Started) -> None:
     """Take a message that the table has ignored: it may be a request, or an acknowledgement."""
     state, table, fs = s.state, s.state.table, word.fs
     g, echo = state.group(fs), state.local(fs).echo
-    if table is None or not joins_are_acknowledged(state) or (g.phase, g.start) != (Phase.START, word.start):
+    if table is None or (g.phase, g.start) != (Phase.START, word.start):
         return
     if isinstance(word, Stopped) and sender == g.joiner:
         # The START counts as made from here on. B has answered, C is cut off, and A, which was apart all the while,
         # comes back in the same ring: B's table must be newer than A's, which has no F.
-        groups = table.groups.put(fs, replace(g, made=max(g.made, g.start)))
-        state.table = replace(table, groups=groups, newest=max(table.newest, g.start))
+        if not never_acknowledge(state):  # all members must have the same table
+            groups = table.groups.put(fs, replace(g, made=max(g.made, g.start)))
+            state.table = replace(table, groups=groups, newest=max(table.newest, g.start))
         if state.me not in g.members:
             s.say(Started(fs, g.start))
     elif isinstance(word, Started) and echo is not None and echo.start == g.start:

@@ -14,7 +14,6 @@ from libo2cb.engine.port import (
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.kernel.limits import LAST_NODE
-from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.filesystem import Details, MountEvent, Usage
@@ -147,12 +146,12 @@ def _members(s: Step, event: Members) -> None:
 
 
 def _note_forced_quorum(s: Step, before: Engine) -> None:
-    """Tell an operator's lowering of the expected votes from that of last_man_standing, which never restores quorum."""
+    """Note that a minority has got quorum without any change of its members."""
     engine, fencing = s.state.engine, s.state.fencing
-    if engine.votes.shrinking:
-        forced = fencing.forced_quorum or (engine.ring == before.ring and not before.quorate)
-        lacking = engine.quorate and not votes.is_majority(engine, engine.members)
-        s.state.fencing = replace(fencing, forced_quorum=forced and lacking)
+    forced = engine.quorate and (fencing.forced_quorum or (engine.ring == before.ring and not before.quorate))
+    forced = forced and not engine.votes.suffice(engine.members, (n.number for n in engine.nodes), with_device=True)
+    if forced != fencing.forced_quorum:
+        s.state.fencing = replace(fencing, forced_quorum=forced)
 
 
 def why_in_use(state: State) -> str:

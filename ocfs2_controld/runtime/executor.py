@@ -121,7 +121,8 @@ class Doing:
             case do.WatchProcess(pid, started):
                 ports.driver.watch_process(pid, started)
             case do.RunFence():
-                parts.errands.fence(action, state.engine)
+                requested = action.life in state.fences and state.fences[action.life].requested
+                parts.errands.fence(action, state.engine, requested=requested)
             case do.AnswerShutdown(question, allow, reason):
                 ports.membership.answer_shutdown(question, allow, reason)
             case do.Evict(node, why):

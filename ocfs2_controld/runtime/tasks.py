@@ -10,6 +10,7 @@ from libo2cb.config import Config
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import notify
 from libo2cb.daemon.threads import Worker, in_thread
+from libo2cb.engine.corosync import quorum_device
 from libo2cb.engine.port import ChannelPort
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
@@ -21,10 +22,20 @@ from ocfs2_controld.core.actions import RunFence
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound
 from ocfs2_controld.core.port import DriverPort
+from ocfs2_controld.core.votes import rests_on_device
 from ocfs2_controld.runtime.mount_table import Volumes
 
 POWER_OFF_SECONDS: Final = 5.0
 """From one try of a reset to the next."""
+
+
+def _without_device_vote() -> FenceResult | None:
+    """The failed attempt of a partition whose quorum comes from lowered expected votes, not from the quorum device."""
+    voted = quorum_device.nodes_with_vote()
+    if voted:
+        return None
+    why = "corosync-quorumtool does not answer" if voted is None else "expected votes were lowered"
+    return FenceResult(None, "", 0.0, f"no vote of the quorum device is seen here ({why}); use ocfs2_ctl fence now")
 
 
 class Errands:
@@ -55,9 +66,10 @@ class Errands:
         """Find out whether anybody still uses a device; see Volumes.busy."""
         self._begin(self._check_device(fs, path, device))
 
-    def fence(self, fence: RunFence, engine: Engine) -> None:
-        """Fence a node by the configured method."""
-        self._begin(self._fence(fence, FenceContext.of(self._config, engine.local, engine.nodes, engine.members)))
+    def fence(self, fence: RunFence, engine: Engine, *, requested: bool = False) -> None:
+        """Fence a node by the configured method; `requested` if an operator has asked for it."""
+        context = FenceContext.of(self._config, engine.local, engine.nodes, engine.members)
+        self._begin(self._fence(fence, context, check_vote=not requested and rests_on_device(engine)))
 
     def leave(self, channel: ChannelPort) -> None:
         """Leave the engine's channel."""
@@ -87,7 +99,7 @@ class Errands:
             answer = DeviceAnswer(fs, free=False, why=str(error))
         self._tell(answer)
 
-    async def _fence(self, fence: RunFence, context: FenceContext) -> None:
+    async def _fence(self, fence: RunFence, context: FenceContext, *, check_vote: bool) -> None:
         """Always answered: a fence that never ends would keep its volumes frozen."""
         target = Target(fence.name, fence.life.node, fence.address, fence.life.boot)
         if not fence.name:
@@ -96,7 +108,8 @@ class Errands:
         else:
             try:
                 method = method_for(self._config.fencing, context)
-                outcome = await in_thread(lambda: method.fence(target), f"fence {fence.name}")
+                refusal = await in_thread(_without_device_vote, "quorum device") if check_vote else None
+                outcome = refusal or await in_thread(lambda: method.fence(target), f"fence {fence.name}")
             except Exception as error:  # noqa: BLE001 (any failure of a method is a failed attempt)
                 problem = f"the fence method failed with {type(error).__name__}"
                 outcome = FenceResult(None, "".join(format_exception(error)), 0.0, problem, private=True)

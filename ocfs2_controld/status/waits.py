@@ -101,7 +101,7 @@ def _of_the_engine(state: State, now: float) -> Iterator[Wait]:
 
 def _fences(state: State, now: float) -> Iterator[Wait]:
     if (obstacle := state.fencing.join_obstacle) is not None:
-        yield Wait("every new mount on this node", state.fencing.blocked_since, obstacle.why, obstacle.do)
+        yield Wait("this node cannot mount", state.fencing.blocked_since, obstacle.why, obstacle.do)
     for life in one_a_node(needs_fence(state.table)) if state.table is not None else ():
         fence = state.fences.get(life)
         since = fence.since if fence is not None else state.channel.since

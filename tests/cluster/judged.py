@@ -321,6 +321,8 @@ class Judged(Lawful):
         """Law 11: besides, a device is to be begun once for a life."""
         super()._judge_fence(node, life)
         assert node.ocfs2 is not None
+        if self._is_requested(node, life):
+            return
         change = node.ocfs2.channel.change
         for number, pid in self.acting.get(life, ()) if life not in self.announced_twice else ():
             other = self.nodes[number]
@@ -329,13 +331,10 @@ class Judged(Lawful):
                 raise Broken(f"law 11: n{node.number} begins a fence of {life}, and n{number} is at it already")
         self.acting.setdefault(life, set()).add((node.number, node.ocfs2_pid))
 
-    def fence_done(self, index: int, *, ok: bool, text: str = "") -> None:
-        """A fencing device answers."""
-        actor, target = self.fences[index]
+    def _fence_returned(self, number: int, target: int) -> None:
         for life, begun in self.acting.items():
             if life.node == target:
-                begun.difference_update([x for x in begun if x[0] == actor])
-        super().fence_done(index, ok=ok, text=text)
+                begun.difference_update([x for x in begun if x[0] == number])
 
     def judge_waits(self) -> None:
         """Law 17: what has waited for longer than five seconds was named when the last second struck."""

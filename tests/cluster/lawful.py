@@ -171,9 +171,18 @@ class Lawful(World):
         """Laws 6 and 11: a device acts on a node: with quorum, and never on a new life's."""
         if self._lacks_quorum(node):
             raise Broken(f"law 6: n{node.number} fences without quorum")
+        engine = self.engine.engines[node.number]
+        lowered = engine.ring == node.ocfs2.channel.ring and not self.engine._quorate(engine.members)
+        # With two_node only a daemon that has seen the votes being lowered can know.
+        if lowered and not self.engine.two_node and not self._is_requested(node, life):
+            raise Broken(f"law 23: n{node.number} fences by itself, with quorum from lowered expected votes")
         present = node.ocfs2.present.get(life.node) if node.ocfs2 is not None else None
         if present is not None and present.life != life and self.nodes[life.node].power:
             raise Broken(f"law 11: n{node.number} has n{life.node} switched off, whose new life it has heard")
+
+    def _is_requested(self, node: SimNode, life: Life) -> bool:
+        """Whether an operator has asked for this fence."""
+        return life in node.ocfs2.fences and node.ocfs2.fences[life].requested
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
         if self._lacks_quorum(node):

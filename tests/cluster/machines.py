@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 
-from libo2cb.engine.port import ConfiguredNode
+from libo2cb.engine.port import ConfiguredNode, Members
 from libo2cb.events import Log
 from libo2cb.kernel.port import StandingNode
-from libo2cb.sandbox.engine.model import Cluster
+from libo2cb.sandbox.engine.model import Activity, Cluster, Stream, Underway
 from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld import actions as o2do
 from o2cb_controld import controller as o2mind
@@ -27,8 +27,8 @@ from ocfs2_controld.core.state import State as OcState
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.links.driver import LINKS
 from protocol import ordering
-from protocol.client import Mount, MountResult, Unmount
-from protocol.frozen import FrozenMap
+from protocol.client import Fence, Mount, MountResult, Unmount
+from protocol.frozen import FrozenMap, replace
 from protocol.group import Assembler, Envelope, ViewMember
 from protocol.handshake import GROUP, PROTOCOL, Version, decode, standard
 from protocol.handshake import encode as blocks_of
@@ -174,6 +174,8 @@ class Machines:
         self.manual_fences = False
         self.grace = 30.0
         self.join_delay = 0.0
+        self.restart = 0.0
+        self.fence_delay = 0.0
         self.mount_seconds = 300.0
         self.join_seconds = 10.0
         self.ports: dict[int, int] = {}
@@ -208,6 +210,25 @@ class Machines:
         self.engine.power_off(number, unreceived=tuple(unreceived))
         self.nodes[number] = SimNode(number, node.name, boots=node.boots, kernel=self.booted)
 
+    def lower_votes(self, number: int) -> bool:
+        """An operator lowers the expected votes, so that this node's ring has quorum; whether it had none."""
+        engine = self.engine.engines[number]
+        if engine.state is not Activity.UP or engine.quorate:
+            return False
+        for n in engine.members:
+            self.engine.engines[n] = replace(self.engine.engines[n], quorate=True)
+            for key in self.engine._ports(n, Stream.MEMBERSHIP):
+                self.engine._queue(key, Underway(Members(engine.ring, True, engine.members, (), ())))
+        return True
+
+    def fence_now(self, number: int, target: int) -> None:
+        """An operator runs `ocfs2_ctl fence now`."""
+        self.connections += 1
+        self.nodes[number].clients[self.connections] = Client(number, "the operator", "", mounts=False, mounted=True)
+        peer = ocev.Peer(1000 + self.connections, 0, float(self.connections), "ocfs2_ctl", True)
+        request = ocev.ClientSaid(self.connections, Fence(f"n{target}"))
+        self.ocfs2(number, ocev.ClientOpened(self.connections, peer), request)
+
     def evict(self, number: int, target: int) -> None:
         """One node asks the engine to put another out."""
         self.engine.evict(number, target)
@@ -235,6 +256,8 @@ class Machines:
             fencing=self.fencing,
             grace_seconds=self.grace,
             join_delay_seconds=self.join_delay,
+            restart_seconds=self.restart,
+            fence_delay_seconds=self.fence_delay,
             mount_seconds=self.mount_seconds,
             setup=self.setup,
             driver=DLM if self.driver == "dlm" else LINKS,

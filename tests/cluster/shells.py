@@ -136,7 +136,7 @@ class Shells(Machines):
                 node.ocfs2_inbox.append(ocev.DeviceAnswer(fs, not busy, "somebody holds it" if busy else ""))
             case ocdo.RunFence(life, name, _):
                 self.tell(f"n{number} ocfs2: fence {name}")
-                self.fences.append((number, life.node))
+                self._fence_called(number, life.node)
             case ocdo.Evict(target, why):
                 self.tell(f"n{number} ocfs2: has n{target} evicted by the engine: {why}")
                 self.evict(number, target)
@@ -154,6 +154,12 @@ class Shells(Machines):
                 node.refs[fs] = count
             case ocdo.Ready() | ocdo.WatchProcess():
                 pass
+
+    def _fence_called(self, number: int, target: int) -> None:
+        self.fences.append((number, target))
+
+    def _fence_returned(self, number: int, target: int) -> None:
+        """For those who remember which calls are running."""
 
     def _call_kernel(self, node: SimNode, call: ocev.Call, fs: str, number: int) -> ocev.KernelDone:
         name = next((n.name for n in node.kernel.nodes if n.number == number), "")

@@ -104,6 +104,7 @@ class World(Shells):
     def fence_done(self, index: int, *, ok: bool, text: str = "") -> None:
         """A fencing device answers."""
         actor, target = self.fences.pop(index)
+        self._fence_returned(actor, target)
         if ok:
             if self.nodes[target].power:
                 self.tell(f"n{target} is switched off")

@@ -29,7 +29,7 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
     def __init__(self, scene: Scene) -> None:
         troubles = {name for name, times in scene.budget._asdict().items() if times}
         self._only_restarts = troubles <= {"kill_o", "kill_c"} and scene.budget.kill_c < scene.size
-        self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late"}
+        self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late", "request", "wipe"}
         super().__init__(scene)
         self.unparked = frozenset(() if scene.parked else self.nodes)
 
@@ -136,8 +136,3 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
             if node.kernel.programs and (node.kernel.dlm.owed or self.engine.engines[n].quorate):
                 return False
         return super().at_rest()
-
-
-def world_of(scene: Scene) -> SearchWorld:
-    """In its first state."""
-    return DlmSearchWorld(scene) if scene.dlm else SearchWorld(scene)

@@ -12,7 +12,7 @@ from itertools import count
 from libo2cb.engine.port import Delivered
 from libo2cb.sandbox.engine.model import Key, Stream
 from tests.cluster.world import Choice
-from tests.search.dlm import world_of
+from tests.search.fencing import world_of
 from tests.search.judge import Broken
 from tests.search.reduce import Reduction
 from tests.search.scene import Option, Scene

@@ -72,6 +72,7 @@ class Machines(JudgedWorld):
         super().__init__(scene.size, two_node=scene.two_node)
         self.scene = scene
         self.manual_fences = True
+        self.restart = self.grace if scene.budget.stop else 0.0
         self.runs: dict[int, int] = {}
         self.fuse: int | None = None
         self.doomed = 0

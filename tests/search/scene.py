@@ -25,6 +25,10 @@ class Budget(NamedTuple):
         lie: an operator acknowledges a fence, and the node is on all the same.
         fail: a fencing device fails; it is tried again after its pause.
         late: who has to go has not gone within its seconds, and is evicted by the engine; that starts again later.
+        lower: an operator lowers the expected votes on a node without quorum.
+        request: an operator asks for a fence.
+        stop: a node's engine is stopped in order, and starts again before the others have waited long.
+        wipe: the storage forgets its reservations; operators then do what status advises.
     """
 
     off: int = 0
@@ -42,6 +46,10 @@ class Budget(NamedTuple):
     lie: int = 0
     fail: int = 0
     late: int = 0
+    lower: int = 0
+    request: int = 0
+    stop: int = 0
+    wipe: int = 0
 
     def spend(self, name: str) -> "Budget":
         """One less of it."""
@@ -73,6 +81,7 @@ class Scene:
         admitted: a mount asks for admission.
         second: who has a second filesystem, G, at first.
         wanted: the filesystem of the mounts that come.
+        luns: so many shared disks, fenced by reservations; 0 for fencing by power.
     """
 
     name: str
@@ -95,6 +104,7 @@ class Scene:
     admitted: bool = False
     second: tuple[int, ...] = ()
     wanted: str = "F"
+    luns: int = 0
 
 
 class Option(NamedTuple):

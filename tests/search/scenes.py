@@ -4,6 +4,7 @@
 once what they can, and play the part of the channel's other end. They die, come back, join and leave in any order.
 `group-*`: each node's ocfs2_controld is under test, o2cb_controld grants at once: its part is in the ordering worlds.
 `dlm-*`: each of these with the driver dlm, and worlds that only this driver has.
+`fencing-*`: lowered votes, fences on request, corosync's restart, and SCSI reservations; with the driver dlm.
 """
 
 from collections.abc import Mapping
@@ -303,6 +304,58 @@ _ONLY_DLM = (
 )
 DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GROUPS, *_ONLY_DLM))
 
+
+def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
+    # The reduction does not know that a step on one node changes what another reads from the disks.
+    return Scene(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=not more.get("luns"), **more)
+
+
+_TWO: Mapping[str, Any] = {"two_node": True, "victims": (2,)}
+FENCING = (
+    _fencing(
+        "lowered",
+        "two nodes are cut apart, lower their votes, and mount",
+        2,
+        Budget(lower=2, mount=2),
+        (),
+        prelude=(("cut", "1", ""),),
+    ),
+    _fencing(
+        "lowered-now",
+        "the same with a mount on both, and a fence on request",
+        2,
+        Budget(lower=2, request=1, fail=1),
+        (1, 2),
+        prelude=(("cut", "1", ""),),
+    ),
+    _fencing("now", "an operator has a healthy member fenced", 2, Budget(request=1, fail=1), (1, 2), two_node=True),
+    _fencing("restart", "corosync is restarted on either of two nodes", 2, Budget(stop=1), (1, 2), two_node=True),
+    _fencing(
+        "restart-three", "the same on one of three", 3, Budget(stop=1), (1, 2, 3), victims=(3,), quick=frozenset((2,))
+    ),
+    _fencing(
+        "duel", "two nodes take each other's key, and the network heals", 2, Budget(cut=1), (1, 2), luns=1, **_TWO
+    ),
+    _fencing("duel-two-luns", "the same with two disks", 2, Budget(cut=1), (1, 2), luns=2, **_TWO),
+    _fencing("duel-timeout", "the same, and calls are cut short", 2, Budget(cut=1, fail=2), (1, 2), luns=1, **_TWO),
+    _fencing("duel-killed", "the same, and a daemon is killed", 2, Budget(cut=1, kill_c=1), (1, 2), luns=1, **_TWO),
+    _fencing("wipe", "the storage forgets its keys, and a cut comes", 2, Budget(cut=1, wipe=1), (1, 2), luns=1, **_TWO),
+    _fencing(
+        "unfence",
+        "n2 dies, comes back, and mounts",
+        2,
+        Budget(off=1, back=1, mount=1),
+        (1, 2),
+        luns=1,
+        quick=frozenset((2,)),
+        **_TWO,
+    ),
+    _fencing("now-storage", "an operator takes a member's key", 2, Budget(request=1), (1, 2), luns=1, two_node=True),
+    _fencing(
+        "three", "n3 of three is cut off", 3, Budget(cut=1), (1, 2, 3), luns=1, victims=(3,), quick=frozenset((2,))
+    ),
+)
+
 _OPEN = (
     *("ordering-return-join", "ordering-return-o-killed", "ordering-return-c-killed"),
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
@@ -318,7 +371,9 @@ _LONGEST = (
 
 SCENES: Mapping[str, Scene] = {
     s.name: s
-    for s in sorted((*ORDERING, *GROUPS, *DLM), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1)
+    for s in sorted(
+        (*ORDERING, *GROUPS, *DLM, *FENCING), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1
+    )
 }
 
 SHORT = (

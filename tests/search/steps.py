@@ -1,7 +1,7 @@
 """Single steps of a world, from a saved state."""
 
 from tests.search.canon import Canon
-from tests.search.dlm import world_of
+from tests.search.fencing import world_of
 from tests.search.judge import Broken
 from tests.search.scene import Option, Scene
 from tests.search.states import Saved, States

@@ -4,6 +4,8 @@
     python -m tests.simulation --from A --to B        these seeds
     python -m tests.simulation --hours H [--from A]   as many as fit
     python -m tests.simulation --driver dlm ...       any of these on stock kernels
+    python -m tests.simulation --driver operator      the same with lowered votes and `fence now`
+    python -m tests.simulation --driver reservations  the same with fencing by SCSI reservations
 
 A seed gives the same story each time, byte for byte. A run that breaks a law is named by its seed, and shown; --shrink
 leaves out what is not needed for it.
@@ -15,11 +17,13 @@ import sys
 import time
 
 from tests.simulation.coverage import TABLES, Coverage, watched
-from tests.simulation.dlm import RUNS
+from tests.simulation.dlm import DlmRun
+from tests.simulation.fencing import OperatorRun, ReservationsRun
 from tests.simulation.nemesis import STEPS, Run
 from tests.simulation.shrink import failure_of, shrunk
 
 HOUR = 3600.0
+RUNS = {"links": Run, "dlm": DlmRun, "operator": OperatorRun, "reservations": ReservationsRun}
 
 
 def replay(run: Run, *, shrink: bool) -> int:

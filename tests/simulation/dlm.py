@@ -132,7 +132,3 @@ class DlmRun(Run):
         self.fault("join", self.aim or self.somebody(), fs)
         self.walk(self.random.choice(WALKS))
         self.random.choice((self.respawn, self.halves, self.burst))()
-
-
-RUNS: dict[str, type[Run]] = {"links": Run, "dlm": DlmRun}
-"""By driver."""

@@ -170,6 +170,18 @@ class Faults:
         w.ocfs2(n, told.ClientOpened(w.connections, peer), told.ClientSaid(w.connections, Fenced(f"n{target}", "-")))
         return True
 
+    def on_fence_now(self, n: int, target: int) -> bool:
+        if self._node(n).ocfs2 is None:
+            return False
+        self.world.fence_now(n, target)
+        return True
+
+    def on_lower_votes(self, n: int) -> bool:
+        return self.world.lower_votes(n)
+
+    def help_out(self, n: int) -> None:
+        """What an operator has to do on a running node when all trouble has ended; here nothing."""
+
     # power and processes
 
     def on_power_off(self, n: int, unreceived: tuple[int, ...]) -> bool:

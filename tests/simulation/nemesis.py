@@ -207,6 +207,7 @@ def _revive(run: Run | Replay, n: int) -> None:
     for connection, client in list(node.clients.items()):
         if client.hold or client.answered:
             w.client_dies(n, connection)
+    run.faults.help_out(n)
 
 
 def _settle(w: Judged, r: random.Random, seconds: float) -> None:

@@ -379,6 +379,23 @@ class Plotter(ABC):
         if self.chance(0.7):
             self.fault("go on", n, OCFS2)
 
+    def operator(self) -> None:
+        """The cluster is split, and operators lower the expected votes on any side, mount, and ask for fences."""
+        fs = self.random.choice(self.filesystems)
+        self.begin_change(fs)
+        self.walk(self.random.choice(WALKS) * 3)
+        if self.chance(0.8):
+            self.fault("cut", tuple(self.random.sample(range(1, self.size + 1), self.size // 2)), self.last_words())
+        for n in self.random.sample(range(1, self.size + 1), self.size):
+            self.walk(self.random.choice(WALKS))
+            self.fault("lower votes", n)
+            self.walk(self.random.choice(WALKS))
+            self.fault("mount", n, fs, False)
+        self.until(lambda: not self.world.choices())
+        for _ in range(self.random.randint(0, 2)):
+            self.fault("fence now", self.somebody(), self.somebody())
+            self.until(lambda: False, self.random.choice(WALKS))
+
     def squeeze(self) -> None:
         """The kernel refuses while members change."""
         fs = self.random.choice(self.filesystems)

@@ -39,6 +39,15 @@ def test_no_seed_breaks_a_law(block: int) -> None:
     assert coverage.seconds > 10_000
 
 
+@pytest.mark.parametrize("seed", [7318, 8263])
+def test_a_first_mount_whose_messages_were_lost_is_not_overlooked(seed):
+    assert failure_of(Run(seed)) is None
+
+
+def test_a_node_that_had_unmounted_before_it_was_called_off_may_mount_again():
+    assert failure_of(Run(7276)) is None
+
+
 @pytest.mark.long
 def test_no_seed_of_two_thousand_breaks_a_law() -> None:
     assert list(everywhere(10_000, 12_000)) == [], "look at one: python -m tests.simulation --seed N --shrink"

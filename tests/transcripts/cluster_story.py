@@ -11,7 +11,7 @@ from ocfs2_controld.core.settings import FencingKind
 from protocol.client import Fenced
 from protocol.handshake import Version
 from tests.cluster.world import O2CB, OCFS2, Choice, Client
-from tests.transcripts.cluster_told import DlmTold, Told, group, locks, tree
+from tests.transcripts.cluster_told import DlmTold, ReservationsTold, Told, group, locks, tree
 from tests.transcripts.retelling import StoryError
 
 _MOST_STEPS: Final = 500
@@ -66,6 +66,12 @@ class Story:
                 self.settings["grace"] = float(seconds)
             case ["join", "delay", seconds]:
                 self.settings["join_delay"] = float(seconds)
+            case ["restart", seconds]:
+                self.settings["restart"] = float(seconds)
+            case ["fence", "delay", seconds]:
+                self.settings["fence_delay"] = float(seconds)
+            case ["reservations"]:
+                self.kind = ReservationsTold
             case ["mount", "seconds", seconds]:
                 self.settings["mount_seconds"] = float(seconds)
             case ["port", node, port]:
@@ -172,6 +178,9 @@ class Story:
                 e.start_engine(n, singleton=False)
             case "start apart":
                 e.start_engine(n, merge=False)
+            case "start without waiting":
+                e.engines[n] = replace(e.engines[n], whole=True)
+                e.start_engine(n)
             case "merge":
                 e.merge()
             case "fast restart":
@@ -279,7 +288,23 @@ class Story:
         self._fence(words, ok=True)
 
     def _do_fence(self, words: list[str]) -> None:
-        self._fence(words[1:], ok=False)
+        if words[0] == "now":
+            self.world.fence_now(_number(words[1]), _number(words[2]))
+        else:
+            self._fence(words[1:], ok=False)
+
+    def _do_lower(self, words: list[str]) -> None:
+        if not self.world.lower_votes(_number(words[0])):
+            raise StoryError(f"{words[0]} has quorum")
+
+    def _do_timeout(self, words: list[str]) -> None:
+        self.world.end_call([call.caller for call in self.world.san.calls].index(_number(words[0])))
+
+    def _do_wipe(self, _: list[str]) -> None:
+        self.world.wipe()
+
+    def _do_unfence(self, words: list[str]) -> None:
+        self.world.poll(_number(words[0]), operator=True)
 
     def _do_acknowledge(self, words: list[str]) -> None:
         w, number = self.world, _number(words[0])
@@ -309,11 +334,11 @@ class Story:
             if any(until in line for line in w.lines[told:]) if until else i == times:
                 return
             held, w.held = w.held, set()
-            possible = choice in w.choices()
+            possible = next((c for c in w.choices() if c[: len(choice)] == choice), None)
             w.held = held
             if not possible:
                 raise StoryError(f"step {words}: there is nothing to do")
-            w.do(choice)
+            w.do(possible)
             w.settle()
         raise StoryError(f"step {words}: it never comes")
 
@@ -345,7 +370,8 @@ def _choice(words: list[str]) -> Choice:
     daemon, _, stream = words[1].partition(".")
     if stream:
         return ("deliver", words[0][1:], {"o2cb": O2CB, "ocfs2": OCFS2}[daemon], stream)
-    return (words[1] if words[1] in ("connect", "kernel", "uevent") else " ".join(words[1:3]), words[0][1:])
+    one_word = words[1] in ("connect", "kernel", "uevent", "agent", "poll")
+    return (words[1] if one_word else " ".join(words[1:3]), words[0][1:])
 
 
 def _thing(words: list[str]) -> str:

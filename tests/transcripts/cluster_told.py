@@ -8,6 +8,7 @@ from ocfs2_controld.core.events import Event as MindEvent
 from protocol.group import GroupTable, Phase
 from tests.cluster.dlm.judged import DlmJudged
 from tests.cluster.judged import Broken, Judged
+from tests.cluster.reservations import Reservations
 from tests.cluster.world import SimNode, uuid
 from tests.transcripts.cluster_lines import own_line, plain, shared_line
 
@@ -96,6 +97,10 @@ class DlmTold(Told, DlmJudged):
                 del self.lines[-2]
         elif entry.event is Event.LOCKSPACE_ANSWERED and fields["errno"]:
             self._line(f"n{node.number} ocfs2: has refused {fields['fs']}: {fields['cause']}")
+
+
+class ReservationsTold(Reservations, DlmTold):
+    """The same with fencing by SCSI reservations."""
 
 
 def tree(node: SimNode) -> str:

@@ -5,7 +5,7 @@ the byte. Lines beginning with "#" are for the reader. The laws are judged at ea
 once more.
 
     set fencing none | manual          how lost nodes are fenced (a command, unless said)
-    set grace | join delay | mount seconds SECONDS
+    set grace | join delay | mount seconds | restart | fence delay SECONDS
     set two nodes | set locks          two_node quorum; locks are told of, too
     set careful | set hasty            actions one by one; or a whole step at once, as unless said
     set port n3 7778                   n3 uses another port from its next start on
@@ -27,12 +27,14 @@ once more.
     garble n1                          ocfs2_controld of n1 multicasts what nobody understands
     signal n1 ocfs2 SIGTERM | shutdown n1      what daemon or engine are asked
     engine n1 crash | stop | begin stop | finish stop | start | start apart | merge | fast restart | hang | resume
+    engine n1 start without waiting    as with two_node and wait_for_all: 0
     cut n1 n2 | n3 losing n2           the sides of the network; perhaps the others lack the last words of n2
     heal                               one network again
     readdress n2 ADDRESS | enlist 4 | strike 4     the configuration is read anew; nodes with a bare number never boot
     pin n1 n2 | unpin n1 n2            on n1, something besides links holds n2
     refuse n1 LINK n2 | accept n1      on n1, the kernel says ENOMEM
     fenced n2 | fence fails n2 | acknowledge n1 n2     the fencing device answers; an operator on n1 says n2 is off
+    lower n1 | fence now n1 n2         an operator on n1 lowers the expected votes; asks for a fence of n2
     lie n1 n2                          an operator says so while n2 is on, and the judges excuse what n2 writes
     hold n1 ocfs2.channel | release ... | step ... [COUNT | until TEXT]
     wait SECONDS
@@ -44,6 +46,12 @@ With `set driver dlm` all nodes have stock kernels. Then there are also:
     join n1 F | kill n1 mount F        mount(2) without admission; kill -9 of who is in mount(2)
     read n1 all                        its ocfs2_controld takes all that waits for it, held or not, in one step
     hold n1 kernel | hold n1 uevent    its programs get no further; its daemon does not read of their events
+
+With `set reservations` in its place they also fence by SCSI reservations, and fence calls run by themselves:
+
+    hold n1 agent | hold n1 poll       its fence calls get no further; its daemon does not read the disks
+    timeout n1                         its fence call is cut short
+    wipe | unfence n1                  the storage forgets all keys; an operator has n1 register again
 
 What can be held: ocfs2.channel, ocfs2.membership, o2cb.membership (what the engine tells), "o2cb reads", "ocfs2 reads"
 (the socket between the two), "connect", and with `set careful` "o2cb acts" and "ocfs2 acts". What is held happens
@@ -59,7 +67,7 @@ from tests.transcripts.cluster_story import Story
 from tests.transcripts.retelling import StoryError
 
 HERE: Final = Path(__file__).parent
-STORIES: Final = (HERE / "groups", HERE / "pair", HERE / "dlm")
+STORIES: Final = (HERE / "groups", HERE / "pair", HERE / "dlm", HERE / "fencing")
 
 
 def retell(text: str) -> str:

@@ -11,6 +11,7 @@ from protocol import client, framing
 from protocol.client import (
     ClientMessage,
     Dump,
+    Fence,
     Fenced,
     Item,
     ItemCount,
@@ -48,6 +49,7 @@ GRAMMAR: list[tuple[bytes, ClientMessage]] = [
     (b"DUMP", Dump()),
     (b"REPORT", Report()),
     (b"REPLACE", Replace()),
+    (b"FENCE my node", Fence("my node")),
     (b"FENCED db1 9f1c-77", Fenced("db1", "9f1c-77")),
     (b"FENCED my node 9f1c-77", Fenced("my node", "9f1c-77")),
     (b"FENCED my node ", Fenced("my node", "")),
@@ -172,6 +174,7 @@ def test_a_bad_number_in_mresult_is_answered_in_upstreams_words(code: str) -> No
         (Item(""), "ITEM needs a text"),
         (ItemCount(-1), "count of items"),
         (ItemCount(2**32), "count of items"),
+        (Fence(""), "name of a node"),
         (Fenced("", "life"), "name of a node"),
         (Fenced("db1", "a b"), "holds no blank"),
         (Item("\ud83d"), "surrogate"),
@@ -205,6 +208,7 @@ messages: st.SearchStrategy[ClientMessage] = st.one_of(
     st.builds(ListMounts, solid, anything),
     st.builds(ItemCount, st.integers(0, 2**32 - 1)),
     st.builds(Item, some),
+    st.builds(Fence, some),
     st.builds(Fenced, some, solid),
     st.sampled_from([ListClusters(), Dump(), Report(), Replace()]),
 )

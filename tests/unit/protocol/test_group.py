@@ -15,6 +15,7 @@ from protocol.group import (
     PIECE,
     Assembler,
     BadEnvelope,
+    CanFence,
     Claim,
     Envelope,
     Expel,
@@ -88,6 +89,8 @@ statements = st.builds(
     claims=st.dictionaries(texts, claims, max_size=3).map(FrozenMap),
     away=st.lists(numbers, max_size=3).map(tuple),
     doubt=st.booleans(),
+    minority=st.booleans(),
+    keyless=st.lists(numbers, max_size=3).map(tuple),
 )
 words = st.one_of(
     statements,
@@ -102,6 +105,7 @@ words = st.one_of(
     st.builds(Fenced, lives, texts),
     st.builds(FenceBegun, lives, st.builds(ViewMember, numbers, numbers)),
     st.builds(FenceFailed, lives),
+    st.builds(CanFence, st.booleans()),
     st.builds(Lost, lives, texts),
     st.builds(Identify, identities),
     st.builds(Goodbye),

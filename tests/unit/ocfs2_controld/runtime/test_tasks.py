@@ -3,7 +3,12 @@
 import asyncio
 from types import SimpleNamespace
 
+import pytest
+
 from libo2cb.config import parse
+from libo2cb.engine.corosync import quorum_device
+from libo2cb.engine.port import ConfiguredNode
+from libo2cb.engine.votes import Votes
 from libo2cb.fence.methods.command import CommandMethod
 from libo2cb.fence.proof import Proof
 from ocfs2_controld.core.actions import RunFence
@@ -12,7 +17,7 @@ from ocfs2_controld.runtime.tasks import Errands
 from protocol.identity import UNKNOWN_BOOT, Life
 
 
-def answer(name, command):
+def answer(name, command, engine=None, *, requested=False):
     head = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\nkind = "command"\n'
     logged = []
 
@@ -21,7 +26,7 @@ def answer(name, command):
         tasks = Errands(
             None, parse(f"{head}command = {command}"), SimpleNamespace(write=logged.append), done.set_result
         )
-        tasks.fence(RunFence(Life(3, UNKNOWN_BOOT), name, ""), Engine())
+        tasks.fence(RunFence(Life(3, UNKNOWN_BOOT), name, ""), engine or Engine(), requested=requested)
         return await asyncio.wait_for(done, 60)
 
     return asyncio.run(fence()), str(logged)
@@ -46,3 +51,14 @@ def test_the_output_of_a_command_goes_to_the_log_alone():
     assert done.proof is Proof.OFF
     assert "hush" not in done.text
     assert "hush" in logged
+
+
+@pytest.mark.parametrize(
+    ("voted", "requested", "fenced"),
+    [({1}, False, True), (set(), False, False), (None, False, False), (set(), True, True)],
+)
+def test_half_of_the_nodes_fence_only_with_the_quorum_device_or_on_request(monkeypatch, voted, requested, fenced):
+    monkeypatch.setattr(quorum_device, "nodes_with_vote", lambda: voted)
+    nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 3))
+    engine = Engine(local=1, nodes=nodes, members=frozenset({1}), votes=Votes(device=1))
+    assert (answer("n3", ["true"], engine, requested=requested)[0].proof is Proof.OFF) == fenced

@@ -1,0 +1,258 @@
+"""A world that fences by SCSI reservations, and the checks of invariant 23.
+
+The target of a fence keeps running, and may fence back. The rules are the product's (libo2cb/fence/scsi/rules.py); only
+the disks and the loops around the rules are modelled. Two more things can happen by themselves:
+
+    ("agent", N, I)     the fence call I, of node N, takes its next step: read the disks, remove one key, or return
+    ("poll", N)         the daemon of node N reads the disks, and registers, reserves or reports
+
+A life that can write to no disk is put into `lied`, which excuses it from the other invariants. So invariant 11 checks
+here that no recovery starts while the lost node can still write.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from libo2cb.events import Event, Log
+from libo2cb.fence.scsi import rules
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core import events as told
+from ocfs2_controld.plugins.reservations import view
+from protocol.frozen import EMPTY, FrozenMap
+from protocol.reservations import Announcement
+from tests.cluster.lawful import Broken, Lawful
+from tests.cluster.world import OCFS2, Choice, SimNode
+
+STARTING = told.FencingReadiness("scsi", "the disks have not been read yet")
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A fence call. `step` is what it has decided by its last read; its target is 0 once its daemon has died."""
+
+    caller: int
+    target: int
+    step: rules.FenceStep | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class San:
+    """The shared disks, and what the nodes have to do with them. A node's key is its number.
+
+    Attributes:
+        disks: as a read shows them.
+        own: each node's record of this boot.
+        reported: what each daemon was told last.
+        calls: the fence calls that are running.
+        wiped: the storage has lost its reservations at some time.
+        overdue: a daemon has given up waiting for its fence call, and has sent its statement.
+    """
+
+    disks: tuple[rules.Reading, ...]
+    own: FrozenMap[int, rules.Registration] = EMPTY
+    reported: FrozenMap[int, tuple[told.Event, ...]] = EMPTY
+    calls: tuple[Call, ...] = ()
+    wiped: bool = False
+    overdue: bool = False
+
+
+def blank(luns):
+    return San(tuple(rules.Reading(f"lun{i}") for i in range(luns)))
+
+
+class Reservations(Lawful):
+    """To be mixed in before a judged world."""
+
+    san = blank(1)
+
+    def _change(self, **changes):
+        self.san = replace(self.san, **changes)
+
+    # the disks
+
+    def can_write(self, number):
+        return any(not disk.reserved or number in disk.keys for disk in self.san.disks)
+
+    def _write(self, names, change):
+        self._change(disks=tuple(change(disk) if disk.disk in names else disk for disk in self.san.disks))
+        for number, own in self.san.own.items():
+            if own.disks and not self.can_write(number):
+                self.lied.add(self.life(number))
+
+    def _observed(self, number):
+        return rules.observe(self.san.own.get(number, rules.Registration(number)), self.san.disks)
+
+    def _keep_record(self, number, own):
+        self._change(own=self.san.own.put(number, own))
+
+    def _view(self, number):
+        keys = {n: n for n in self.nodes}
+        return view.cluster(self.nodes[number].ocfs2, keys, {n: Announcement(n) for n in keys})
+
+    def wipe(self):
+        """The storage restarts, and forgets all keys and reservations."""
+        self._change(disks=blank(len(self.san.disks)).disks, wiped=True)
+
+    # what can happen
+
+    def choices(self) -> list[Choice]:
+        found = [("agent", str(call.caller), str(i)) for i, call in enumerate(self.san.calls) if self._runs(call)]
+        found += [("poll", str(n)) for n, node in self.nodes.items() if self._is_idle(node) and self._has_news(n)]
+        return super().choices() + [choice for choice in found if not self._is_held(choice)]
+
+    def _runs(self, call):
+        return not call.target or OCFS2 not in self.nodes[call.caller].paused
+
+    def _is_idle(self, node):
+        state = node.ocfs2
+        return state is not None and state.engine.local and OCFS2 not in node.paused and not node.ocfs2_todo
+
+    def do(self, choice: Choice) -> None:
+        match choice:
+            case ("agent", _, index):
+                self._advance(int(index))
+                self.judge()
+            case ("poll", n):
+                self.poll(int(n))
+                self.judge()
+            case _:
+                super().do(choice)
+
+    # unfencing
+
+    def _has_news(self, number):
+        step, events = self._look(number)
+        return isinstance(step, rules.Register | rules.Reserve) or events != self.san.reported.get(number)
+
+    def _look(self, number, *, operator=False):
+        cluster, own = self._view(number), self._observed(number)
+        for disk in rules.adoptable(own, self.san.disks, cluster):
+            own = rules.registered(own, [disk])
+        step = rules.unfence_step(own, self.san.disks, cluster, operator=operator)
+        match step:
+            case rules.Fenced(why):
+                return step, (told.SelfFenced(why),)
+            case rules.Blocked(why, do, may_fence):
+                report = told.FencingReadiness("scsi", why, do, may_fence)
+            case _:
+                report = told.FencingReadiness("scsi")
+        return step, (report, told.KeysRead(*rules.presence(self.san.disks, cluster)))
+
+    def poll(self, number, *, operator=False):
+        """One pass of the plugin; with `operator`, after `ocfs2_ctl fence unfence`."""
+        self._keep_record(number, self._observed(number))
+        while True:
+            step, events = self._look(number, operator=operator)
+            if isinstance(step, rules.Register):
+                self._register(number, step.disks)
+            elif isinstance(step, rules.Reserve):
+                self.tell(f"n{number} reserves the disks")
+                self._write(step.disks, lambda disk: replace(disk, reserved=True))
+            else:
+                break
+        self._change(reported=self.san.reported.put(number, events))
+        self.ocfs2(number, *events)
+
+    def _register(self, number, names):
+        own = self.san.own[number]
+        if own.disks and not self.san.wiped:
+            raise Broken(f"law 23: n{number} registers again in the boot in which it has lost its key")
+        self.tell(f"n{number} registers its key")
+        self._write(names, lambda disk: replace(disk, keys=disk.keys | {number}))
+        self._keep_record(number, rules.registered(own, self.san.disks))
+
+    # fence calls
+
+    def _fence_called(self, number, target):
+        self._change(calls=(*self.san.calls, Call(number, target)))
+
+    def _put_call(self, index, *call):
+        self._change(calls=(*self.san.calls[:index], *call, *self.san.calls[index + 1 :]))
+
+    def _advance(self, index):
+        call = self.san.calls[index]
+        match call.step:
+            case None:
+                step = rules.fence_step(
+                    call.target, self._observed(call.caller), self.san.disks, self._view(call.caller)
+                )
+                if isinstance(step, rules.Done) and self.can_write(call.target):
+                    raise Broken(f"law 23: n{call.caller} takes n{call.target} for fenced, which can write")
+                self._put_call(index, replace(call, step=step))
+            case rules.Preempt(name, key):
+                self._put_call(index, *([replace(call, step=None)] if call.target else []))
+                self._preempt(call.caller, name, key)
+            case rules.Done():
+                self.end_call(index, told.Proof.STORAGE_LOST, "its key is gone")
+            case rules.Fenced(why):
+                self.end_call(index, told.Proof.SELF_FENCED, why)
+            case rules.Blocked(why):
+                self.end_call(index, told.Proof.NOTHING, why)
+
+    def _preempt(self, caller, name, key):
+        """The disk refuses the command from a node without a key."""
+        if any(disk.disk == name and caller in disk.keys for disk in self.san.disks):
+            self.tell(f"n{caller} removes the key of n{key} from {name}")
+            self._write({name}, lambda disk: replace(disk, keys=disk.keys - {key}))
+
+    def end_call(self, index, proof=told.Proof.NOTHING, text="the agent has timed out"):
+        """A fence call returns; by default it is cut short, wherever it is."""
+        call = self.san.calls[index]
+        self._put_call(index)
+        if call.target:
+            self.tell(f"n{call.caller} ocfs2: the fence of n{call.target} ends: {text}")
+            self._fence_returned(call.caller, call.target)
+            self.ocfs2(call.caller, told.FenceDone(call.target, proof, text))
+
+    # power and processes
+
+    def _found(self, node: SimNode) -> list[told.Event]:
+        return [STARTING, *super()._found(node)]
+
+    def kill_ocfs2(self, number: int) -> None:
+        """A command that is on its way to the disk still arrives."""
+        others = [call for call in self.san.calls if call.caller != number]
+        sent = [c for c in self.san.calls if c.caller == number and isinstance(c.step, rules.Preempt)]
+        self._change(calls=(*others, *(replace(c, target=0) for c in sent)), reported=self.san.reported.without(number))
+        super().kill_ocfs2(number)
+
+    def power_off(self, number: int, *, unreceived: Iterable[int] = ()) -> None:
+        san = self.san
+        calls = tuple(call for call in san.calls if call.caller != number)
+        self._change(calls=calls, own=san.own.without(number), reported=san.reported.without(number))
+        super().power_off(number, unreceived=unreceived)
+
+    # invariant 23
+
+    def knows_it_is_fenced(self, number):
+        return any(isinstance(event, told.SelfFenced) for event in self.san.reported.get(number, ()))
+
+    def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
+        if entry.event is Event.STATED and self.now >= node.ocfs2.channel.since + self.grace / 2:
+            self._change(overdue=True)
+        super()._note(node, daemon, entry)
+
+    def _ocfs2_act(self, node: SimNode) -> None:
+        match node.ocfs2_todo[0]:
+            case ocdo.RunFence() if self.knows_it_is_fenced(node.number):
+                raise Broken(f"law 23: n{node.number} fences, and knows that it is fenced itself")
+            case ocdo.CallKernel(told.Call.START, fs) if not node.writes(fs) and not self._observed(node.number).disks:
+                raise Broken(f"law 23: n{node.number} mounts before it has registered its key")
+            case ocdo.Reset():
+                self._judge_reset(node)
+        super()._ocfs2_act(node)
+
+    def _judge_reset(self, node):
+        """A heal does not reset every node that still has its key."""
+        state, san = node.ocfs2, self.san
+        if san.wiped or san.overdue or state.channel.change is None or self._observed(node.number).fenced:
+            return
+        doomed = {life.node for life in state.table.begun}
+        if node.number in doomed and all(n in doomed or self._observed(n).fenced for n in state.present):
+            raise Broken(f"law 23: n{node.number} has its key and resets, and no other node goes on")
+
+    def judge(self) -> None:
+        super().judge()
+        for number, node in self.nodes.items():
+            if self.knows_it_is_fenced(number) and self._is_idle(node) and node.kernel.regions and node.mounts:
+                raise Broken(f"law 23: n{number} knows that it is fenced, and goes on with a mount")

@@ -1,0 +1,100 @@
+"""The searched world with what only fencing brings: operators, corosync's restart, and SCSI reservations."""
+
+from collections.abc import Iterator
+
+from libo2cb.sandbox.engine.model import State as Power
+from ocfs2_controld.core import actions as ocdo
+from tests.cluster.reservations import Reservations, blank
+from tests.cluster.world import Choice, SimNode
+from tests.search.dlm import DlmSearchWorld
+from tests.search.judge import Broken
+from tests.search.scene import Budget, Option, Scene
+from tests.search.world import SearchWorld
+
+
+class OperatorWorld(DlmSearchWorld):
+    """An operator lowers the expected votes, asks for a fence, or restarts corosync."""
+
+    def _faults(self) -> Iterator[Option]:
+        yield from super()._faults()
+        b = self.budget
+        for n in self.scene.victims or self.nodes:
+            state, engine = self.nodes[n].ocfs2, self.engine.engines[n]
+            if state is None or engine.state is not Power.UP:
+                continue
+            if b.lower and not engine.quorate:
+                yield Option(("lower", str(n)), False, "lower")
+            if b.stop:
+                yield Option(("stop", str(n)), False, "stop")
+            for target in self.nodes.keys() - {n} if b.request else ():
+                yield Option(("request", str(n), str(target)), False, "request")
+
+    def _due(self, node: SimNode) -> bool:
+        """The restart of corosync takes less time than the hold."""
+        return not self.scene.budget.stop and super()._due(node)
+
+    def _take(self, choice: Choice) -> None:
+        match choice:
+            case ("lower", n):
+                self.lower_votes(int(n))
+            case ("stop", n):
+                self.engine.stop_engine(int(n))
+            case ("request", n, target):
+                self.fence_now(int(n), int(target))
+            case _:
+                super()._take(choice)
+
+    def _ocfs2_act(self, node: SimNode) -> None:
+        routine = self.scene.budget.stop and self.scene.budget._replace(stop=0) == Budget()
+        if routine and isinstance(action := node.ocfs2_todo[0], ocdo.RunFence | ocdo.Reset):
+            raise Broken(f"law 24: a restart of corosync makes n{node.number} do {type(action).__name__}")
+        super()._ocfs2_act(node)
+
+
+class ReservationsWorld(Reservations, OperatorWorld):
+    """The same with fencing by reservations."""
+
+    def __init__(self, scene: Scene) -> None:
+        self.san = blank(scene.luns)
+        super().__init__(scene)
+
+    @property
+    def beside(self):
+        return self.truth, self.through, self.san
+
+    @beside.setter
+    def beside(self, saved):
+        self.truth, self.through, self.san = saved
+
+    def _faults(self) -> Iterator[Option]:
+        yield from super()._faults()
+        if self.budget.wipe:
+            yield Option(("wipe", "1"), False, "wipe")
+        for i, call in enumerate(self.san.calls if self.budget.fail else ()):
+            yield Option(("timeout", str(call.caller), str(i)), False, "fail")
+        for n, node in self.nodes.items():
+            obstacle = node.ocfs2.fencing.join_obstacle if self._is_idle(node) else None
+            if obstacle is not None and obstacle.do and self._look(n, operator=True) != self._look(n):
+                yield Option(("unfence", str(n)))
+
+    def _take(self, choice: Choice) -> None:
+        match choice:
+            case ("wipe", _):
+                self.wipe()
+            case ("timeout", _, index):
+                self.end_call(int(index))
+            case ("unfence", n):
+                self.poll(int(n), operator=True)
+            case _:
+                super()._take(choice)
+        self._let_kernels_go_on()
+
+    def at_rest(self) -> bool:
+        return not self.san.calls and not self.choices() and super().at_rest()
+
+
+def world_of(scene: Scene) -> SearchWorld:
+    """In its first state."""
+    if scene.luns:
+        return ReservationsWorld(scene)
+    return OperatorWorld(scene) if scene.dlm else SearchWorld(scene)

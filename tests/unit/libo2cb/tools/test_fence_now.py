@@ -1,0 +1,66 @@
+"""The confirmation of `fence now`, and what it makes of the daemon's answers."""
+
+import io
+
+import pytest
+
+from libo2cb.config import parse
+from libo2cb.tools import common, fence_now
+from libo2cb.tools.common import Failure
+from ocfs2_controld.core.settings import FencingKind
+from protocol import client
+from protocol.framing import BadMessage
+from tests.unit.group_scenes import mounted
+from tests.unit.ocfs2_controld.status.test_report import report
+
+CONFIG = parse('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+@pytest.fixture
+def run(monkeypatch):
+    """Types a line on n1, and returns the requests that the daemon has got."""
+
+    def typed(line, answer=None, fencing=FencingKind.COMMAND):
+        sent = []
+        status = report(mounted(fencing=fencing), 1)
+        monkeypatch.setattr(common, "ask_for", lambda *_: status)
+        monkeypatch.setattr(fence_now, "ask", lambda *args: sent.append(args[3]) or answer or client.Status(0, "OK"))
+        monkeypatch.setattr("sys.stdin", Terminal(line))
+        fence_now.fence_now(CONFIG, "n2", sure=False)
+        return sent
+
+    return typed
+
+
+def test_the_name_confirms(run, capsys):
+    assert run("n2\n") == [client.Fence("n2")]
+    assert "n2 is running and uses F" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("line", ["", "\n", "y\n", "n3\n"])
+def test_nothing_else_confirms(run, line):
+    with pytest.raises(Failure, match="nothing was fenced"):
+        run(line)
+
+
+def test_manual_fencing_is_refused_before_the_question(run, capsys):
+    with pytest.raises(Failure, match="fence ack"):
+        run("n2\n", fencing=FencingKind.MANUAL)
+    assert not capsys.readouterr().err
+
+
+def test_a_failed_fence_is_a_failure(run):
+    with pytest.raises(Failure, match="n2 was not fenced: no route"):
+        run("n2\n", client.Status(5, "no route"))
+
+
+def test_an_older_daemon_is_named(run):
+    with pytest.raises(BadMessage) as unknown:
+        client.parse(b"FENCE_OF_TOMORROW n2")
+    with pytest.raises(Failure, match="too old"):
+        run("n2\n", client.Status(unknown.value.code, str(unknown.value)))

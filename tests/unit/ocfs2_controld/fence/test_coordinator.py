@@ -1,0 +1,106 @@
+"""What the stories of tests/transcripts/fencing cannot tell: other ways to count votes, and other users."""
+
+from dataclasses import replace
+from errno import EPERM
+
+from libo2cb.engine.port import Configured, Members
+from libo2cb.engine.votes import Votes
+from ocfs2_controld import controller
+from ocfs2_controld.core import votes
+from ocfs2_controld.core.actions import Answer, RunFence
+from ocfs2_controld.core.events import ClientOpened, ClientSaid, FencingReadiness, Peer
+from protocol.client import Fence
+from protocol.handshake import Version
+from protocol.identity import Ring
+from tests.cluster.world import World
+from tests.unit.group_scenes import mounted
+from tests.unit.ocfs2_controld.status.test_report import cluster
+
+
+def after(counting, *memberships):
+    """The state of n1 of four nodes; a membership is the ring's sequence, quorum, and members."""
+    state = cluster(4).nodes[1].ocfs2
+    events = [Members(Ring(100 + ring, 1), quorate, here, (), ()) for ring, quorate, here in memberships]
+    return controller.step(state, 10.0, [Configured(state.engine.nodes, votes=counting), *events])[0]
+
+
+def test_a_tie_breaker_and_uneven_votes_are_real_majorities():
+    assert votes.lowered(after(Votes(), (1, True, (1, 2))))
+    assert not votes.lowered(after(Votes(breaker=1), (1, True, (1, 2))))
+    assert not votes.lowered(after(Votes(uneven=((1, 4),)), (1, True, (1,))))
+
+
+def test_last_man_standing_is_told_from_an_operator():
+    shrinking = Votes(shrinking=True)
+    assert not votes.lowered(after(shrinking, (1, True, (1, 2, 3)), (2, True, (1, 2))))
+    forced = ((1, False, (1, 2)), (1, True, (1, 2)), (2, True, (1,)))
+    assert votes.lowered(after(shrinking, *forced))
+    assert not votes.lowered(after(shrinking, *forced, (3, True, (1, 2, 3)), (4, True, (1, 2))))
+
+
+def test_a_quorum_device_may_vote_late():
+    state = after(Votes(device=1), (1, False, (1, 2)), (1, True, (1, 2)))
+    assert not votes.lowered(state)
+    assert votes.rests_on_device(state.engine)
+    assert not votes.rests_on_device(after(Votes(device=1), (1, True, (1, 2, 3))).engine)
+
+
+def test_quorum_from_a_device_holds_no_fence():
+    state = cluster(4).nodes[1].ocfs2
+    state = replace(state, settings=replace(state.settings, join_delay_seconds=30.0))
+    events = [Members(Ring(100, 1), quorate, (1, 2), (), (3, 4) * (not quorate)) for quorate in (False, True)]
+    assert not controller.step(state, 10.0, events)[0].fencing.holds
+
+
+def test_only_root_can_have_a_node_fenced():
+    events = [ClientOpened(99, Peer(1, 1000, 0.0, "user", trusted=False)), ClientSaid(99, Fence("n2"))]
+    _, actions = controller.step(mounted().nodes[1].ocfs2, 10.0, events)
+    assert [action.code for action in actions if isinstance(action, Answer)] == [EPERM]
+    assert not any(isinstance(action, RunFence) for action in actions)
+
+
+def test_a_mount_waits_until_the_fence_method_is_ready():
+    world = mounted()
+    world.ocfs2(3, FencingReadiness("sbd", "sbd is not running", may_fence=True))
+    world.client(3, "F")
+    world.wait(10)
+    assert not world.nodes[3].mounts
+    world.ocfs2(3, FencingReadiness("sbd"))
+    world.settle()
+    assert world.nodes[3].mounts
+
+
+def test_a_node_that_is_not_ready_fences_only_if_its_method_allows():
+    for may_fence, actor in ((True, 1), (False, 3)):
+        world = mounted()
+        world.ocfs2(1, FencingReadiness("sbd", "not ready", may_fence=may_fence))
+        world.power_off(2)
+        world.settle()
+        assert world.fences == [(actor, 2)]
+
+
+def test_an_announced_fence_is_taken_back_by_a_node_that_can_no_longer_fence():
+    world = mounted()
+    world.held = {"n1 ocfs2_controld.channel"}
+    world.power_off(2)
+    while not world.nodes[1].ocfs2.fences:
+        world.settle()
+        world.do(("deliver", "1", "ocfs2_controld", "channel"))
+    world.ocfs2(1, FencingReadiness("scsi", "its key is missing"))
+    world.held = set()
+    world.settle()
+    assert world.fences == [(3, 2)]
+
+
+def test_an_older_peer_is_not_sent_a_message_that_it_does_not_know():
+    world = World(3)
+    world.versions[3] = Version(1, 2)
+    for number in world.nodes:
+        world.power_on(number)
+    world.settle()
+    world.client(2, "F")
+    world.settle()
+    world.ocfs2(1, FencingReadiness("scsi", "not registered"))
+    world.power_off(2)
+    world.settle()
+    assert not world.nodes[3].ocfs2.fencing.unable
