@@ -307,6 +307,7 @@ class Ocfs2Report(_Report):
         last_death: the last recovered death.
         live_regions: heartbeat regions standing in this node's kernel; with the driver dlm, lockspaces.
         barred: why no lockspace can be joined here; None when one can.
+        survives_corosync_restart: no peer fences this node while its corosync restarts, so it need not unmount.
         admissions: with the driver dlm, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: of each lockspace that has any.
@@ -327,6 +328,7 @@ class Ocfs2Report(_Report):
     last_death: LastDeath | None = None
     live_regions: int = 0
     barred: JoinBar | None = None
+    survives_corosync_restart: bool = False
     admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()

@@ -108,8 +108,10 @@ class Errands:
         else:
             try:
                 method = method_for(self._config.fencing, context)
-                refusal = await in_thread(_without_device_vote, "quorum device") if check_vote else None
-                outcome = refusal or await in_thread(lambda: method.fence(target), f"fence {fence.name}")
+                if check_vote and (refusal := await in_thread(_without_device_vote, "quorum device")):
+                    outcome = refusal
+                else:
+                    outcome = await in_thread(lambda: method.fence(target), f"fence {fence.name}")
             except Exception as error:  # noqa: BLE001 (any failure of a method is a failed attempt)
                 problem = f"the fence method failed with {type(error).__name__}"
                 outcome = FenceResult(None, "".join(format_exception(error)), 0.0, problem, private=True)

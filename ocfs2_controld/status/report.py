@@ -123,6 +123,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         freezes=traits(facts.driver).stop_freezes,
         fencing=_FENCING[state.settings.fencing],
         o2cb=state.locks.connected,
+        survives_corosync_restart=_survives_restart(state),
         groups=_groups(state, now, facts),
         nodes=_peers(state, now, facts),
         unfenced=tuple(_lost(state, x, now, facts) for x in (state.table.unseen if state.table else ())),
@@ -154,6 +155,13 @@ def _bar(state: State, seconds: float) -> JoinBar | None:
 def _admission(state: State, fs: str, deadline: float, now: float) -> Admission:
     why, do = reasons.admission_wait(state, fs, now), remedies.for_group(state, fs, now)
     return Admission(fs=fs, why=why, do=do or None, gives_up=max(0.0, deadline - now))
+
+
+def _survives_restart(state: State) -> bool:
+    """Whether the fence is held here and on every peer. A peer that is absent for now may be restarting too."""
+    members = {x.node for g in state.table.groups.values() for x in (*g.members, *g.lost)} if state.table else set()
+    older = state.fencing.older_peers & (state.engine.members | members)
+    return bool(state.settings.restart_seconds) and state.table is not None and not older
 
 
 def life_text(life: Life) -> str:

@@ -14,7 +14,7 @@ from protocol.handshake import Version
 from protocol.identity import Ring
 from tests.cluster.world import World
 from tests.unit.group_scenes import mounted
-from tests.unit.ocfs2_controld.status.test_report import cluster
+from tests.unit.ocfs2_controld.status.test_report import cluster, report
 
 
 def after(counting, *memberships):
@@ -104,3 +104,24 @@ def test_an_older_peer_is_not_sent_a_message_that_it_does_not_know():
     world.power_off(2)
     world.settle()
     assert not world.nodes[3].ocfs2.fencing.unable
+
+
+def test_a_restart_of_corosync_is_survived_once_every_peer_holds_the_fence():
+    world = World(3)
+    world.restart, world.versions[3] = 30.0, Version(1, 2)
+    for number in world.nodes:
+        world.power_on(number)
+    assert not report(world, 1).survives_corosync_restart
+    world.settle()
+    assert not report(world, 1).survives_corosync_restart
+    world.kill_ocfs2(3)
+    world.settle()
+    assert not report(world, 1).survives_corosync_restart
+    del world.versions[3]
+    world.start_ocfs2(3)
+    world.settle()
+    assert report(world, 1).survives_corosync_restart
+    world.engine.stop_engine(2)
+    world.settle()
+    assert report(world, 1).survives_corosync_restart
+    assert not report(mounted(), 1).survives_corosync_restart, "the hold is off"
