@@ -30,11 +30,13 @@ class CallKernel:
         call: which.
         fs: the region.
         number: the node's, for LINK and UNLINK; for ANSWER the errno, 0 for yes.
+        recover: for UNLINK: have the node's journal replayed, even if the node has not failed.
     """
 
     call: Call
     fs: str
     number: int = 0
+    recover: bool = False
 
 
 @frozen

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, ClassVar
 from ocfs2_controld.core.events import Event, KernelFound, MountsRead
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin
 from protocol.frozen import frozen
-from protocol.group import Group
+from protocol.group import Group, Leave, Withdraw
 from protocol.identity import Life
 
 if TYPE_CHECKING:
@@ -134,7 +134,24 @@ class Driver(ABC):
     def start(self, s: "Step", fs: str, g: Group) -> None:
         """Start a group whose members are all linked."""
 
+    # Leaves.
+
+    def leave_message(self, state: "State", fs: str) -> Leave:
+        """The message with which this node leaves a group."""
+        return Leave(fs)
+
+    def member_left(self, s: "Step", node: int, message: Leave | Withdraw) -> None:
+        """A node has left a group, or taken its join back."""
+
+    def needs_recovery(self, state: "State", fs: str, node: int) -> bool:
+        """Whether the kernel has to be told to replay the journal of a node that is being unlinked."""
+        return False
+
     # Status.
+
+    def warnings(self, state: "State") -> Iterable[str]:
+        """What an operator should know, a sentence each."""
+        return ()
 
     def conditions(self, state: "State", fs: str) -> Iterable[Condition]:
         """The driver's own conditions of a START."""

@@ -89,10 +89,15 @@ class KernelFound:
 
 @frozen
 class LockspaceWaits:
-    """The kernel waits for an answer to a join or a leave. May be told again until it is answered, never after."""
+    """The kernel waits for an answer to a join or a leave. May be told again until it is answered, never after.
+
+    Attributes:
+        clean: it is a leave, and known not to be a withdraw of GFS2.
+    """
 
     fs: str
     waits: Waits
+    clean: bool = False
 
 
 @frozen

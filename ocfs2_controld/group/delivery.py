@@ -20,12 +20,15 @@ from protocol.group import (
     CanFence,
     Expel,
     Goodbye,
+    GroupTable,
     Identify,
+    Leave,
     Refuse,
     Started,
     Statement,
     Stopped,
     ViewMember,
+    Withdraw,
 )
 
 
@@ -57,15 +60,7 @@ def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: Tagged
     if present is None or table is None:
         s.do(log(Event.MESSAGE_DROPPED, "debug", change=str(change), peer=s.state.engine.name(sender.node)))
         return
-    if isinstance(word, Identify) and word.identity.number == sender.node and not bound(table, present.life):
-        s.state.present = s.state.present.put(sender.node, replace(present, identity=word.identity))
-        s.dirty.update(s.state.locals)
-        if sender == s.state.member:
-            s.state.standing = word.identity
-    if isinstance(word, Goodbye):
-        s.state.clean |= {sender.node}
-    if isinstance(word, CanFence):
-        coordinator.ability_announced(s, sender.node, word)
+    _note_about_sender(s, table, present, word)
     if channel.ring is None:
         return
     after = apply(table, channel.ring, present.life, word)
@@ -78,5 +73,21 @@ def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: Tagged
     s.state.table = after
     if isinstance(word, Refuse):
         s.refusals.append(word)
+    elif isinstance(word, Leave | Withdraw):
+        s.state.driver.member_left(s, sender.node, word)
     log_table_change(s, table, after, word)
     s.dirty.update(affected_groups(word, table) | affected_groups(word, after))
+
+
+def _note_about_sender(s: Step, table: GroupTable, present: Present, word: TaggedWord) -> None:
+    """Handle the messages that concern their sender and no group."""
+    sender = present.member
+    if isinstance(word, Identify) and word.identity.number == sender.node and not bound(table, present.life):
+        s.state.present = s.state.present.put(sender.node, replace(present, identity=word.identity))
+        s.dirty.update(s.state.locals)
+        if sender == s.state.member:
+            s.state.standing = word.identity
+    if isinstance(word, Goodbye):
+        s.state.clean |= {sender.node}
+    if isinstance(word, CanFence):
+        coordinator.ability_announced(s, sender.node, word)

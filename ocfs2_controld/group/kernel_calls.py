@@ -68,7 +68,8 @@ def ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
     if not asked or (local.retry_at is not None and local.retry_at > s.now):
         return
     s.local(fs).calls = local.calls.union((call.name, n) for n in asked)
-    s.do(*(CallKernel(call, fs, n) for n in asked))
+    for n in asked:
+        s.do(CallKernel(call, fs, n, call is KernelCall.UNLINK and s.state.driver.needs_recovery(s.state, fs, n)))
 
 
 def take_down(s: Step, fs: str) -> None:

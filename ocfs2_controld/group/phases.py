@@ -22,7 +22,6 @@ from protocol.group import (
     Group,
     HaveLock,
     Join,
-    Leave,
     Phase,
     Refuse,
     Stopped,
@@ -129,11 +128,11 @@ def _wish(s: Step, fs: str, local: Local, g: Group) -> None:
         case Usage.WITHDRAWING if waits or Join(fs) in state.said:
             s.say(Withdraw(fs))
         case Usage.LEAVING if me in g.members:
-            s.say(Leave(fs))
+            s.say(state.driver.leave_message(state, fs))
         case Usage.IDLE if waits:
             s.say(Withdraw(fs))
         case Usage.IDLE if me in g.members:
-            s.say(Leave(fs))
+            s.say(state.driver.leave_message(state, fs))
         case _:
             pass
 

@@ -118,7 +118,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         waits=_waits(state, now),
         signals_refused=dict(facts.signals),
         violations=_violations(state, facts),
-        notes=facts.notes,
+        notes=(*facts.notes, *state.driver.warnings(state)),
         driver=facts.driver,
         freezes=traits(facts.driver).stop_freezes,
         fencing=_FENCING[state.settings.fencing],

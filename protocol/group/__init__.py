@@ -23,6 +23,7 @@ turns out to be a member (ocfs2_controld/group/reconcile.py).
 Version 1.3 is spoken in a change only if all of its members speak it. Older daemons ignore a field that they do not
 know, but expel the sender of an unknown message, so new messages are sent only in such a change. In 1.3:
 
+- Leave has `clean`. Without it GFS2 replays the leaver's journal (ocfs2_controld/drivers/dlm/withdraw.py).
 - CanFence lets the next member fence in place of one that cannot.
 - A statement's `minority` makes first mounts wait for a fence of the absent nodes.
 - A statement's `keyless` voids the pending fences of nodes that have lost the storage.

@@ -132,6 +132,8 @@ def _word(w: Word) -> dict[str, Json]:  # noqa: C901, PLR0912 (one case a word, 
             }
         case Expel():
             return {"view": _view(w.view), "member": [w.member.node, w.member.pid], "cause": w.cause}
+        case Leave(clean=True):
+            return {"fs": w.fs, "clean": True}
         case Join() | Withdraw() | Leave():
             return {"fs": w.fs}
         case HaveLock():
@@ -290,7 +292,7 @@ _READERS: dict[str, Callable[[Mapping[str, Json]], Word]] = {
     "expel": lambda v: Expel(_to_view(v["view"]), _to_member(v["member"]), _is_text(v["cause"])),
     "join": lambda v: Join(_is_text(v["fs"])),
     "withdraw": lambda v: Withdraw(_is_text(v["fs"])),
-    "leave": lambda v: Leave(_is_text(v["fs"])),
+    "leave": lambda v: Leave(_is_text(v["fs"]), _is_bool(v.get("clean", False))),
     "havelock": lambda v: HaveLock(_is_text(v["fs"]), _to_life(v["joiner"])),
     "refuse": lambda v: Refuse(_is_text(v["fs"]), _to_life(v["joiner"]), _is_int(v["errno"]), _is_text(v["reason"])),
     "stopped": lambda v: Stopped(_is_text(v["fs"]), _to_start(v["start"])),

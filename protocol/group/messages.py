@@ -99,9 +99,14 @@ class Withdraw:
 
 @frozen
 class Leave:
-    """The sender leaves; done at its delivery."""
+    """The sender leaves; done at its delivery.
+
+    Attributes:
+        clean: the sender knows that its journal needs no replay. Daemons older than 1.3 never say so.
+    """
 
     fs: str
+    clean: bool = False
 
 
 @frozen

@@ -18,6 +18,13 @@ TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
     Mutation(
+        "a-withdraw-passes-for-an-unmount",
+        "law 19, rule withdraw",
+        "ocfs2_controld/drivers/dlm/withdraw.py",
+        "(isinstance(message, Withdraw) or message.clean)",
+        "True",
+    ),
+    Mutation(
         "an-entry-that-looks-right-is-forgotten",
         "law 19, rule anew",
         LIVES,
@@ -240,8 +247,8 @@ OF_DLM = (
         "answered-before-the-stop",
         "law 20, rule order",
         LOCKSPACES,
-        "        leave(s, fs)\n        _answer(s, fs, waits)\n",
-        "        _answer(s, fs, waits)\n        leave(s, fs)\n",
+        "        leave(s, fs, clean=clean)\n        _answer(s, fs, waits)\n",
+        "        _answer(s, fs, waits)\n        leave(s, fs, clean=clean)\n",
     ),
     Mutation(
         "what-has-ended-is-stopped",
@@ -310,7 +317,7 @@ OF_DLM = (
         "the-start-of-an-earlier-try",
         "law 19, rule withdrawn",
         LOCKSPACES,
-        " and Withdraw(fs) not in state.said and Leave(fs) not in state.said",
+        " and state.said.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))",
         "",
     ),
     Mutation(

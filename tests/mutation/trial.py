@@ -28,6 +28,7 @@ UNITS = (
     "ocfs2_controld/mount/test_requests",
     "ocfs2_controld/test_controller",
     "ocfs2_controld/group/test_channel",
+    "ocfs2_controld/drivers/dlm/test_withdraw",
     "test_ancestor_bugs",
 )
 """Unit tests of the minds that take a second or two each."""

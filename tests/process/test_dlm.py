@@ -14,6 +14,7 @@ import pytest
 from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.sandbox.kernel import journal
+from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.home import clear_stop, set_stop
 from libo2cb.tools.mount import PAUSE
@@ -270,3 +271,16 @@ def test_a_mount_that_is_killed_inside_the_kernel_is_left_again(up: Up) -> None:
     n2.event(OCFS2, "lockspace_answered", what="leave")
     lab.rest()
     assert (members(n1, vm.uuid), len(n2.dlm.spaces)) == ([1], 0)
+
+
+def test_a_withdraw_of_gfs2_has_its_journal_replayed_and_an_unmount_has_not(up: Up) -> None:
+    lab = up(2, DLM)
+    n1, n2 = lab["n1"], lab["n2"]
+    programs.join(n1.home.root, "shop", gfs2=True)
+    for withdraw, replayed in ((False, ()), (True, (2,))):
+        programs.join(n2.home.root, "shop", gfs2=True)
+        until("both run", lambda: members(n1, "shop") == [1, 2])
+        programs.leave(n2.home.root, "shop", withdraw=withdraw)
+        until("n1 runs alone", lambda: members(n1, "shop") == [1])
+        assert n1.dlm.spaces["shop"].to_replay == replayed
+    programs.leave(n1.home.root, "shop")

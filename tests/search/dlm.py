@@ -32,6 +32,7 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
         self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late", "request", "wipe"}
         super().__init__(scene)
         self.unparked = frozenset(() if scene.parked else self.nodes)
+        self.withdrawing = frozenset(self.nodes if scene.withdrawing else ())
 
     @property
     def beside(self) -> Any:

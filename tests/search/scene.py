@@ -80,6 +80,7 @@ class Scene:
         parked: a service manager keeps the monitor.
         admitted: a mount asks for admission.
         second: who has a second filesystem, G, at first.
+        withdrawing: every unmount is a withdraw of GFS2.
         wanted: the filesystem of the mounts that come.
         luns: so many shared disks, fenced by reservations; 0 for fencing by power.
     """
@@ -105,6 +106,7 @@ class Scene:
     second: tuple[int, ...] = ()
     wanted: str = "F"
     luns: int = 0
+    withdrawing: bool = False
 
 
 class Option(NamedTuple):

@@ -264,6 +264,7 @@ _ONLY_DLM = (
         (1,),
         parked=False,
     ),
+    Scene("withdraw", "GFS2 withdraws, a daemon is killed", 2, Budget(umount=1, kill_c=1), (1, 2), withdrawing=True),
     Scene("all-killed", "two kills of daemons, so that no table may be left", 2, Budget(kill_c=2), (1,)),
     Scene(
         "again",

@@ -17,6 +17,8 @@ CLUSTER: Final = (*CLUSTERS, "cluster")
 COMMS: Final = (*CLUSTER, "comms")
 SPACES: Final = (*CLUSTER, "spaces")
 LOCKSPACES: Final = ("kernel", "dlm")
+GFS2: Final = ("fs", "gfs2")
+"""Has a directory CLUSTER:LOCKSPACE for each GFS2 volume."""
 STACK: Final = ("fs", "ocfs2", "cluster_stack")
 
 T_co = TypeVar("T_co", covariant=True)

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, Kind, NotEmpty, NotThere, Pinned
-from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
+from libo2cb.kernel.dlm.calls import GFS2, LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.handover import NOTE, SOCKET, EventNote
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
 from libo2cb.kernel.dlm.told import ACTIONS, Told
@@ -95,6 +95,12 @@ class DlmLockspaces:
         with self._lock:
             self._listen()
             return self._told.waits
+
+    def leaves_cleanly(self, lockspace: str) -> bool:
+        """Whether the leave that waits is known not to be a withdraw of GFS2."""
+        with self._lock:
+            self._listen()
+            return self._told.leaves_cleanly(lockspace)
 
     def _links(self, name: str) -> tuple[int, ...]:
         return tuple(sorted(int(node) for node in self._calls.directories(*SPACES, name, "nodes") if node.isdecimal()))
@@ -189,17 +195,25 @@ class DlmLockspaces:
         """Whether a link is complete."""
         return self._calls.read(*SPACES, lockspace, "nodes", str(number), "nodeid") == str(number)
 
-    def unlink(self, lockspace: str, number: int) -> None:
+    def unlink(self, lockspace: str, number: int, *, recover: bool = False) -> None:
         """Remove a link: no member from the next START on."""
         self._listen()
         place = (*SPACES, lockspace, "nodes", str(number))
         if (running := self._running(lockspace)) in {Running.STARTING, Running.RUNNING}:
             path = path_to("rmdir", *place)
             raise Pinned("rmdir", path, errnos.EBUSY, kind=Kind.LINK, why=f"it is {running.value}", do="STOP it first")
+        if recover and self._is_gfs2(lockspace):
+            with contextlib.suppress(NotThere):  # a kernel before 6.18; a missing link is reported by the rmdir
+                self._calls.write(1, *place, "release_recover")
         self._made.pop((lockspace, number), None)
         self._calls.rmdir(Kind.LINK, *place)
         with contextlib.suppress(NotEmpty, NotThere):
             self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
+
+    def _is_gfs2(self, lockspace: str) -> bool:
+        """Only GFS2 withdraws. OCFS2 and md-cluster would take the flag for a failure of a node that may be back."""
+        tables = (name.partition(":")[2] for name in self._calls.directories(*GFS2))
+        return lockspace.replace("!", "_") in (name.replace("!", "_") for name in tables)  # each has its own for "/"
 
     # STOP and START.
 

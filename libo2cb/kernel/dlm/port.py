@@ -145,6 +145,9 @@ class DlmLockspacesPort(Protocol):
     def waiting(self) -> tuple[str, Waits] | None:
         """The event that waits for an answer, with its lockspace's name. Reads nothing of sysfs."""
 
+    def leaves_cleanly(self, lockspace: str) -> bool:
+        """Whether the leave that waits is known not to be a withdraw of GFS2."""
+
     def watch(self, changed: Callable[[str], None]) -> None:
         """Have the running loop call `changed` with a lockspace's name when an event of it begins to wait.
 
@@ -158,8 +161,11 @@ class DlmLockspacesPort(Protocol):
         Refused: ENOENT without the complete node (the START would hang); EEXIST, it is linked.
         """
 
-    def unlink(self, lockspace: str, number: int) -> None:
+    def unlink(self, lockspace: str, number: int, *, recover: bool = False) -> None:
         """Remove a link: no member from the next START on. ENOENT, there is none.
+
+        With `recover`, GFS2 replays the node's journal at that START although the node has not failed. This needs
+        Linux 6.18, and has no effect on other lockspaces.
 
         Refused: EBUSY while the lockspace is not stopped, for with the link goes what pins the node.
         """

@@ -7,6 +7,7 @@ import socket
 from typing import Final
 
 from libo2cb.kernel.configfs import RealFs
+from libo2cb.kernel.dlm.told import WITHDRAW
 
 SYS: Final = "/sys"
 MONITOR: Final = "/dev/dlm-monitor"
@@ -101,9 +102,15 @@ class Uevents:
 
 
 def _event(data: bytes) -> tuple[str, str] | None:
-    """Action and lockspace of a message; None for one that is about something else."""
-    action, _, path = os.fsdecode(data.partition(b"\0")[0]).partition("@")
-    return (action, path.removeprefix(_PREFIX)) if path.startswith(_PREFIX) else None
+    """Parse a uevent into action and lockspace; None if it is about something else."""
+    head, *variables = os.fsdecode(data).split("\0")
+    action, _, path = head.partition("@")
+    if not path.startswith(_PREFIX):
+        return None
+    recover = any(
+        name == "RELEASE_RECOVER" and value != "0" for name, _, value in (v.partition("=") for v in variables)
+    )
+    return WITHDRAW if action == "offline" and recover else action, path.removeprefix(_PREFIX)
 
 
 class KernelLog:

@@ -17,7 +17,9 @@ from libo2cb.kernel.dlm.port import Waits
 Event: TypeAlias = tuple[str, Waits]
 """A lockspace, and what of it waits."""
 
-ACTIONS: Final = {"online": Waits.JOIN, "offline": Waits.LEAVE}
+WITHDRAW: Final = "withdraw"
+"""Our name for "offline" with RELEASE_RECOVER set: GFS2 leaves after an error, with a journal that needs replay."""
+ACTIONS: Final = {"online": Waits.JOIN, WITHDRAW: Waits.LEAVE, "offline": Waits.LEAVE}
 """The events that wait for an answer."""
 
 _LINE: Final = re.compile(
@@ -45,6 +47,8 @@ class Told:
         """Those that the log has told, and that will be read next time."""
         self._logged: Event | None = None
         """The last that the log has told, while it is not done."""
+        self._clean: str | None = None
+        """The lockspace whose leave was the last event read, if that event asked for no recovery."""
         self._answered = False
         self._ending: str | None = None
         self._recovering: set[str] = set()
@@ -57,6 +61,10 @@ class Told:
         if self._answered:
             return None
         return self._unlogged[-1] if self._unlogged else self._logged
+
+    def leaves_cleanly(self, lockspace: str) -> bool:
+        """Whether its leave is known not to be a withdraw. Only the event shows that, never the log."""
+        return lockspace == self._clean and self.waits == (lockspace, Waits.LEAVE)
 
     def ending(self, lockspace: str) -> bool:
         """Whether its last event was answered so that the kernel takes it down."""
@@ -79,6 +87,7 @@ class Told:
         if action not in ACTIONS:
             return None
         event = (lockspace, ACTIONS[action])
+        self._clean = lockspace if action == "offline" else None
         if event in self._unheard:
             del self._unheard[: self._unheard.index(event) + 1]
             return None
@@ -126,6 +135,7 @@ class Told:
     def lost(self, standing: set[str]) -> None:
         """Something was not heard, and only these lockspaces stand: forget what may be over."""
         self._recovering.clear()
+        self._clean = None
         for of in (self._taken, self._unused):
             for name in of.keys() - standing:
                 del of[name]
@@ -144,6 +154,7 @@ class Told:
         # The kernel is through with whatever was before.
         self._answered, self._ending = False, None
         if event[1] is Waits.JOIN:
+            self._clean = None
             self._recovering.discard(event[0])
             del self._taken[event[0]]
 

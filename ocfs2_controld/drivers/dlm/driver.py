@@ -6,6 +6,7 @@ How it differs from "links":
   (admission.py), and programs such as lvmlockd join without asking.
 - STOP and START are calls to the kernel, and a stopped lockspace grants no locks.
 - A failed node's entry is removed before the START, which makes the kernel replay its journal (recovery.py).
+- A leave can need a journal replay too (withdraw.py).
 """
 
 from collections.abc import Iterable, Iterator
@@ -16,12 +17,12 @@ from ocfs2_controld.core.events import Call, Event, KernelDone, KernelFound, Loc
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery
+from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, withdraw
 from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import named, previous_boot_wait, title
 from protocol.frozen import replace
-from protocol.group import Group, Started
+from protocol.group import Group, Leave, Started, Withdraw
 from protocol.identity import Life
 from protocol.ordering import Forgotten
 
@@ -48,7 +49,7 @@ class DlmDriver(Driver):
             case KernelDone():
                 lockspaces.kernel_done(s, event)
             case LockspaceWaits():
-                lockspaces.handle_uevent(s, event.fs, event.waits)
+                lockspaces.handle_uevent(s, event.fs, event.waits, clean=event.clean)
             case OrderingSaid(Forgotten() as answer):
                 recovery.handle_forgotten(s, answer)
             case _:
@@ -126,6 +127,22 @@ class DlmDriver(Driver):
     def start(self, s: Step, fs: str, _g: Group) -> None:
         """Ask the kernel; the group hears of it when the call has returned."""
         lockspaces.start(s, fs)
+
+    def leave_message(self, state: State, fs: str) -> Leave:
+        """Say whether the leave is known to be clean."""
+        return withdraw.leave_message(state, fs)
+
+    def member_left(self, s: Step, node: int, message: Leave | Withdraw) -> None:
+        """Remember whether it was."""
+        withdraw.member_left(s, node, message)
+
+    def needs_recovery(self, state: State, fs: str, node: int) -> bool:
+        """Unless the node is known to have left cleanly."""
+        return withdraw.needs_recovery(state, fs, node)
+
+    def warnings(self, state: State) -> Iterable[str]:
+        """Older daemons do not pass a withdraw on."""
+        return withdraw.warnings(state)
 
     def conditions(self, state: State, fs: str) -> Iterable[Condition]:
         """The entries of failed nodes have been removed."""

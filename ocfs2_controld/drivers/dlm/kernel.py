@@ -101,7 +101,7 @@ class DlmHands:
                 case Call.LINK:
                     self._spaces.link(call.fs, call.number)
                 case Call.UNLINK:
-                    self._spaces.unlink(call.fs, call.number)
+                    self._spaces.unlink(call.fs, call.number, recover=call.recover)
                 case Call.STOP:
                     self._spaces.stop(call.fs)
                 case Call.START:

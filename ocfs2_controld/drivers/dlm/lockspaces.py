@@ -40,7 +40,7 @@ MAX_REFUSED: Final = 16
 """Refused joins that status remembers."""
 
 
-def handle_uevent(s: Step, fs: str, waits: Waits) -> None:
+def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> None:
     """The kernel waits for an answer."""
     state, join = s.state, dlm_state(s.state).join
     answered = any(isinstance(a, CallKernel) and a.call is Call.ANSWER for a in s.actions)
@@ -48,7 +48,7 @@ def handle_uevent(s: Step, fs: str, waits: Waits) -> None:
         return  # the same event once more: the next one cannot come before our answer has reached the kernel
     s.do(log(Event.LOCKSPACE_ASKED, fs=fs, what=waits.value))
     if waits is Waits.LEAVE:
-        leave(s, fs)
+        leave(s, fs, clean=clean)
         _answer(s, fs, waits)
         return
     if state.local(fs).usage is Usage.USED:
@@ -118,7 +118,7 @@ def takes_part(state: State, fs: str) -> bool:
     try for the second, its own Withdraw would then have B start without it.
     """
     wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
-    return wanted and Withdraw(fs) not in state.said and Leave(fs) not in state.said
+    return wanted and state.said.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
 
 
 def start(s: Step, fs: str) -> None:
@@ -158,10 +158,11 @@ def _started(s: Step, fs: str) -> None:
         _answer(s, fs, Waits.JOIN)
 
 
-def leave(s: Step, fs: str) -> None:
+def leave(s: Step, fs: str, *, clean: bool = False) -> None:
     """Its programs have given back all locks. To stop alone is harmless, so this needs no quorum and no engine."""
     stop_group(s, fs, "this node leaves")
-    set_usage(s, fs, Usage.LEAVING).driver_state = None
+    known = SinceStart(left_cleanly=frozenset({s.state.engine.local})) if clean else None
+    set_usage(s, fs, Usage.LEAVING).driver_state = known
     kernel_calls.take_down(s, fs)
 
 

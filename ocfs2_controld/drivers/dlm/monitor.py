@@ -85,7 +85,7 @@ class Presence:
         """The event that waits. Asked between two steps, so that none is told after its answer."""
         stirred, self._stirred = self._stirred, False
         event = self._spaces.waiting() if stirred else None
-        return [] if event is None else [LockspaceWaits(*event)]
+        return [] if event is None else [LockspaceWaits(*event, self._spaces.leaves_cleanly(event[0]))]
 
     def pause(self, call: CallKernel, refusal: KernelRefusal) -> None:
         """For the kernel's thread, between two tries of a call that has to be made."""

@@ -15,10 +15,12 @@ class SinceStart:
     Attributes:
         inherited: the nodes that it linked when this daemon found it, while nobody can say whom it has lost.
         forgotten: lives whose entry o2cb_controld has removed for it.
+        left_cleanly: the nodes whose leave is known not to be a withdraw of GFS2, this one included.
     """
 
     inherited: frozenset[int] = frozenset()
     forgotten: frozenset[Life] = frozenset()
+    left_cleanly: frozenset[int] = frozenset()
 
 
 NEW: Final = SinceStart()

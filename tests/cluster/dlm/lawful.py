@@ -22,7 +22,7 @@ from tests.cluster.dlm.port import ModelPort
 from tests.cluster.dlm.world import DlmWorld
 from tests.cluster.lawful import Broken, Lawful
 from tests.cluster.machines import short
-from tests.cluster.world import SimNode
+from tests.cluster.world import SimNode, uuid
 from tests.laws import moment
 
 _NOBODY = Barrier()
@@ -36,11 +36,13 @@ class Truth:
         barriers: of each lockspace.
         outlived: (A, B): A's entry of B was made for a life that is over.
         stale: (A, lockspace, B): A's kernel keeps the locks of a lockspace of B that has ended.
+        dirty: (A, lockspace, B): B has withdrawn from a volume that A has mounted, and A still links it.
     """
 
     barriers: FrozenMap[str, Barrier] = EMPTY
     outlived: frozenset[tuple[int, int]] = frozenset()
     stale: frozenset[tuple[int, str, int]] = frozenset()
+    dirty: frozenset[tuple[int, str, int]] = frozenset()
 
 
 class DlmLawful(Lawful, DlmWorld):
@@ -60,6 +62,12 @@ class DlmLawful(Lawful, DlmWorld):
             outlived = {pair for pair in self.truth.outlived if pair[0] != number}
             self.truth = replace(self.truth, outlived=frozenset(outlived | {(x.number, number) for x in others}))
         super().power_off(number, unreceived=unreceived)
+
+    def umount(self, number: int, fs: str, *, silent: bool = False, service: str = "ocfs2") -> None:
+        if number in self.withdrawing and service == "ocfs2" and self.nodes[number].mounts.get(fs):
+            others = {(n, uuid(fs), number) for n, x in self.nodes.items() if n != number and x.writes(uuid(fs))}
+            self.truth = replace(self.truth, dirty=self.truth.dirty | others)
+        super().umount(number, fs, silent=silent, service=service)
 
     # calls
 
@@ -82,6 +90,7 @@ class DlmLawful(Lawful, DlmWorld):
     def _carry_out(self, node: SimNode, call: ocdo.CallKernel) -> list[KernelDone]:
         if call.call is Call.UNLINK:
             self._judge_unlink(node, call.fs, self.nodes[call.number])
+            self._judge_replay(node, call)
         elif call.call is Call.LINK:
             self._judge_entry(node, call.fs, self.nodes[call.number])
         elif call.call is Call.START and ("START", "", "") not in node.refusals:
@@ -106,6 +115,12 @@ class DlmLawful(Lawful, DlmWorld):
             raise Broken(f"law 5: n{node.number} takes {short(fs)} down, which is mounted")
         if node.writes(fs) and other.writes(fs) and not {node.life, other.life} & self.lied:
             node.kernel = node.kernel.having(node.kernel.dlm.lose(other.number, frozenset((fs,))))
+
+    def _judge_replay(self, node: SimNode, call: ocdo.CallKernel) -> None:
+        if (key := (node.number, call.fs, call.number)) in self.truth.dirty:
+            if node.writes(call.fs) and not call.recover:
+                raise Broken(f"law 19: n{node.number} does not replay the journal of n{call.number}, which withdrew")
+            self.truth = replace(self.truth, dirty=self.truth.dirty - {key})
 
     def _judge_entry(self, node: SimNode, fs: str, other: SimNode) -> None:
         if other.life in node.ocfs2.group(fs).members and (node.number, other.number) in self.truth.outlived:
@@ -143,6 +158,7 @@ class DlmLawful(Lawful, DlmWorld):
         if (me, fs) in self.through:
             stale |= {(n, fs, me) for n, other in self.nodes.items() if me in other.kernel.members(fs)}
         self.truth = replace(self.truth, stale=frozenset(x for x in stale if x[:2] != (me, fs)))
+        self.truth = replace(self.truth, dirty=frozenset(x for x in self.truth.dirty if x[:2] != (me, fs)))
         super()._ended(node, fs)
 
     # what is otherwise with this driver

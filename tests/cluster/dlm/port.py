@@ -62,12 +62,13 @@ class ModelPort:
             raise KernelRefusal("mkdir", lockspace, EEXIST)
         self.dlm = self.dlm.set_link(lockspace, str(number), number)
 
-    def unlink(self, lockspace: str, number: int) -> None:
+    def unlink(self, lockspace: str, number: int, *, recover: bool = False) -> None:
         self._may("UNLINK", f"n{number}")
         if self._node.kernel.runs(lockspace):
             raise Broken("a node is unlinked from a lockspace that runs", None)
         if str(number) not in self.dlm.links.get(lockspace, EMPTY):
             raise KernelRefusal("rmdir", lockspace, ENOENT)
+        del recover  # DlmLawful judges it at the call
         after = self.dlm.remove_link(lockspace, str(number))
         self.dlm = after if after.links[lockspace] else after.remove_links(lockspace)
 

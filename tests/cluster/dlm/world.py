@@ -40,6 +40,7 @@ class DlmWorld(World):
 
     Attributes:
         unparked: nodes on which no service manager keeps the monitor.
+        withdrawing: nodes on which every unmount is a withdraw of GFS2.
         through: node and lockspace, where the kernels have finished a recovery with it: its mount(2) can return.
     """
 
@@ -50,6 +51,7 @@ class DlmWorld(World):
         super().__init__(size, **options)
         self.lock_protocols = dict.fromkeys(self.nodes, "tcp")
         self.unparked: frozenset[int] = frozenset()
+        self.withdrawing: frozenset[int] = frozenset()
         self.through: frozenset[tuple[int, str]] = frozenset()
 
     def _choices_of_kernels(self) -> list[Choice]:
@@ -242,12 +244,15 @@ class DlmWorld(World):
         return DlmHands(port, port, PORT, _never)
 
     def _found(self, node: SimNode) -> list[told.Event]:
-        return [self._hands(node).found(), *self._uevents(node)]
+        """Only the uevent tells a withdraw from an unmount, and a new daemon has missed it."""
+        return [self._hands(node).found(), *(replace(event, clean=False) for event in self._uevents(node))]
 
     def _uevents(self, node: SimNode) -> list[told.Event]:
         node.kernel = replace(node.kernel, uevent=False)
         event = ModelPort(node).waiting()
-        return [] if event is None else [told.LockspaceWaits(*event)]
+        if event is None:
+            return []
+        return [told.LockspaceWaits(*event, event[1] is Waits.LEAVE and node.number not in self.withdrawing)]
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]

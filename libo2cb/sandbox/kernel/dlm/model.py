@@ -190,10 +190,17 @@ class DlmKernel:
             raise refuse(errno.EINVAL)
         return self._link(space, name, replace(self.links[space][name], weight=weight))
 
+    def set_release_recover(self, space: str, name: str, value: int) -> "DlmKernel":
+        """Have the node's journal replayed when this link is removed."""
+        return self._link(space, name, replace(self.links[space][name], release_recover=value))
+
     def remove_link(self, space: str, name: str) -> "DlmKernel":
         """Never refused."""
         after = replace(self, links=self.links.put(space, self.links[space].without(name)))
-        if self.links[space][name].fate is Fate.LOST:
+        link = self.links[space][name]
+        if link.release_recover and (old := self.spaces.get(space)):
+            after = replace(after, spaces=self.spaces.put(space, replace(old, to_replay=(*old.to_replay, link.number))))
+        if link.fate is Fate.LOST:
             raise Broken("a lost life is unlinked before its fence", after)
         return after
 
@@ -265,7 +272,9 @@ class DlmKernel:
         """The lockspace whose event waits for an answer. A run that ends with one has left a process unkillable."""
         return next((name for name, space in self.spaces.items() if space.waits), "")
 
-    def join(self, name: str, *, cluster: str | None = None, stack: str = "", new_only: bool = False) -> "DlmKernel":
+    def join(
+        self, name: str, *, cluster: str | None = None, stack: str = "", new_only: bool = False, gfs2: bool = False
+    ) -> "DlmKernel":
         """A program makes a lockspace, or shares the one that stands. Nothing is under way (`blocked`).
 
         EBUSY for a volume whose label is not the kernel's; ENOTCONN without this node; EINVAL for its name; EUNATCH
@@ -276,6 +285,7 @@ class DlmKernel:
             cluster: that of the volume; None for a program that does not care.
             stack: label of the volume, for a mount.
             new_only: do not share.
+            gfs2: the program is a mount of GFS2.
         """
         if stack and stack != self.stack:
             raise refuse(errno.EBUSY)
@@ -291,15 +301,15 @@ class DlmKernel:
             if new_only:
                 raise refuse(errno.EEXIST)
             return self._space(name, replace(space, users=space.users + 1))
-        return self._space(name, Space(waits=Waits.JOIN, stack=stack))
+        return self._space(name, Space(waits=Waits.JOIN, stack=stack, gfs2=gfs2))
 
-    def leave(self, name: str) -> "DlmKernel":
+    def leave(self, name: str, *, withdraw: bool = False) -> "DlmKernel":
         """A program leaves it; the last one ends it. Nothing is under way (`blocked`). EINVAL, it does not stand."""
         if (space := self.spaces.get(name)) is None:
             raise refuse(errno.EINVAL)
         if space.users > 1:
             return self._space(name, replace(space, users=space.users - 1))
-        leaving = replace(space, waits=Waits.LEAVE)
+        leaving = replace(space, waits=Waits.LEAVE, withdrawn=withdraw)
         if self.monitor is Monitor.CLOSED:
             return self._space(name, _answered(leaving, 0))
         if space.spare is not None:

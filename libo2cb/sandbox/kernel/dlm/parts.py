@@ -90,6 +90,7 @@ class Link:
         known: the node's entry in comms/ is still the one that stood when the number was written. A member that goes
             without it has failed; one that goes with it has left.
         fate: of the life that was linked.
+        release_recover: the attribute of that name.
     """
 
     number: int = UNSET
@@ -97,6 +98,7 @@ class Link:
     new: bool = True
     known: bool = False
     fate: Fate = Fate.WELL
+    release_recover: int = 0
 
 
 @frozen
@@ -115,6 +117,9 @@ class Space:
         result: the last answer.
         users: how many programs have it.
         stack: label of the volume, for one that a mount has made.
+        gfs2: it is a GFS2 volume's, as on Linux 7.0. Only such a lockspace's links have release_recover here.
+        withdrawn: its leave asks the other members for recovery.
+        to_replay: the nodes that were unlinked with release_recover set.
     """
 
     id: int = 0
@@ -128,3 +133,6 @@ class Space:
     result: int = 0
     users: int = 1
     stack: str = ""
+    gfs2: bool = False
+    withdrawn: bool = False
+    to_replay: tuple[int, ...] = ()

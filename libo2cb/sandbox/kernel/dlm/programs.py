@@ -25,7 +25,15 @@ LOOK: Final = 1000
 """Milliseconds between two looks while nothing changes: a program that died does not tell."""
 
 
-def join(home: Path, lockspace: str, cluster: str | None = None, stack: str = "", *, new_only: bool = False) -> None:
+def join(
+    home: Path,
+    lockspace: str,
+    cluster: str | None = None,
+    stack: str = "",
+    *,
+    new_only: bool = False,
+    gfs2: bool = False,
+) -> None:
     """Make a lockspace, or share it. Returns when this node has joined it.
 
     Args:
@@ -34,20 +42,23 @@ def join(home: Path, lockspace: str, cluster: str | None = None, stack: str = ""
         cluster: that of the volume; None for a program that does not care.
         stack: label of the volume, for a mount.
         new_only: do not share.
+        gfs2: as a mount of GFS2.
 
     Raises:
         OSError: the daemon's refusal; or the kernel's, see DlmKernel.join.
     """
-    with joining(home, lockspace, cluster, stack, new_only=new_only):
+    with joining(home, lockspace, cluster, stack, new_only=new_only, gfs2=gfs2):
         pass
 
 
 @contextmanager
-def joining(home: Path, lockspace: str, cluster: str | None, stack: str, *, new_only: bool) -> Iterator[None]:
+def joining(
+    home: Path, lockspace: str, cluster: str | None, stack: str, *, new_only: bool, gfs2: bool = False
+) -> Iterator[None]:
     """Join as `join` does. If what is done within fails, leave again."""
     at = DlmHome(home)
     name = lockspace.replace("/", "!")
-    _call(at, "join", name, cluster=cluster, stack=stack, new_only=new_only)
+    _call(at, "join", name, cluster=cluster, stack=stack, new_only=new_only, **({"gfs2": True} if gfs2 else {}))
     _until(at, lambda kernel: name not in kernel.spaces or kernel.spaces[name].ending or kernel.spaces[name].joined)
     space = at.look().spaces.get(name)
     if space is None:
@@ -72,15 +83,17 @@ def leaving(home: Path, lockspace: str) -> Iterator[None]:
     leave(home, lockspace)
 
 
-def leave(home: Path, lockspace: str) -> None:
+def leave(home: Path, lockspace: str, *, withdraw: bool = False) -> None:
     """Leave a lockspace. Returns when the daemon has let it go, or at once where another program still has it.
+
+    With `withdraw` it leaves as GFS2 does after an error.
 
     Raises:
         OSError: EINVAL, it does not stand.
     """
     at = DlmHome(home)
     name = lockspace.replace("/", "!")
-    _call(at, "leave", name)
+    _call(at, "leave", name, **({"withdraw": True} if withdraw else {}))
     _until(at, lambda kernel: name not in kernel.spaces or not kernel.spaces[name].waits)
     space = at.look().spaces.get(name)
     if space and space.ending:

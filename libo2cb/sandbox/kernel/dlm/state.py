@@ -8,11 +8,12 @@ from functools import lru_cache
 from typing import Any, Final
 
 from libo2cb.kernel.dlm.port import Waits
+from libo2cb.kernel.dlm.told import WITHDRAW
 from libo2cb.sandbox.kernel.dlm import tree
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.dlm.parts import Comm, Fate, Link, Monitor, Space
 from libo2cb.sandbox.kernel.rules import refuse
-from protocol.frozen import FrozenMap
+from protocol.frozen import FrozenMap, replace
 
 Said = tuple[list[tuple[str, str]], list[str]]
 """Events of lockspaces, and lines of the log."""
@@ -94,14 +95,15 @@ def _links(text: str) -> FrozenMap[str, Link]:
     return FrozenMap({name: _link(*plain) for name, plain in json.loads(text).items()})
 
 
-def _link(number: int, weight: int, new: bool, known: bool, fate: str) -> Link:
-    return Link(number, weight, new, known, Fate(fate))
+def _link(number: int, weight: int, new: bool, known: bool, fate: str, *newer: int) -> Link:
+    return Link(number, weight, new, known, Fate(fate), *newer)
 
 
 @lru_cache(_PARTS)
 def _space(text: str) -> Space:
     number, nodir, running, members, waits, *rest = json.loads(text)
-    return Space(number, nodir, running, tuple(_link(*m) for m in members), Waits(waits) if waits else None, *rest)
+    space = Space(number, nodir, running, tuple(_link(*m) for m in members), Waits(waits) if waits else None, *rest)
+    return replace(space, to_replay=tuple(space.to_replay))
 
 
 def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> DlmKernel:
@@ -128,9 +130,11 @@ def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> 
         case _ if kernel.blocked and call not in {"took", "unmounting"}:
             raise refuse(errno.EAGAIN)
         case "join":
-            return kernel.join(path, cluster=more["cluster"], stack=more["stack"], new_only=more["new_only"])
+            return kernel.join(
+                path, cluster=more["cluster"], stack=more["stack"], new_only=more["new_only"], gfs2="gfs2" in more
+            )
         case "leave":
-            return kernel.leave(path)
+            return kernel.leave(path, withdraw="withdraw" in more)
     return kernel  # "took" and "unmounting" only say which program is at work on it
 
 
@@ -147,7 +151,7 @@ def said(before: DlmKernel, after: DlmKernel) -> Said:
         if old and new.ending and not old.ending and not waited and before.monitor is not Monitor.CLOSED:
             begins = Waits.LEAVE  # it took the answer that was spare
         if begins:
-            events.append(("online" if begins is Waits.JOIN else "offline", name))
+            events.append(("online" if begins is Waits.JOIN else WITHDRAW if new.withdrawn else "offline", name))
             log.append(f"dlm: {name}: {'joining' if begins is Waits.JOIN else 'leaving'} the lockspace group...")
         if (waited or begins) and not new.waits:
             log.append(f"dlm: {name}: group event done {new.result}")

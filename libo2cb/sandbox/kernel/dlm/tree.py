@@ -47,10 +47,8 @@ def directory(kernel: DlmKernel, path: Path) -> Files:
             found = {"config": None, "dlm": None}
         case ("kernel", "config"):
             found = {"dlm": None}
-        case ("fs",):
-            found = {"ocfs2": None}
-        case ("fs", "ocfs2"):
-            found = {STACK[-1]: _line(kernel.stack)}
+        case ("fs", *rest):
+            found = _filesystems(kernel, tuple(rest))
         case ("kernel", "config", "dlm", *rest):
             found = _configured(kernel, tuple(rest))
         case ("kernel", "dlm"):
@@ -60,6 +58,21 @@ def directory(kernel: DlmKernel, path: Path) -> Files:
     if found is not None:
         return found
     raise refuse(errno.ENOENT if path[-1] not in directory(kernel, path[:-1]) else errno.ENOTDIR)
+
+
+def _filesystems(kernel: DlmKernel, path: Path) -> Files | None:
+    """The contents of a directory below /sys/fs; None if there is no such directory."""
+    gfs2: Files = {f"{kernel.name}:{name}": None for name, space in kernel.spaces.items() if space.gfs2}
+    match path:
+        case ():
+            return {"ocfs2": None, "gfs2": None} if gfs2 else {"ocfs2": None}
+        case ("ocfs2",):
+            return {STACK[-1]: _line(kernel.stack)}
+        case ("gfs2",) if gfs2:
+            return gfs2
+        case ("gfs2", name) if name in gfs2:
+            return {}
+    return None
 
 
 def _configured(kernel: DlmKernel, path: Path) -> Files | None:
@@ -83,7 +96,7 @@ def _configured(kernel: DlmKernel, path: Path) -> Files | None:
         case ("spaces", space, "nodes") if space in kernel.links:
             return dict.fromkeys(kernel.links[space])
         case ("spaces", space, "nodes", name) if name in kernel.links.get(space, {}):
-            return _link(kernel.links[space][name])
+            return _link(kernel.links[space][name], kernel.spaces.get(space))
     return None
 
 
@@ -105,8 +118,9 @@ def _address(sockaddr: bytes) -> bytes:
     return b"<UNKNOWN>\n"
 
 
-def _link(link: Link) -> Files:
-    return {"nodeid": _line(link.number), "weight": _line(link.weight)}
+def _link(link: Link, space: Space | None) -> Files:
+    newer = {"release_recover": _line(link.release_recover)} if space is not None and space.gfs2 else {}
+    return {"nodeid": _line(link.number), "weight": _line(link.weight), **newer}
 
 
 def _space(kernel: DlmKernel, space: Space) -> Files:
@@ -211,8 +225,12 @@ def write(kernel: DlmKernel, path: Path, value: bytes) -> DlmKernel:
         case (_, "comms", name, attribute):
             return _write_comm(kernel, name, attribute, value)
         case (_, "spaces", space, "nodes", name, attribute):
-            to = kernel.set_link if attribute == "nodeid" else kernel.set_weight
-            return to(space, name, integer(value, INT))
+            setters = {
+                "nodeid": kernel.set_link,
+                "weight": kernel.set_weight,
+                "release_recover": kernel.set_release_recover,
+            }
+            return setters[attribute](space, name, integer(value, INT))
     raise refuse(errno.EPERM)
 
 

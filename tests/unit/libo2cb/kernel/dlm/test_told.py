@@ -143,3 +143,15 @@ def test_events_of_others_are_none() -> None:
 
 def test_the_id_is_dlm_controlds() -> None:
     assert lockspace_id("lvm_global") == 0x12AABD2D
+
+
+@pytest.mark.parametrize(
+    ("variable", "clean"), [(b"", True), (b"RELEASE_RECOVER=0\0", True), (b"RELEASE_RECOVER=1\0", False)]
+)
+def test_only_the_uevent_tells_an_unmount_from_a_withdraw(variable, clean):
+    told = Told()
+    told.logged("dlm: shop: leaving the lockspace group...")
+    assert not told.leaves_cleanly("shop")
+    told.heard(*real._event(b"offline@/kernel/dlm/shop\0ACTION=offline\0" + variable + b"LOCKSPACE=shop\0"))
+    assert told.waits == ("shop", Waits.LEAVE)
+    assert told.leaves_cleanly("shop") == clean

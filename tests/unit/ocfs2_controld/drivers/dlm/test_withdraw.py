@@ -1,0 +1,63 @@
+"""The members of a lockspace ask for a journal replay after every leave that is not known to be clean."""
+
+import pytest
+
+from ocfs2_controld.core.events import Call
+from ocfs2_controld.drivers.dlm.driver import DLM
+from protocol.frozen import FrozenMap, replace
+from tests.cluster.world import uuid
+from tests.transcripts.cluster_story import Story
+
+
+def play(lines, withdrawing=()):
+    """The world afterwards, and the nodes that unlinked n3 with `release_recover` and without."""
+    story = Story()
+    for line in ("set driver dlm", "running 3 F n1 n2 n3"):
+        story.command(line)
+    world, asked = story.world, {True: set(), False: set()}
+    world.withdrawing, carry_out = frozenset(withdrawing), world._carry_out
+
+    def spy(node, call):
+        if call.call is Call.UNLINK and call.number == 3 != node.number:
+            asked[call.recover].add(node.number)
+        return carry_out(node, call)
+
+    world._carry_out = spy
+    for line in lines.split(";"):
+        story.command(line)
+    return world, asked[True], asked[False]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "umount silently n3 F",
+        "kill n3 ocfs2; umount silently n3 F; start n3 ocfs2",
+        "kill n1 ocfs2; umount silently n3 F; start n1 ocfs2",
+        (
+            "pause n1 ocfs2; kill n2 ocfs2; umount silently n3 F; kill n3 ocfs2; start n3 ocfs2; start n2 ocfs2;"
+            "unpause n1 ocfs2"
+        ),
+    ],
+    ids=["plain", "without its daemon", "without a member's daemon", "its Leave is never sent"],
+)
+def test_every_member_replays_after_a_withdraw(lines):
+    assert play(lines, withdrawing={3})[1:] == ({1, 2}, set())
+
+
+def test_nobody_replays_after_an_unmount():
+    assert play("umount silently n3 F")[1:] == (set(), {1, 2})
+
+
+def test_status_warns_beside_an_older_daemon_of_what_may_be_gfs2():
+    def as_gfs2(state):
+        groups = FrozenMap({"shop": state.group(uuid("F"))})
+        spaces = FrozenMap({"shop": state.local(uuid("F"))})
+        return replace(state, locals=spaces, table=replace(state.table, groups=groups))
+
+    old = play("kill n3 ocfs2; set version n3 1.2; start n3 ocfs2")[0].nodes[1].ocfs2
+    assert old.local(uuid("F")).running
+    assert not [*DLM.warnings(old)], "OCFS2 never withdraws"
+    (warning,) = DLM.warnings(as_gfs2(old))
+    assert "if shop is GFS2" in warning
+    assert not [*DLM.warnings(as_gfs2(play("wait 1")[0].nodes[1].ocfs2))]
