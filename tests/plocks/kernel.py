@@ -3,11 +3,16 @@
 import errno
 from dataclasses import dataclass, field
 
-from ocfs2_controld.plugins.plocks.records import ASKED, CANCEL, CLOSE, GET, LOCK, RECORD, UNLOCK, VERSION
+from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, GET, LOCK, RECORD, REQUEST, UNLOCK, VERSION
 from protocol.plocks import LAST_BYTE
 
 FSID = 7
 _OPERATIONS = {"r": LOCK, "w": LOCK, "R": LOCK, "W": LOCK, "u": UNLOCK, "c": UNLOCK, "g": GET}
+
+
+def drain(steps):
+    """Run sliced work to its end, and return the number of slices."""
+    return sum(1 for _ in steps)
 
 
 def record(kind, owner, start=0, end=0, number=0, *, fsid=FSID):
@@ -85,11 +90,13 @@ class PlockKernel:
 
     def write(self, answer):
         *_, wait, _, _, _, result, _, number, _, _, owner = RECORD.unpack(answer)
-        raw = next((r for r in self.read if (ASKED.unpack(r) == ASKED.unpack(answer) if wait else not r[14])), None)
+        raw = next((r for r in self.read if (REQUEST.unpack(r) == REQUEST.unpack(answer) if wait else not r[14])), None)
         if raw is None:
             return
         self.read.remove(raw)
-        assert (raw[12], ASKED.unpack(raw)[6], _owner(raw)) == (answer[12], number, owner), "the wrong process's answer"
+        assert (raw[12], REQUEST.unpack(raw)[6], _owner(raw)) == (answer[12], number, owner), (
+            "the wrong process's answer"
+        )
         if raw[12] == CANCEL:
             assert (result == 0) == (owner in self.calls), "a waiter is both granted and cancelled, or neither"
             if result == 0:
@@ -114,4 +121,4 @@ class PlockKernel:
 
 
 def _owner(raw):
-    return ASKED.unpack(raw)[-1]
+    return REQUEST.unpack(raw)[-1]

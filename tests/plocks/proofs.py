@@ -54,7 +54,8 @@ def simulate(seed):
     paces, story = {}, []
     with (
         patch.object(manager, "IDLE_FILES", chance.choice((0, 9))),
-        patch.object(held, "FEW", chance.choice((0, 1, 9))),
+        patch.object(held, "MAX_UNINDEXED", chance.choice((0, 1, 9))),
+        patch.object(held, "MAX_INDEXED", chance.choice((1, 9))),
     ):
         while moves := world.moves():
             for move in moves:
@@ -63,7 +64,7 @@ def simulate(seed):
             story += chance.choices(moves, [paces[move[:2]] for move in moves])
             world.do(story[-1])
             if chance.random() < 0.03:
-                world.sum_up(story[-1][1])
+                world.compact(story[-1][1])
                 world.nodes[story[-1][1]].now += 0.007
             assert len(story) < 100_000, "no rest"
     return len(story)
@@ -90,7 +91,7 @@ def search(name):
             for move in world.moves():
                 after = pickle.loads(frozen)  # noqa: S301 (our own)
                 after.do(move)
-                after.sum_up(move[1])
+                after.compact(move[1])
                 if (key := _key(after)) not in seen:
                     stack.append((after, (*story, move), seen.setdefault(key, [])))
                 next_states.append(key)

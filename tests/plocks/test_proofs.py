@@ -1,4 +1,4 @@
-"""Simulation and search of POSIX locks; and that they notice when a rule is taken out of the mind."""
+"""Simulation and search of POSIX locks; and that they notice when a rule is taken out of the manager."""
 
 import inspect
 import sys
@@ -7,28 +7,32 @@ import textwrap
 import pytest
 
 from ocfs2_controld.plugins.plocks.file import LockedFile
-from ocfs2_controld.plugins.plocks.manager import LockMind
-from ocfs2_controld.plugins.plocks.peers import LockPeers
-from ocfs2_controld.plugins.plocks.table import LockBook
+from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.peers import Peers
+from ocfs2_controld.plugins.plocks.table import LockTable
+from ocfs2_controld.plugins.plocks.wait_queue import WaitQueue
 from tests.plocks.proofs import SHORT, search, simulate
 
 BREAKS = {
-    "gifts that cross are wide": (LockedFile, "_give", "if self.requests else", "if False else"),
-    "an ask outlives a gift": (LockedFile, "_give", "if _clash(request, word)", "if False"),
-    "the giver keeps the right to read": (LockedFile, "_give", "reading=word.exclusive", "reading=False"),
-    "a blocked waiter holds others up": (LockedFile, "_serve_request", " or r.blocked", ""),
-    "BUSY is kept back": (LockedFile, "_serve_ask", "urgent=held_up or ", "urgent="),
-    "rights outlive a leave": (LockMind, "groups", "file.rights.pop(node, None)", "pass"),
-    "a cut is a daemon's end": (LockMind, "members", "Reason.LEAVE", "Reason.NODEDOWN"),
-    "nobody asks a new daemon": (LockMind, "_greeted", "file.withdraw(request, node)", "pass"),
-    "a close leaves the waiter": (LockMind, "_release", "if r.flags & CLOSE:", "if False:"),
-    "an absent daemon has no locks": (LockPeers, "spared", " and number not in uses.numbers", ""),
-    "old answers are written again": (LockBook, "replay", "self.writes.clear()", "pass"),
+    "gifts that cross are wide": (LockedFile, "_give", "if self.queue.local else", "if False else"),
+    "an ask outlives a gift": (LockedFile, "_give", "in rivals:", "in ():"),
+    "the giver keeps the right to read": (LockedFile, "_give", "reading=r.exclusive", "reading=False"),
+    "a blocked waiter holds others up": (LockedFile, "_goes_first", " or ours.blocked_by", ""),
+    "BUSY is kept back": (LockedFile, "_send_busy", "urgent=not can_wait or ", "urgent="),
+    "a downgrade wakes nobody": (LockedFile, "_serve_local", "if held:", "if False:"),
+    "only the first on a byte is woken": (LockedFile, "run_queue", "if key is not None:", "if False:"),
+    "a crowd has no next leader": (WaitQueue, "_leave_crowd", "elif was_first:", "elif False:"),
+    "rights outlive a leave": (LockManager, "set_groups", "file.rights.pop(node, None)", "pass"),
+    "a cut is a daemon's end": (LockManager, "handle_members", "Reason.LEAVE", "Reason.NODEDOWN"),
+    "nobody asks a new daemon": (LockManager, "_void_asks", "file.withdraw(ours, asked)", "pass"),
+    "a close leaves the waiter": (LockManager, "_release", "if r.flags & CLOSE else ()", "if False else ()"),
+    "an absent daemon has no locks": (Peers, "is_exempt", " and number not in uses.numbers", ""),
+    "old answers are written again": (LockTable, "replay", "self.writes.clear()", "pass"),
     "answers are written one by one": (
-        LockBook,
+        LockTable,
         "decide",
-        'append([other.answer or b"" for',
-        "extend([[other.answer] for",
+        'append([other.reply or b"" for',
+        "extend([[other.reply] for",
     ),
 }
 RARE = {"rights outlive a leave": "a leave", "answers are written one by one": "a kill, two answers"}

@@ -1,4 +1,4 @@
-"""Nodes with the real mind of POSIX locks. `moves` says what can happen next, `do` lets it happen and judges.
+"""Nodes with the real manager of POSIX locks. `moves` says what can happen next, `do` lets it happen and judges.
 
 The channel is weaker than corosync's: it keeps the order between two nodes only, and a cut loses all that is under way.
 The group table is taken as right: each node hears of a fence or a leave at a time of its own, and of a join before the
@@ -10,11 +10,11 @@ from itertools import permutations
 
 from libo2cb.engine.port import ChannelMember, ChannelMembers, Reason
 from ocfs2_controld.plugins.plocks.file import TURN
-from ocfs2_controld.plugins.plocks.manager import LockMind
+from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import CLOSE
-from ocfs2_controld.plugins.plocks.table import LockBook, Noted
+from ocfs2_controld.plugins.plocks.table import EntryKind, LockTable
 from protocol.plocks import LockWord, Verb, decode, encode
-from tests.plocks.kernel import FSID, PlockKernel
+from tests.plocks.kernel import FSID, PlockKernel, drain
 
 KILL_POINTS = (0, 1, 2, 3)
 """A daemon is killed in a step: before its note, after it, after its first write, after all but before it sends."""
@@ -24,11 +24,11 @@ TROUBLE = ("kill", "die", "cut", "engine", "leave", "signal")
 
 
 class LockNode:
-    """A machine. `mind` is None while its daemon is away."""
+    """A machine. `manager` is None while its daemon is away."""
 
     def __init__(self):
         self.kernel = PlockKernel()
-        self.mind = None
+        self.manager = None
         self.journal = []
         self.now = 0.0
         self.starts = 0
@@ -78,11 +78,11 @@ class LockWorld:
         for n, node in self.nodes.items():
             if not node.on:
                 yield ("fence" if n in self.members else "boot"), n
-            elif node.mind is None:
+            elif node.manager is None:
                 yield "start", n
             else:
                 ways = {"read": node.kernel.unread, "look": not node.informed, "connect": not node.sees}
-                ways |= {"tick": node.mind.turns, "join": n not in self.members and self._calm()}
+                ways |= {"tick": node.manager.turns, "join": n not in self.members and self._calm()}
                 yield from ((name, n) for name, possible in ways.items() if possible)
         for (n, owner), todo in self.todo.items():
             if todo and n in self.members and self.nodes[n].on and not self.nodes[n].kernel.busy(owner):
@@ -99,8 +99,8 @@ class LockWorld:
         for n, node in self.nodes.items() if self.trouble.total() else ():
             kernel = node.kernel
             idle = not (kernel.calls or kernel.holds or kernel.read or any(not r[15] & CLOSE for r in kernel.unread))
-            ways = {"kill": node.mind, "die": node.on, "cut": not self.apart, "engine": node.sees}
-            ways["leave"] = node.mind and n in self.members and idle
+            ways = {"kill": node.manager, "die": node.on, "cut": not self.apart, "engine": node.sees}
+            ways["leave"] = node.manager and n in self.members and idle
             more += [(name, n) for name, possible in ways.items() if possible]
             waiters = [owner for owner, call in kernel.calls.items() if call.kind in "RW" and not call.cancelled]
             more += [("signal", n, owner, fatal) for owner in waiters for fatal in (False, True)]
@@ -113,12 +113,12 @@ class LockWorld:
         getattr(self, f"_{name}")(n, self.nodes[n], *more)
         self._judge()
 
-    def sum_up(self, n):
+    def compact(self, n):
         node = self.nodes[n]
-        if node.mind:
-            node.journal = list(node.mind.book.summary())
-            node.mind.book.summed_up()
-            node.mind.outdated = False
+        if node.manager:
+            node.journal = list(node.manager.table.snapshot())
+            drain(node.manager.table.renumber())
+            node.manager.needs_snapshot = False
 
     # Processes.
 
@@ -135,12 +135,12 @@ class LockWorld:
 
     def _read(self, n, node, point=None):
         raw = node.kernel.take()
-        quick = node.mind.at_once(raw, node.now)
-        node.journal.append((Noted.DONE if quick and point != 0 else Noted.READ, 0, raw))
+        quick = node.manager.try_fast_path(raw, node.now)
+        node.journal.append((EntryKind.DONE if quick and point != 0 else EntryKind.READ, 0, raw))
         if not quick:
-            node.mind.request(raw, node.now)
+            drain(node.manager.handle_request(raw, node.now))
         elif not raw[15] & CLOSE:
-            node.mind.book.writes.append([raw])
+            node.manager.table.writes.append([raw])
         self._act(n, node, point)
 
     def _hear(self, n, node, sender, point=None):
@@ -149,51 +149,60 @@ class LockWorld:
             came = what in (Reason.JOIN, Reason.NODEUP)
             node.sees = tuple(sorted({*node.sees, sender} if came else set(node.sees) - {sender}))
             change = ((ChannelMember(sender, 1), what),)
-            node.mind.members(ChannelMembers(_daemons(node), change * came, change * (not came)), node.now)
+            drain(
+                node.manager.handle_members(
+                    ChannelMembers(_daemons(node), change * came, change * (not came)), node.now
+                )
+            )
         else:
             words = [LockWord(*word) for word in what]
             while node.kernel.unread and any(word.verb == Verb.ASK and not word.wait for word in words):
                 self._read(n, node)
-            node.mind.hear(sender, words, node.now)
+            drain(node.manager.handle_message(sender, words, node.now))
         self._act(n, node, point)
 
     def _tick(self, n, node):
         node.now += TURN
-        node.mind.tick(node.now)
+        drain(node.manager.tick(node.now))
         self._act(n, node)
 
     def _look(self, n, node):
         node.informed = True
         outside = {FSID: None} if n % 2 else {}  # a node that has left may be about to mount again
-        node.mind.groups({FSID: tuple(sorted(self.members - {n}))} if n in self.members else outside, node.now)
+        drain(
+            node.manager.set_groups(
+                {FSID: tuple(sorted(self.members - {n}))} if n in self.members else outside, node.now
+            )
+        )
         self._act(n, node)
 
     def _start(self, n, node, point=None):
-        book = LockBook()
-        book.replay(node.journal)
-        while book.writes:
-            for answer in book.writes.pop(0):
+        table = LockTable()
+        drain(table.replay(node.journal))
+        while table.writes:
+            for answer in table.writes.pop(0):
                 node.kernel.write(answer)
-        node.journal = list(book.summary())
-        book.summed_up()
+        node.journal = list(table.snapshot())
+        drain(table.renumber())
         node.starts += 1
-        node.mind, node.informed = LockMind(book, n, SERIALS | n << 32 | node.starts << 24, node.now), False
+        node.manager, node.informed = LockManager(table, n, SERIALS | n << 32 | node.starts << 24), False
+        drain(node.manager.resume(node.now))
         self._act(n, node, point)
 
     def _act(self, n, node, point=None):
-        book, out = node.mind.book, node.mind.out
+        table, out = node.manager.table, node.manager.out
         if point != 0:
-            node.journal += book.entries
-        for answers in book.writes[: {0: 0, 1: 0, 2: 1}.get(point)]:
+            node.journal += table.entries
+        for answers in table.writes[: {0: 0, 1: 0, 2: 1}.get(point)]:
             for answer in answers:
                 node.kernel.write(answer)
-        book.entries.clear()
-        book.writes.clear()
+        table.entries.clear()
+        table.writes.clear()
         if point is None and out.due:
             for message in encode(out.take()):
                 self._send(n, [tuple(word) for word in decode(message)])
-        if point is None and node.mind.outdated:
-            self.sum_up(n)
+        if point is None and node.manager.needs_snapshot:
+            self.compact(n)
 
     # The cluster.
 
@@ -209,7 +218,11 @@ class LockWorld:
         node.sees = (n,)
         node.sees = tuple(sorted((n, *self._reached(n))))
         self._send(n, Reason.JOIN)
-        node.mind.members(ChannelMembers(_daemons(node), ((ChannelMember(n, 1), Reason.JOIN),), ()), node.now)
+        drain(
+            node.manager.handle_members(
+                ChannelMembers(_daemons(node), ((ChannelMember(n, 1), Reason.JOIN),), ()), node.now
+            )
+        )
         self._act(n, node)
 
     def _engine(self, n, node, why=Reason.PROCDOWN):
@@ -218,17 +231,17 @@ class LockWorld:
         node.sees = ()
         for m in self.nodes.keys() - {n}:
             self.wires[m, n].clear()
-        if node.mind:
-            node.mind.cut_off()
+        if node.manager:
+            node.manager.disconnected()
 
     def _kill(self, n, node, point=None, step=None):
         if step:
             getattr(self, f"_{step[0]}")(n, node, *step[2:], point)
-        node.mind = None
+        node.manager = None
         self._engine(n, node)
 
     def _die(self, n, node):
-        node.mind, node.on, node.kernel, node.journal = None, False, PlockKernel(), []
+        node.manager, node.on, node.kernel, node.journal = None, False, PlockKernel(), []
         self._engine(n, node, Reason.NODEDOWN)
 
     def _boot(self, _n, node):
@@ -243,7 +256,7 @@ class LockWorld:
 
     def _calm(self):
         living = [node for n, node in self.nodes.items() if node.on or n in self.members]
-        return not self.apart and all(node.mind and node.informed for node in living)
+        return not self.apart and all(node.manager and node.informed for node in living)
 
     def _join(self, n, _node):
         self.members.add(n)
@@ -287,8 +300,8 @@ class LockWorld:
             assert all(raw[14] for raw in node.kernel.read), "a call that must not wait is never answered"
             for owner, call in node.kernel.calls.items():
                 assert _in_the_way(n, owner, call, held), "a lost waiter"
-            assert len(node.mind.book.undecided) == len(node.kernel.calls), "a waiter that no process is"
-            for number, locks in node.mind.book.locks.get(FSID, {}).items():
+            assert len(node.manager.table.undecided) == len(node.kernel.calls), "a waiter that no process is"
+            for number, locks in node.manager.table.locks.get(FSID, {}).items():
                 booked |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}
         assert booked == set(held), "daemons and processes differ on what is held"
 

@@ -134,7 +134,7 @@ class DlmToolServer(Plugin):
                 return wire.reply(request, -ENOENT)
             case ToolCommand.PLOCKS:
                 plocks = self.context.plugin("plocks")
-                locks, silent = await plocks.everywhere(request.name) if isinstance(plocks, PlockPlugin) else ([], ())
+                locks, silent = await plocks.list_locks(request.name) if isinstance(plocks, PlockPlugin) else ([], ())
                 return wire.reply(request, 0, _first(_lock_lines(locks, silent)))
             case ToolCommand.FENCE_ACK if uid not in self._trusted:
                 raise BadMessage("only root may say fence_ack", EPERM)

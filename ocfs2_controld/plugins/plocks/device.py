@@ -1,119 +1,188 @@
-"""/dev/dlm_plock and the journal: requests come in and answers go out such that the daemon may be killed anywhere."""
+"""/dev/dlm_plock and the journal: reads requests and writes replies such that the daemon may be killed anywhere.
+
+The journal always has room for the decisions of all open requests, and for a snapshot. With n the size of that
+snapshot, it grows to 4n slots. If it cannot, new locks are refused below 3n, so that unlocks and closes always fit.
+"""
 
 import os
-from collections.abc import Callable
+from contextlib import suppress
 from io import FileIO
+from math import inf
 from typing import Final
 
 from libo2cb.errors import IoError
 from libo2cb.wording import os_words
-from ocfs2_controld.plugins.plocks.journal import LockJournal
-from ocfs2_controld.plugins.plocks.manager import LockMind
-from ocfs2_controld.plugins.plocks.records import CLOSE, FLAGS_AT
-from ocfs2_controld.plugins.plocks.table import LockBook
+from ocfs2_controld.plugins.plocks.journal import Journal, JournalDamaged
+from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.quota import Quota
+from ocfs2_controld.plugins.plocks.records import CLOSE, FLAGS_AT, Steps
+from ocfs2_controld.plugins.plocks.table import LockTable
 
 DEVICE: Final = "/dev/dlm_plock"
-SLICE: Final = 0.005
-"""Seconds for which requests are read in one go; then others have the loop."""
-CLOCKED: Final = 8
-"""Requests for one look at the clock, which on some machines costs as much as a request."""
+SPARE_SLOTS: Final = 8192
+"""The size of an empty journal."""
+MAX_READS: Final = 64
+"""Requests that are read between two checks of the journal's room."""
+RETRY_SECONDS: Final = 1.0
+"""Between two attempts to grow the journal."""
+CHECK_SECONDS: Final = 0.1
+"""For how long a journal that was found intact, and the uid of a process, are trusted."""
+UNKNOWN_USER: Final = -1
+"""Shared by processes that have exited, and by NFS clients whose pid names no local process."""
+_SLOTS_PER_READ: Final = 5  # the request, its decision, and three entries of a snapshot
 
 
-def open_device() -> int:
-    """A descriptor of the kernel's device, whose calls never wait.
+def open_device() -> FileIO:
+    """Open the kernel's device for calls that never block.
 
     Raises:
-        IoError: it cannot be had.
+        IoError: it cannot be opened.
     """
     try:
-        return os.open(DEVICE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+        return FileIO(os.open(DEVICE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC), "r+")
     except OSError as error:
         says = f"cannot be opened: {os_words(error)}"
         raise IoError(DEVICE, says=says, do="run this daemon as root, after modprobe dlm") from error
 
 
+class _Users(dict[int, int]):
+    """A cache of uids by pid. The kernel's request names only the pid."""
+
+    def __missing__(self, pid: int) -> int:
+        self[pid] = UNKNOWN_USER
+        with suppress(OSError):
+            self[pid] = os.stat(f"/proc/{pid}").st_uid  # noqa: PTH116 (pathlib would intern every pid)
+        return self[pid]
+
+
 class LockDevice:
-    """The device, with the book of what was read from it.
+    """The device, with the table of what was read from it.
 
     Args:
-        fd: the device; closed with this.
-        journal: where the book is kept.
+        file: the open device.
+        journal: where the table is stored.
 
     Attributes:
-        trouble: why the journal cannot be made anew; empty while it can.
+        reads_allowed: how many requests may be read before the next `maintain`.
+        drained: the last `serve` found no more requests.
+        paused: `serve` reads nothing while this count is above zero.
+        no_room: why the journal cannot grow; empty while it can.
     """
 
-    def __init__(self, fd: int, journal: LockJournal) -> None:
-        self.fd = fd
-        self.book = LockBook()
-        self.trouble = ""
-        self._file = FileIO(fd, "r+")
+    def __init__(self, file: FileIO, journal: Journal) -> None:
+        self._users = _Users()
+        self.table = LockTable(Quota(self._users.__getitem__))
+        self.reads_allowed = 0
+        self.drained = False
+        self.paused = 0
+        self.no_room = ""
+        self._file = file
         self._journal = journal
+        self._max_slots = max(SPARE_SLOTS, journal.max_slots())
+        self._compacted = 0  # entries after the last compaction; another one is useless until there are more
+        self._checked_at = self._grow_failed_at = -inf
+        self.table.quota.fit_into((self._max_slots - SPARE_SLOTS // 2) // 3)
 
-    def take_over(self) -> None:
-        """Go on where a predecessor has ended.
+    def create(self) -> Steps:
+        """Start with an empty journal.
 
         Raises:
-            IoError, OSError: its journal cannot be used.
+            OSError: there is no room for it.
+        """
+        self._journal.discard()
+        yield from self._journal.create(SPARE_SLOTS)
+
+    def take_over(self) -> Steps:
+        """Continue where the previous daemon ended.
+
+        Raises:
+            JournalMissing, JournalDamaged, OSError: its journal cannot be used.
         """
         try:
-            self.book.replay(self._journal.found())
+            yield from self.table.replay(self._journal.load())
         except (KeyError, ValueError) as error:
-            why = "it answers a request that it does not have" if isinstance(error, KeyError) else error
-            raise IoError(
-                str(self._journal.path),
-                says=f"does not tell which POSIX locks this node holds: {why}",
-                do="start the release that wrote it, or reboot this node; remove it only if no volume is mounted here",
-            ) from error
-        self.flush()
-        self._sum_up()
+            raise JournalDamaged("has entries that contradict each other") from error
+        yield from self.flush()
+        self._grow(now=0.0)
+        if self._journal.slots < self.table.snapshot_bound():
+            raise OSError(self.no_room)
+        yield from self._compact()
 
-    def may_read(self, mind: LockMind) -> bool:
-        """Whether one more request can be taken. The journal always has room for the answers to all that were."""
-        if mind.outdated or self._journal.room < len(self.book.undecided) + 2:
-            try:
-                self._sum_up()
-            except OSError as error:
-                self.trouble = f"{self._journal.path} cannot be written: {os_words(error)}"
-                return False
-            mind.outdated, self.trouble = False, ""
-        return not self.book.full
+    def check(self, now: float) -> Steps:
+        """Rewrite the journal from memory if somebody has removed or truncated it."""
+        if now - self._checked_at >= CHECK_SECONDS:
+            self._checked_at = now
+            self._users.clear()
+            if not self._journal.is_intact():
+                yield from self._journal.create(self._journal.slots, self.table.snapshot())
+                yield from self.table.renumber()
+                self._compacted = self._journal.used
 
-    def serve(self, mind: LockMind, clock: Callable[[], float]) -> bool:
-        """Read requests and answer them, for a moment; whether more can be taken."""
-        journal, read_into, write = self._journal, self._file.readinto, self._file.write
-        now, served = clock(), 0
-        until = now + SLICE
-        while self.may_read(mind):
-            if now > until or (raw := journal.read(read_into)) is None:
-                return True
-            if mind.at_once(raw, now):
-                journal.done()
-                if not raw[FLAGS_AT] & CLOSE:
-                    write(raw)
-            else:
-                mind.request(raw, now)
-                self.flush()
-            served += 1
-            if not served % CLOCKED:
-                now = clock()
-        return False
+    def serve(self, manager: LockManager, now: float) -> Steps:
+        """Read requests and handle them, as many as are there and allowed."""
+        journal, read_into, write, table = self._journal, self._file.readinto, self._file.write, self.table
+        self.drained = False
+        while self.reads_allowed and not table.full and not self.paused:
+            if (raw := journal.read_request(read_into)) is None:
+                self.drained = True
+                return
+            self.reads_allowed -= 1
+            granted = manager.try_fast_path(raw, now)
+            journal.commit_request(granted=granted)
+            if not granted:
+                yield from manager.handle_request(raw, now)
+                yield from self.flush()
+            elif not raw[FLAGS_AT] & CLOSE:
+                write(raw)
+            yield
 
-    def flush(self) -> None:
-        """Note what was decided, and then tell the kernel."""
-        book = self.book
-        if book.entries:
-            self._journal.note(book.entries)
-            book.entries.clear()
-        for answers in book.writes:
-            os.writev(self.fd, answers)
-        book.writes.clear()
+    def flush(self) -> Steps:
+        """Store what was decided, and then tell the kernel."""
+        table = self.table
+        if table.entries:
+            yield from self._journal.append(table.entries)
+            table.entries.clear()
+        for replies in table.writes:
+            os.writev(self._file.fileno(), replies)
+            yield
+        table.writes.clear()
 
-    def close(self) -> None:
-        """Requests wait in the kernel, and in the journal, for a successor."""
-        self._file.close()
-        self._journal.close()
+    def maintain(self, manager: LockManager, now: float) -> Steps:
+        """Grow, compact or shrink the journal as needed, and set what may be read and granted until the next call."""
+        journal, table, bound = self._journal, self.table, self.table.snapshot_bound()
+        if journal.slots < 3 * bound + SPARE_SLOTS // 2:
+            if now - self._grow_failed_at >= RETRY_SECONDS:
+                self._grow(now)
+        else:
+            self.no_room = ""
+        # See Journal.compact: where no snapshot fits beside the entries, none is reserved.
+        reserved = len(table.undecided) + (bound if journal.slots >= 2 * bound + _SLOTS_PER_READ else 0)
+        is_full = journal.slots - journal.used - reserved < _SLOTS_PER_READ and journal.used > self._compacted
+        oversized = journal.slots > 2 * (4 * bound + SPARE_SLOTS)
+        if is_full or oversized or manager.needs_snapshot:
+            yield from self._compact()
+            manager.needs_snapshot = False
+        if oversized:
+            journal.resize(4 * bound + SPARE_SLOTS)
+            yield from manager.drop_idle_files()
+        table.quota.room_for_locks = not self.no_room
+        table.quota.room_for_splits = 2 * journal.slots >= 5 * bound + SPARE_SLOTS // 2
+        self.reads_allowed = max(0, min(MAX_READS, (journal.slots - journal.used - reserved) // _SLOTS_PER_READ))
 
-    def _sum_up(self) -> None:
-        self._journal.rewrite(list(self.book.summary()))
-        self.book.summed_up()
+    def _grow(self, now: float) -> None:
+        journal, bound = self._journal, self.table.snapshot_bound()
+        needed = 3 * bound + SPARE_SLOTS // 2
+        why = "it would take more than half of its file system"
+        for slots in (4 * bound + SPARE_SLOTS, journal.slots + SPARE_SLOTS):
+            if journal.slots < min(needed, self._max_slots):
+                try:
+                    journal.resize(min(slots, self._max_slots))
+                except OSError as error:
+                    why = os_words(error)
+        self.no_room = "" if journal.slots >= needed else f"{journal.path} cannot grow: {why}"
+        self._grow_failed_at = now if self.no_room else -inf
+
+    def _compact(self) -> Steps:
+        yield from self._journal.compact(self.table.snapshot())
+        yield from self.table.renumber()
+        self._compacted = self._journal.used

@@ -1,60 +1,32 @@
-"""One file: who waits for it, here and on other nodes, and the rights that this node has on it. Pure."""
+"""One file: decides its waiting requests, local and remote, and keeps this node's rights on it. No I/O."""
 
 import errno
-from bisect import insort
-from dataclasses import dataclass
 from math import inf
-from operator import attrgetter
 from typing import Final
 
 from ocfs2_controld.plugins.plocks import spans
-from ocfs2_controld.plugins.plocks.held import STRANGER, HeldLock
-from ocfs2_controld.plugins.plocks.outbox import LockOutbox
-from ocfs2_controld.plugins.plocks.peers import LockPeers
-from ocfs2_controld.plugins.plocks.records import GET, FcntlRequest
+from ocfs2_controld.plugins.plocks.held import REMOTE, HeldLock
+from ocfs2_controld.plugins.plocks.outbox import Outbox
+from ocfs2_controld.plugins.plocks.peers import Peers
+from ocfs2_controld.plugins.plocks.records import GET, LOCK, LocalRequest, RemoteRequest, Steps
 from ocfs2_controld.plugins.plocks.spans import Spans
-from ocfs2_controld.plugins.plocks.table import LockBook
+from ocfs2_controld.plugins.plocks.table import LockTable
+from ocfs2_controld.plugins.plocks.wait_queue import WaitQueue
 from protocol.plocks import LAST_BYTE, LockWord, Verb
 
 TURN: Final = 0.05
-"""Seconds for which a node that locks a file again and again may go on, while F_SETLKW waits on another node.
+"""Seconds for which a node that keeps relocking a file may go on while F_SETLKW waits on another node.
 
-Each change of hands costs messages, and the filesystem's own lock follows it through the disk.
+Each hand-over costs messages, and the filesystem's own lock follows it through the disk.
 """
 GAP: Final = 0.01
-"""Seconds from an unlock to the next lock, at most, for it to count as again and again."""
-MOST_RIGHTS: Final = 20_000
-"""Separate ranges that are kept of one node and file. A right can be forgotten at any time."""
-_PLACE: Final = attrgetter("place")
-
-
-@dataclass(slots=True, eq=False)
-class PeerAsk:
-    """Another node's request.
-
-    Attributes:
-        node: who asks.
-        word: its ASK.
-        place: its place in line.
-        told: it was told BUSY.
-    """
-
-    node: int
-    word: LockWord
-    place: tuple[int, int]
-    told: bool = False
-
-
-@dataclass(slots=True)
-class _Ahead:
-    """Of this node's older requests: those that wait only for answers, and what F_SETLKW needs of other nodes."""
-
-    asking: list[FcntlRequest]
-    awaited: set[tuple[int, int, bool]]
-
-
-def _clash(request: FcntlRequest, word: LockWord) -> bool:
-    return (request.exclusive or word.exclusive) and request.start <= word.end and word.start <= request.end
+"""The longest time from an unlock to the next lock that still counts as relocking."""
+MAX_RIGHTS: Final = 20_000
+"""Separate ranges that are kept for one node and file. A right can be forgotten at any time."""
+MAX_COMPARED: Final = 16
+"""Outstanding requests that are compared with a remote one merely to save a message."""
+_NO_WAITERS: Final = WaitQueue()
+"""Shared by all files without waiters, to save memory. Nothing is ever added to it."""
 
 
 class LockedFile:
@@ -62,194 +34,259 @@ class LockedFile:
 
     Attributes:
         locks: what they hold.
-        requests: what they wait for, oldest first.
-        asks: what other nodes wait for here, oldest first.
-        rights: by node, where it lets us lock for reading, and where for writing.
-        last: the range that was last asked for here.
-        released: when something was last unlocked here.
-        eager: the last request followed an unlock within GAP.
-        until: when our turn ends; 0 while none has begun.
+        queue: who waits, here and on other nodes.
+        rights: by node, the ranges that it lets us lock for reading and for writing.
+        last_range: the range that was last requested here.
+        released_at: when something was last unlocked here.
+        relocking: the last request followed an unlock within GAP.
+        turn_end: when our turn ends; 0 while none has begun.
     """
 
     __slots__ = (
-        "_book", "_out", "_peers", "asks", "eager", "last", "locks", "number", "released", "requests", "rights",
-        "until",
+        "_out", "_peers", "_table", "last_range", "locks", "number", "queue", "released_at", "relocking", "rights",
+        "turn_end",
     )  # fmt: skip
 
-    def __init__(self, number: int, peers: LockPeers, book: LockBook, out: LockOutbox) -> None:
-        self._peers, self._book, self._out = peers, book, out
+    def __init__(self, number: int, peers: Peers, table: LockTable, out: Outbox) -> None:
+        self._peers, self._table, self._out = peers, table, out
         self.number = number
-        self.locks = book.file(peers.fsid, number)
-        self.requests: list[FcntlRequest] = []
-        self.asks: list[PeerAsk] = []
+        self.locks = table.file(peers.fsid, number)
+        self.queue = _NO_WAITERS
         self.rights: dict[int, tuple[Spans, Spans]] = {}
-        self.last = (0, LAST_BYTE)
-        self.released = -inf
-        self.eager = False
-        self.until = 0.0
+        self.last_range = (0, LAST_BYTE)
+        self.released_at = -inf
+        self.relocking = False
+        self.turn_end = 0.0
 
-    def wanted(self, start: int, end: int, now: float) -> None:
-        """A process of this node asks for a range."""
-        self.last, self.eager = (start, end), now - self.released < GAP
+    @property
+    def has_waiters(self) -> bool:
+        """Whether any request waits, local or remote."""
+        return bool(self.queue.local or self.queue.remote)
 
-    def lacking(self, start: int, end: int, exclusive: bool) -> list[int] | None:
-        """The nodes that have yet to allow this lock; None while it is not known which there are."""
+    def record_request(self, start: int, end: int, now: float) -> None:
+        """Remember what a local process asks for, and how soon after the last unlock."""
+        self.last_range, self.relocking = (start, end), now - self.released_at < GAP
+
+    def missing_rights(self, start: int, end: int, exclusive: bool) -> list[int] | None:
+        """Return the nodes that have yet to allow this lock, or None while the members are not known."""
         if self._peers.nodes is None:
             return None
-        found = []
+        missing = []
         for node in self._peers.nodes:
             rights = self.rights.get(node)
             if rights is None or not spans.covers(rights[exclusive], start, end):
-                if self._peers.spared(node, self.number):
+                if self._peers.is_exempt(node, self.number):
                     self._gain(node, 0, LAST_BYTE, exclusive=True)
                 else:
-                    found.append(node)
-        return found
+                    missing.append(node)
+        return missing
 
-    def finish(self, request: FcntlRequest, answer: bytes) -> None:
-        """Take a request out of the line, with this answer."""
-        for node in tuple(request.asked):
-            self.withdraw(request, node)
-        self.requests.remove(request)
-        self._book.decide(request, answer)
+    def enqueue(self, request: LocalRequest) -> None:
+        """Add a local F_SETLK, F_SETLKW or F_GETLK. Call `run_queue` after this and the methods below."""
+        self._own_queue().add_local(request, self.locks)
 
-    def withdraw(self, request: FcntlRequest, node: int) -> None:
-        """Void what a node was asked for a request. It is asked anew if that is still needed."""
+    def finish(self, request: LocalRequest, reply: bytes) -> Steps:
+        """Remove a request from the queue, and give it and its twins this reply."""
+        self._remove(request)
+        self._table.decide(request, reply)
+        while request.twins:
+            self._table.decide(request.twins.pop(), reply)
+            yield
+
+    def cancel(self, request: LocalRequest) -> None:
+        """End the wait of one thread. It gets no reply."""
+        if request.twins:
+            request = request.twins.pop()
+        else:
+            self._remove(request)
+        self._table.decide(request, b"")
+
+    def unlock(self, request: LocalRequest, reply: bytes) -> Steps:
+        """Carry out an unlock or a close."""
+        held = self.locks.held_by(request.owner, request.start, request.end) if self.queue.parked else None
+        self._table.decide(request, reply)
+        if held:
+            yield from self.queue.released(held, request.start, request.end, self.locks)
+
+    def withdraw(self, request: LocalRequest, node: int) -> None:
+        """Cancel a request's ASK to a node. The node is asked again if that is still needed."""
         if node in request.asked:
-            serial = self._met(request, node)
+            serial = self._close_ask(request, node)
             if request.wait:
-                self._out.say(LockWord(Verb.DROP, node, request.fsid, serial, self.number))
+                self._out.add(LockWord(Verb.DROP, node, request.fsid, serial, self.number))
 
-    def hear(self, node: int, word: LockWord) -> None:
-        """ASK, GIVE, BUSY or DROP."""
+    def handle_word(self, node: int, word: LockWord) -> None:
+        """Handle ASK, GIVE, BUSY or DROP."""
         if word.verb == Verb.ASK:
-            insort(self.asks, PeerAsk(node, word, (word.value, node)), key=_PLACE)
+            self._own_queue().add_remote(RemoteRequest(node, word), self.locks)
         elif word.verb == Verb.DROP:
-            self.asks = [ask for ask in self.asks if (ask.node, ask.word.serial) != (node, word.serial)]
-        elif request := next((r for r in self.requests if r.asked.get(node) == word.serial), None):
+            if dropped := self.queue.remote.get((node, word.serial)):
+                self.queue.remove(dropped, self.locks)
+        elif (request := self._peers.asks.get(node, {}).get(word.serial)) and request.number == self.number:
             if word.verb == Verb.GIVE:
-                self._given(request, node, word)
-            elif request.wait:
-                request.blocked.add(node)
-            else:
+                self._receive_right(request, node, word)
+            elif not request.wait:
                 self._refuse(request, node, HeldLock(word.start, word.end, word.exclusive, word.pid))
+            elif node not in request.blocked_by:
+                request.blocked_by += (node,)
 
-    def settle(self, me: int, now: float) -> None:
-        """Serve everybody who can be served, oldest first."""
-        changed, gave = True, False
-        while changed and (self.requests or self.asks):
+    def run_queue(self, local_node: int, now: float) -> Steps:
+        """Serve every waiter that can be served, oldest first."""
+        queue, changed, gave = self.queue, True, False
+        while changed:
             changed = False
-            ahead = _Ahead([], set())
-            line: list[FcntlRequest | PeerAsk] = [*self.requests, *self.asks]
-            for one in sorted(line, key=_PLACE):
-                if isinstance(one, PeerAsk):
-                    if self._serve_ask(one, ahead.asking, now):
-                        gave = changed = True
-                elif one.answer is None:
-                    changed |= self._serve_request(one, ahead, me, now)
-        # An F_SETLK that is served within a turn does not make the turn begin anew.
-        if not self.asks or (gave and now >= self.until):
-            self.until = 0.0
+            for deferred in queue.deferred:
+                queue.schedule(deferred)
+                yield
+            queue.deferred.clear()
+            while waiter := queue.next_scheduled():
+                key = queue.unpark(waiter)
+                if isinstance(waiter, LocalRequest):
+                    yield from self._serve_local(waiter, local_node, now)
+                    changed = changed or bool(queue.deferred)
+                elif isinstance(waiter, RemoteRequest) and self._serve_remote(waiter, now):
+                    gave, changed = True, changed or bool(queue.deferred)
+                if key is not None:
+                    queue.wake(key, self.locks)
+                yield
+        # An F_SETLK that is served within a turn does not restart the turn.
+        if not queue.remote or (gave and now >= self.turn_end):
+            self.turn_end = 0.0
+        if not self.has_waiters:
+            self.queue = _NO_WAITERS
 
-    def _serve_request(self, r: FcntlRequest, ahead: _Ahead, me: int, now: float) -> bool:
-        """Whether others may fare differently now."""
+    def _own_queue(self) -> WaitQueue:
+        if not self.has_waiters:
+            self.queue = WaitQueue()
+        return self.queue
+
+    def _serve_local(self, r: LocalRequest, local_node: int, now: float) -> Steps:
         if holder := self.locks.conflict(r.owner, r.start, r.end, r.exclusive):
-            if not r.wait:
-                self._refuse(r, me, holder)
-            return False
-        lacking = self.lacking(r.start, r.end, r.exclusive)
-        if lacking == []:
-            # The kernel cannot tell two threads apart that wait for the same: an answer written twice wakes both.
-            for twin in [other for other in self.requests if other.raw == r.raw] if r.wait else [r]:
-                self.finish(twin, r.raw)
-            return True
-        if r.wait:
-            # A hundred processes that wait for the same range need one ask, not a hundred at each change of hands.
-            if (wanted := (r.start, r.end, r.exclusive)) in ahead.awaited:
-                return False
-            ahead.awaited.add(wanted)
-        if lacking is None or r.blocked:
-            return False
-        ahead.asking.append(r)
-        unasked = [node for node in lacking if node not in r.asked]
-        for node in unasked:
-            r.asked[node], r.since = self._out.serial(), now
-            what = (r.number, r.start, r.end, r.exclusive, r.wait, r.place[0])
-            self._out.say(LockWord(Verb.ASK, node, r.fsid, r.asked[node], *what))
-        return bool(unasked and self.asks)
+            if r.wait:
+                self.queue.park(r, holder)
+            else:
+                self._refuse(r, local_node, holder)
+        elif (missing := self.missing_rights(r.start, r.end, r.exclusive)) == []:
+            may_downgrade = self.queue.parked and r.operation == LOCK and not r.exclusive
+            held = self.locks.held_by(r.owner, r.start, r.end) if may_downgrade else None
+            yield from self.finish(r, r.raw)
+            if held:
+                yield from self.queue.released(held, r.start, r.end, self.locks)
+        elif missing and not r.blocked_by:
+            for node in missing:
+                if node not in r.asked:
+                    self._ask(r, node, now)
 
-    def _serve_ask(self, ask: PeerAsk, older: list[FcntlRequest], now: float) -> bool:
-        """Whether it was given what it asks for."""
-        word = ask.word
-        if holder := self.locks.conflict(STRANGER, word.start, word.end, word.exclusive):
-            if not ask.told:
-                ask.told = True
-                busy = LockWord(Verb.BUSY, ask.node, word.fsid, word.serial, word.number, *holder[:3], pid=holder.pid)
-                # A waiter needs this word only to let younger asks pass. Of two nodes those are ours: the next one
-                # brings it along, unless one is there already.
-                held_up = self._peers.nodes != (ask.node,) or any(r.asked and _clash(r, word) for r in self.requests)
-                self._out.say(busy, urgent=held_up or not word.wait)
-            if not word.wait:
-                self.asks.remove(ask)
+    def _serve_remote(self, r: RemoteRequest, now: float) -> bool:
+        """Return whether the range was given."""
+        if holder := self.locks.conflict(REMOTE, r.start, r.end, r.exclusive):
+            self._send_busy(r, holder)
+            if r.wait:
+                self.queue.park(r, holder)
+            else:
+                self.queue.remove(r, self.locks)
             return False
-        # A and B ask each other at once: if both gave way, they would do so for ever. But a request that waits for a
-        # lock holds up nobody, since that lock's holder may need one more before it lets go.
-        if (older and any(_clash(request, word) for request in older)) or (word.wait and self._our_turn(now)):
+        rivals = [ours for ours in self.queue.asking if ours.conflicts_with(r)]
+        if any(self._goes_first(ours, r) for ours in rivals) or (r.wait and self._in_turn(now)):
+            self.queue.deferred[r] = None
             return False
-        self.asks.remove(ask)
-        self._give(ask.node, word)
+        self.queue.remove(r, self.locks)
+        self._give(r, rivals)
         return True
 
-    def _our_turn(self, now: float) -> bool:
-        if not self.eager or now - self.released >= GAP or any(request.asked for request in self.requests):
-            return False
-        self.until = self.until or now + TURN
-        return now < self.until
+    def _goes_first(self, ours: LocalRequest, theirs: RemoteRequest) -> bool:
+        """A and B ask each other at once. If both gave way, they would do so for ever, so the older one goes first.
 
-    def _give(self, node: int, word: LockWord) -> None:
-        """Give what is asked for, and all around it that this node is not likely to want.
-
-        B's GIVE to A may be on its way while A gives to B, and no byte may then be in both. So who has requests gives
-        no more than is asked for, and voids its own asks for that.
+        But a request that waits for a lock delays nobody: that lock's holder may need one more before it lets go.
         """
-        start, end = (word.start, word.end) if self.requests else self.locks.around(word.start, word.end)
-        if self.last[1] < word.start:
-            start = max(start, self.last[1] + 1)
-        elif self.last[0] > word.end:
-            end = min(end, self.last[0] - 1)
-        self._lose(node, start, end, reading=word.exclusive)
-        self._out.say(LockWord(Verb.GIVE, node, word.fsid, word.serial, word.number, start, end, word.exclusive))
-        for request in self.requests:
-            if _clash(request, word):
-                self.withdraw(request, node)
+        if ours.place > theirs.place or ours.blocked_by:
+            return False
+        return not self.locks.conflict(ours.owner, ours.start, ours.end, ours.exclusive)
 
-    def _given(self, request: FcntlRequest, node: int, word: LockWord) -> None:
+    def _in_turn(self, now: float) -> bool:
+        if not self.relocking or now - self.released_at >= GAP or self.queue.asking:
+            return False
+        self.turn_end = self.turn_end or now + TURN
+        return now < self.turn_end
+
+    def _send_busy(self, r: RemoteRequest, holder: HeldLock) -> None:
+        """Send BUSY once. A waiter needs it only to let younger requests pass.
+
+        With two nodes those are ours, so it can travel with our next ASK, unless one is outstanding already.
+        """
+        if not r.told_busy:
+            r.told_busy, asking = True, self.queue.asking
+            can_wait = r.wait and self._peers.nodes == (r.node,) and len(asking) <= MAX_COMPARED
+            busy = LockWord(Verb.BUSY, r.node, self._peers.fsid, r.serial, self.number, *holder[:3], pid=holder.pid)
+            self._out.add(busy, urgent=not can_wait or any(ours.conflicts_with(r) for ours in asking))
+
+    def _give(self, r: RemoteRequest, rivals: list[LocalRequest]) -> None:
+        """Give the range, and everything around it that this node is unlikely to want.
+
+        B's GIVE to A may be in flight while A gives to B, and no byte may be in both. So a node that has requests
+        gives no more than was asked for, and withdraws its own ASKs for that range.
+        """
+        start, end = (r.start, r.end) if self.queue.local else self.locks.widened(r.start, r.end)
+        if self.last_range[1] < r.start:
+            start = max(start, self.last_range[1] + 1)
+        elif self.last_range[0] > r.end:
+            end = min(end, self.last_range[0] - 1)
+        self._lose(r.node, start, end, reading=r.exclusive)
+        self._out.add(LockWord(Verb.GIVE, r.node, self._peers.fsid, r.serial, self.number, start, end, r.exclusive))
+        for ours in rivals:
+            self.withdraw(ours, r.node)
+            self.queue.schedule(ours)
+
+    def _ask(self, r: LocalRequest, node: int, now: float) -> None:
+        serial = r.asked[node] = self._out.next_serial()
+        r.since = now
+        self.queue.asking[r] = None
+        self._peers.asks.setdefault(node, {})[serial] = r
+        what = (r.number, r.start, r.end, r.exclusive, r.wait, r.place[0])
+        self._out.add(LockWord(Verb.ASK, node, r.fsid, serial, *what))
+
+    def _close_ask(self, request: LocalRequest, node: int) -> int:
+        """Forget an ASK, have the request examined again, and return the serial."""
+        serial = request.asked.pop(node)
+        if node in request.blocked_by:
+            request.blocked_by = tuple(other for other in request.blocked_by if other != node)
+        if not request.asked:
+            del self.queue.asking[request]
+        del self._peers.asks[node][serial]
+        if not self._peers.asks[node]:
+            del self._peers.asks[node]
+        self.queue.schedule(request)
+        return serial
+
+    def _receive_right(self, request: LocalRequest, node: int, word: LockWord) -> None:
         self._gain(node, word.start, word.end, exclusive=word.exclusive)
-        if request.blocked == {node}:
-            # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other anew, so A is first.
+        if request.blocked_by == (node,):
+            # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other again, so A is first.
             for other in self.rights.keys() - {node}:
                 self._lose(other, request.start, request.end, reading=not request.exclusive)
-        self._met(request, node)
-
-    def _met(self, request: FcntlRequest, node: int) -> int:
-        request.blocked.discard(node)
-        return request.asked.pop(node)
+        self._close_ask(request, node)
 
     def _gain(self, node: int, start: int, end: int, *, exclusive: bool) -> None:
         rights = self.rights.get(node)
-        if rights is None or len(rights[0]) + len(rights[1]) > 4 * MOST_RIGHTS:
+        if rights is None or len(rights[0]) + len(rights[1]) > 4 * MAX_RIGHTS:
             rights = self.rights[node] = ([], [])
         spans.add(rights[0], start, end)
         if exclusive:
             spans.add(rights[1], start, end)
 
     def _lose(self, node: int, start: int, end: int, *, reading: bool) -> None:
-        """Give up the right to write in a range, and maybe that to read."""
+        """Give up the right to write in a range, and with `reading` also the right to read."""
         if rights := self.rights.get(node):
             spans.remove(rights[1], start, end)
             if reading:
                 spans.remove(rights[0], start, end)
 
-    def _refuse(self, request: FcntlRequest, node: int, holder: HeldLock) -> None:
-        named = request.operation == GET
-        self.finish(request, request.held_by(node, holder) if named else request.result(-errno.EAGAIN))
+    def _remove(self, request: LocalRequest) -> None:
+        for node in tuple(request.asked):
+            self.withdraw(request, node)
+        self.queue.remove(request, self.locks)
+
+    def _refuse(self, request: LocalRequest, node: int, holder: HeldLock) -> None:
+        self._remove(request)
+        reply = request.held_by(node, holder) if request.operation == GET else request.result(-errno.EAGAIN)
+        self._table.decide(request, reply)

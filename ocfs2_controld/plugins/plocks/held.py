@@ -1,50 +1,70 @@
-"""The locks that this node's processes hold on one file, by the rules of POSIX."""
+"""The locks that this node's processes hold on one file, with the semantics of POSIX.
+
+Each owner's ranges are sorted lists, searched by bisection. A conflict check visits the first few owners one by one.
+Further owners are found through an interval tree. An owner with very many ranges leaves the tree and is visited like
+the first few, so that no single call, such as a close, has to update the tree more than MAX_INDEXED times.
+"""
 
 from collections.abc import Iterable, Iterator
-from itertools import chain
 from typing import Final, NamedTuple
 
 from ocfs2_controld.plugins.plocks import spans
-from ocfs2_controld.plugins.plocks.spans import OwnerIndex, Spans
+from ocfs2_controld.plugins.plocks.interval_tree import IntervalTree
+from ocfs2_controld.plugins.plocks.quota import Usage
+from ocfs2_controld.plugins.plocks.spans import Spans
 from protocol.plocks import LAST_BYTE
 
-FEW: Final = 16
-"""Owners of a file that are looked through one by one. For more an index pays."""
-STRANGER: Final = -1
-"""An owner on another node."""
+MAX_UNINDEXED: Final = 16
+"""Owners of a file from which on the interval tree pays off."""
+MAX_INDEXED: Final = 128
+"""Ranges of one owner in the interval tree."""
+REMOTE: Final = -1
+"""Stands for any owner on another node."""
 
 
 class HeldLock(NamedTuple):
-    """One lock. Its owner is the kernel's name for a process, or for an open file."""
+    """One lock. Its owner is the kernel's identifier of a process or of an open file."""
 
     start: int
     end: int
     exclusive: bool
     pid: int
-    owner: int = STRANGER
+    owner: int = REMOTE
+
+
+class _Index(NamedTuple):
+    """The read and write locks of all owners except those in `unindexed`."""
+
+    reads: IntervalTree
+    writes: IntervalTree
+    unindexed: dict[int, None]
 
 
 class FileLocks:
     """The locks on one file.
 
     Attributes:
-        owners: what each has locked for reading, what for writing, and its pid.
+        owners: for each owner its read ranges, write ranges, pid and uid.
     """
 
-    __slots__ = ("_index", "owners")
+    __slots__ = ("_index", "_usage", "owners")
 
-    def __init__(self) -> None:
-        self.owners: dict[int, tuple[Spans, Spans, int]] = {}
-        self._index: tuple[OwnerIndex, OwnerIndex] | None = None
+    def __init__(self, usage: Usage) -> None:
+        self.owners: dict[int, tuple[Spans, Spans, int, int]] = {}
+        self._usage = usage
+        self._index: _Index | None = None
 
     def conflict(self, owner: int, start: int, end: int, exclusive: bool) -> HeldLock | None:
-        """A lock of another owner that forbids this one."""
+        """Return a lock of another owner that conflicts with this one."""
         others: Iterable[int] = self.owners
-        if self._index is not None:
-            others = chain(self._index[1].within(start, end), self._index[0].within(start, end) if exclusive else ())
+        if index := self._index:
+            indexed = index.writes.find(start, end, owner)
+            if indexed is None and exclusive:
+                indexed = index.reads.find(start, end, owner)
+            others = index.unindexed if indexed is None else (indexed,)
         for other in others:
             if other != owner:
-                reads, writes, pid = self.owners[other]
+                reads, writes, pid, _ = self.owners[other]
                 written = spans.first(writes, start, end)
                 read = spans.first(reads, start, end) if exclusive else None
                 if found := (min(read, written) if read and written else read or written):
@@ -52,54 +72,87 @@ class FileLocks:
         return None
 
     def lock(self, owner: int, start: int, end: int, exclusive: bool, pid: int) -> None:
-        """Set a lock, in the place of whatever its owner has there."""
-        if (had := self.owners.get(owner)) is None:
-            self.owners[owner] = ([], [start, end + 1], pid) if exclusive else ([start, end + 1], [], pid)
-        else:
-            spans.add(had[1] if exclusive else had[0], start, end)
-            spans.remove(had[0] if exclusive else had[1], start, end)
-        if self._index is not None:
-            self._index[exclusive].mark(owner, start, end, has=True)
-            self._index[not exclusive].mark(owner, start, end, has=False)
-        elif len(self.owners) > FEW:
-            self._index = (OwnerIndex(), OwnerIndex())
-            for held in self:
-                self._index[held.exclusive].mark(held.owner, held.start, held.end, has=True)
+        """Set a lock. It replaces whatever its owner holds in that range."""
+        if owner in self.owners:
+            self._change(owner, start, end, exclusive)
+            return
+        usage = self._usage
+        if not self.owners:
+            usage.files += 1
+        if self._index is None and len(self.owners) >= MAX_UNINDEXED:
+            self._index = _Index(IntervalTree(), IntervalTree(), dict.fromkeys(self.owners))
+        user = usage.quota.user_of(pid)
+        self.owners[owner] = ([], [start, end + 1], pid, user) if exclusive else ([start, end + 1], [], pid, user)
+        usage.held += 1
+        usage.quota.charge(user, 1)
+        if self._index:
+            (self._index.writes if exclusive else self._index.reads).add(start, end, owner)
 
     def unlock(self, owner: int, start: int, end: int) -> None:
-        """Take away what an owner has in a range."""
-        if (had := self.owners.get(owner)) is None:
-            return
-        reads, writes, _ = had
-        if self._index is not None:
-            for index, own in zip(self._index, (reads, writes), strict=True):
-                at = start
-                while at <= end and (span := spans.first(own, at, end)):
-                    index.mark(owner, max(start, span[0]), min(end, span[1]), has=False)
-                    at = span[1] + 1
-        if reads:
+        """Remove what an owner holds in a range."""
+        if owner in self.owners:
+            self._change(owner, start, end, None)
+
+    def held_by(self, owner: int, start: int, end: int) -> Spans:
+        """Return the owner's ranges that overlap a range: first those for reading, then those for writing."""
+        if (held := self.owners.get(owner)) is None:
+            return []
+        return spans.overlapping(held[0], start, end) + spans.overlapping(held[1], start, end)
+
+    def splits(self, owner: int, start: int, end: int) -> bool:
+        """Return whether unlocking this range would cut one of the owner's ranges in two."""
+        return any(spans.covers(ranges, start - 1, end + 1) for ranges in self.owners.get(owner, ())[:2])
+
+    def widened(self, start: int, end: int) -> tuple[int, int]:
+        """Extend a range at both ends until it meets a lock."""
+        free = [(0, LAST_BYTE)]
+        if index := self._index:
+            free += (index.reads.widened(start, end), index.writes.widened(start, end))
+        for owner in index.unindexed if index else self.owners:
+            free += [spans.widened(ranges, start, end) for ranges in self.owners[owner][:2] if ranges]
+        return max(free)[0], min([high for _, high in free])
+
+    def __iter__(self) -> Iterator[HeldLock]:
+        for owner, (reads, writes, pid, _) in self.owners.items():
+            for ranges in (reads, writes):
+                yield from (HeldLock(*span, ranges is writes, pid, owner) for span in spans.each(ranges))
+
+    def _change(self, owner: int, start: int, end: int, exclusive: bool | None) -> None:
+        """Lock a range of an existing owner, or unlock it if `exclusive` is None."""
+        reads, writes, _, user = self.owners[owner]
+        before = len(reads) + len(writes)
+        index = self._index if self._index and owner not in self._index.unindexed else None
+        if index and before >= 2 * MAX_INDEXED:
+            self._reindex(index, owner, 0, LAST_BYTE, add=False)
+            index.unindexed[owner] = None
+            index = None
+        if index:
+            self._reindex(index, owner, start - 1, end + 1, add=False)
+        if exclusive is not None:
+            spans.add(writes if exclusive else reads, start, end)
+        if reads and exclusive is not False:
             spans.remove(reads, start, end)
-        if writes:
+        if writes and not exclusive:
             spans.remove(writes, start, end)
+        if index:
+            self._reindex(index, owner, start - 1, end + 1, add=True)
+        usage, added = self._usage, (len(reads) + len(writes) - before) // 2
+        usage.held += added
+        usage.quota.charge(user, added)
         if not reads and not writes:
             del self.owners[owner]
             if not self.owners:
                 self._index = None
+                usage.files -= 1
+            elif self._index:
+                self._index.unindexed.pop(owner, None)
 
-    def around(self, start: int, end: int) -> tuple[int, int]:
-        """A range, grown at both ends until it meets a lock."""
-        low, high = 0, LAST_BYTE
-        for had in self.owners.values():
-            for own in had[:2]:
-                free = spans.widened(own, start, end)
-                low, high = max(low, free[0]), min(high, free[1])
-        return low, high
-
-    def count(self) -> int:
-        """How many locks there are."""
-        return sum(len(reads) + len(writes) for reads, writes, _ in self.owners.values()) // 2
-
-    def __iter__(self) -> Iterator[HeldLock]:
-        for owner, (reads, writes, pid) in self.owners.items():
-            for own in (reads, writes):
-                yield from (HeldLock(*span, own is writes, pid, owner) for span in spans.each(own))
+    def _reindex(self, index: _Index, owner: int, start: int, end: int, *, add: bool) -> None:
+        """Add the owner's ranges that overlap a range to the trees, or remove them."""
+        reads, writes, _, _ = self.owners[owner]
+        for tree, ranges in ((index.reads, reads), (index.writes, writes)):
+            for first, last in spans.each(spans.overlapping(ranges, start, end)):
+                if add:
+                    tree.add(first, last, owner)
+                else:
+                    tree.remove(first, owner)

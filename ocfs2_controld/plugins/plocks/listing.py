@@ -1,30 +1,31 @@
-"""POSIX locks for people: lists, counts, and what waits."""
+"""POSIX locks for status and dlm_tool: counts, lists, and requests that wait for a daemon."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from libo2cb.status.schema import PosixLocks
-from ocfs2_controld.plugins.plocks.manager import LockMind
+from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.records import Steps
 from protocol.plocks import LockWord, Verb
 
-MOST_LISTED: Final = 20_000
-"""Locks of a lockspace that a node lists for another: more than dlm_tool has room for."""
+MAX_LISTED: Final = 20_000
+"""Locks of a lockspace that one node lists: more than dlm_tool can show."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class ListedLock:
-    """A lock that is held, or waited for.
+    """A lock that is held or waited for.
 
     Attributes:
         number: the file, as its filesystem numbers it.
         start: first byte.
         end: last byte.
-        exclusive: for writing.
+        exclusive: a write lock.
         node: where its process runs.
         pid: the process.
-        owner: that kernel's name for its owner. It is an address of the kernel: for root only.
+        owner: that kernel's identifier of its owner. It is a kernel address, so only root may see it.
         waiting: it is not granted yet.
     """
 
@@ -38,45 +39,61 @@ class ListedLock:
     waiting: bool
 
 
-def counts(mind: LockMind, fsid: int, name: str) -> PosixLocks | None:
-    """This node's locks in a lockspace, counted; None where it has none."""
-    files = [file for file in mind.volumes[fsid].files.values() if file.locks.owners or file.requests]
-    if not files:
+def counts(manager: LockManager, fsid: int, name: str) -> PosixLocks | None:
+    """Return this node's counts for a lockspace, or None if it has no locks there."""
+    usage, volume = manager.table.usage.get(fsid), manager.volumes.get(fsid)
+    if not usage or not volume or not (usage.held or usage.waiting):
         return None
-    held, waiting = sum(file.locks.count() for file in files), sum(len(file.requests) for file in files)
-    return PosixLocks(lockspace=name, held=held, waiting=waiting, files=len(files))
+    only_awaited = sum([not file.locks.owners for file in volume.contended.values() if file.queue.local])
+    return PosixLocks(lockspace=name, held=usage.held, waiting=usage.waiting, files=usage.files + only_awaited)
 
 
-def listed(mind: LockMind, fsid: int) -> Iterator[ListedLock]:
-    """This node's locks and waiters in a lockspace."""
-    for number, file in mind.volumes[fsid].files.items() if fsid in mind.volumes else ():
-        for waiting, locks in ((False, iter(file.locks)), (True, (r.lock for r in file.requests if r.wait))):
-            for start, end, exclusive, pid, owner in locks:
-                yield ListedLock(number, start, end, exclusive, mind.me, pid, owner, waiting)
+def local_locks(manager: LockManager, fsid: int) -> Iterator[ListedLock]:
+    """Return this node's locks and waiters in a lockspace, up to MAX_LISTED."""
+    files = manager.volumes[fsid].files.values() if fsid in manager.volumes else ()
+    locks = (
+        ListedLock(file.number, start, end, exclusive, manager.local_node, pid, owner, waiting)
+        for file in files
+        if file.locks.owners or file.queue.local
+        for waiting, (start, end, exclusive, pid, owner) in chain(
+            ((False, lock) for lock in file.locks),
+            ((True, r.lock) for first in file.queue.local if first.wait for r in (first, *first.twins)),
+        )
+    )
+    return islice(locks, MAX_LISTED)
 
 
-def tell(mind: LockMind, node: int, question: LockWord) -> None:
-    """Answer a LIST."""
-    head = (node, question.fsid, question.serial)
-    locks = list(islice(listed(mind, question.fsid), MOST_LISTED))
-    for x in locks:
-        mind.out.say(LockWord(Verb.LISTED, *head, x.number, x.start, x.end, x.exclusive, x.waiting, x.owner, x.pid))
-    mind.out.say(LockWord(Verb.LIST_END, *head, value=len(locks)))
+def answer_list(manager: LockManager, node: int, question: LockWord) -> Steps:
+    """Answer another node's LIST."""
+    head, count = (node, question.fsid, question.serial), 0
+    for x in local_locks(manager, question.fsid):
+        manager.out.add(LockWord(Verb.LISTED, *head, x.number, x.start, x.end, x.exclusive, x.waiting, x.owner, x.pid))
+        count += 1
+        yield
+    manager.out.add(LockWord(Verb.LIST_END, *head, value=count))
 
 
-def told(node: int, word: LockWord) -> ListedLock:
-    """The lock of a LISTED."""
+def from_word(node: int, word: LockWord) -> ListedLock:
+    """Return the lock that a LISTED describes."""
     return ListedLock(word.number, word.start, word.end, word.exclusive, node, word.pid, word.value, word.wait)
 
 
-def unanswered(mind: LockMind, present: frozenset[int]) -> dict[tuple[int, int], float]:
-    """By lockspace and node, since when a request waits for its daemon; node 0 where the members are not known.
+def unanswered(manager: LockManager, present: frozenset[int]) -> dict[tuple[int, int], float]:
+    """Return, by lockspace and node, since when a request waits for that daemon; node 0 if the members are unknown.
 
-    F_SETLKW counts only for a daemon that is not on the channel: to wait for a lock is what it is for.
+    F_SETLKW counts only if the daemon is not on the channel, because waiting for a lock is what it is for.
     """
     found: dict[tuple[int, int], float] = {}
-    for r in mind.book.undecided.values():
-        for node in (0,) if mind.volumes[r.fsid].peers.nodes is None else r.asked:
-            if not r.wait or node not in present:
-                found[r.fsid, node] = min(r.since, found.get((r.fsid, node), r.since))
+    for fsid, volume in manager.volumes.items():
+        if volume.peers.nodes is None:
+            requests = (request for file in volume.contended.values() for request in file.queue.local)
+            if first := next(requests, None):
+                found[fsid, 0] = first.since
+            continue
+        for node, asks in volume.peers.asks.items():
+            if node not in present:
+                found[fsid, node] = next(iter(asks.values())).since
+        for request in manager.table.batches.get(fsid, ()):
+            for node in request.asked:
+                found.setdefault((fsid, node), request.since)
     return found

@@ -1,277 +1,333 @@
-"""The mind of POSIX locks: no I/O and no clock. It is changed in place, since each fcntl(2) is a step.
+"""State machine for cluster-wide POSIX locks. It does no I/O and reads no clock. It changes in place, for speed.
 
-Each node knows the locks of its own processes, and no others. It grants a lock when none of those conflicts and every
-other node of the lockspace has given it the *right* to: a promise, for a range of a file, to hold no conflicting lock
-and to ask before it takes one. A node that does not use the file gives all of it. Rights are kept until somebody asks
-for them. So no message is needed for a file that one node uses, for one that all only read, or for any unlock.
+Each node knows only the locks of its own processes. It grants a lock when none of those conflicts and every other node
+of the lockspace has given it the *right* to: a promise, for a range of a file, to hold no conflicting lock and to ask
+before taking one. A node that does not use the file gives all of it. Rights are kept until somebody asks for them. So
+no message is needed for a file that one node uses, for a file that all nodes only read, or for any unlock.
 
-No table is replicated, because the channel's order cannot decide a lock here. When A and B are cut apart, each may hear
-its own last request and not the other's. Both would grant, and the cut can heal without a fence. Rights need only that
-one sender's words never overtake each other; any of them may be lost.
+No table is replicated, because message order cannot decide a lock here. When A and B are partitioned, each may receive
+its own last request and not the other's. Both would grant, and the partition can heal without a fence. Rights need only
+that the words of one sender arrive in order; any of them may be lost.
 
-A joiner has no rights, and neither has a restarted daemon: they ask. A node is asked until the group's table says that
-it has left or is fenced, and that is when its locks end.
+A joining node and a restarted daemon have no rights, so they ask. A node is asked until the group table shows that it
+has left or was fenced, and that is when its locks end.
 """
 
 import errno
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Final
 
 from libo2cb.engine.port import ChannelMembers, Reason
 from ocfs2_controld.plugins.plocks.file import LockedFile
-from ocfs2_controld.plugins.plocks.outbox import LockOutbox
-from ocfs2_controld.plugins.plocks.peers import LockPeers
-from ocfs2_controld.plugins.plocks.records import ASKED, CANCEL, CLOSE, GET, LOCK, UNLOCK, FcntlRequest
-from ocfs2_controld.plugins.plocks.table import LockBook
+from ocfs2_controld.plugins.plocks.outbox import Outbox
+from ocfs2_controld.plugins.plocks.peers import Peers
+from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, GET, LOCK, REQUEST, UNLOCK, LocalRequest, Steps
+from ocfs2_controld.plugins.plocks.table import LockTable
 from protocol.plocks import EVERYBODY, LAST_BYTE, LockWord, Verb
 
 IDLE_FILES: Final = 4096
 """Files of a lockspace whose rights are kept, at least, while nobody locks them."""
-_OF_A_FILE: Final = frozenset({Verb.ASK, Verb.GIVE, Verb.BUSY, Verb.DROP})
+_FILE_VERBS: Final = frozenset({Verb.ASK, Verb.GIVE, Verb.BUSY, Verb.DROP})
 
 
 @dataclass(slots=True)
-class LockedVolume:
+class Volume:
     """A lockspace of this node.
 
     Attributes:
         peers: its other nodes.
         files: by number.
-        swept: how many there were when idle ones were last forgotten.
+        contended: those files that have waiters.
     """
 
-    peers: LockPeers
+    peers: Peers
     files: dict[int, LockedFile] = field(default_factory=dict)
-    swept: int = 0
+    contended: dict[int, LockedFile] = field(default_factory=dict)
 
 
-class LockMind:
-    """POSIX locks on one node. After each step the shell notes and writes what `book` has, then sends what `out` has.
+class LockManager:
+    """POSIX locks on one node. After each step the caller stores and writes what `table` has, then sends `out`.
 
     Args:
-        book: what a predecessor has left.
-        me: this node's number.
-        serial: see LockOutbox.
-        now: the time.
+        table: what the previous daemon has left. Call `resume` first.
+        local_node: this node's number.
+        serial: see Outbox.
+        refusing: fail every lock request with ENOLCK. Unlocks and other nodes are served as usual.
 
     Attributes:
         volumes: by fsid.
-        turns: files in a turn. While there are any, `tick` is due after each GAP.
-        outdated: the book has changed in a way that only a summary tells: nothing may be read before one is made.
+        turns: the files in a turn. While there are any, `tick` is due after each GAP.
+        needs_snapshot: the table has changed without journal entries. Nothing may be read before a snapshot is stored.
     """
 
-    def __init__(self, book: LockBook, me: int, serial: int, now: float) -> None:
-        self.book = book
-        self.me = me
-        self.out = LockOutbox(serial)
-        self.volumes: dict[int, LockedVolume] = {}
-        self.turns: dict[LockedFile, None] = {}
-        self.outdated = False
-        self._informed = False
-        self._place = 0
-        for fsid, files in book.locks.items():
+    def __init__(self, table: LockTable, local_node: int, serial: int, *, refusing: bool = False) -> None:
+        self.table = table
+        self.local_node = local_node
+        self.out = Outbox(serial)
+        self.volumes: dict[int, Volume] = {}
+        self.turns: dict[LockedFile, Volume] = {}
+        self.needs_snapshot = False
+        self._refusing = refusing
+        self._groups_known = False
+        self._clock = 0  # Lamport time, for places in line
+
+    def resume(self, now: float) -> Steps:
+        """Adopt the locks and open requests that the table already has."""
+        for fsid, files in self.table.locks.items():
             volume = self._volume(fsid)
-            volume.files = {number: LockedFile(number, volume.peers, book, self.out) for number in files}
-        for request in tuple(book.undecided.values()):
-            self._serve(request, now)
+            for number in files:
+                volume.files[number] = LockedFile(number, volume.peers, self.table, self.out)
+                yield
+        for request in tuple(self.table.undecided.values()):
+            yield from self._serve(request, now)
+            yield
 
-    # The kernel.
+    # Requests from the kernel.
 
-    def at_once(self, raw: bytes, now: float) -> bool:
-        """Carry out a lock or unlock that succeeds and concerns nobody else; False, and `request` is due, for the rest.
+    def try_fast_path(self, raw: bytes, now: float) -> bool:
+        """Carry out a lock or unlock that succeeds and affects no waiter. Its reply is the request itself.
 
-        Its answer is the request itself. This is what `request` would do, in a fraction of the time.
+        For any other request, return False; the caller then passes it to `handle_request`.
         """
-        operation, exclusive, _, _, pid, fsid, number, start, end, owner = ASKED.unpack(raw)
+        operation, exclusive, _, _, pid, fsid, number, start, end, owner = REQUEST.unpack(raw)
         volume = self.volumes.get(fsid)
         file = volume.files.get(number) if volume else None
-        if file is None or file.requests or (file.asks and now >= file.until) or fsid in self.book.batches:
+        if file is None or fsid in self.table.batches:
             return False
-        locks = file.locks
-        if operation == UNLOCK:
+        queue, locks, quota = file.queue, file.locks, self.table.quota
+        if queue.local or (queue.remote and (queue.parked or now >= file.turn_end)):
+            return False
+        if operation == UNLOCK and quota.may_split(pid):
             locks.unlock(owner, start, end)
-            file.released = now
+            file.released_at = now
             return True
-        if operation != LOCK or (locks.owners and locks.conflict(owner, start, end, exclusive)):
+        if operation != LOCK or self._refusing or not quota.may_lock(pid):
             return False
-        if file.lacking(start, end, exclusive) != []:
+        if (locks.owners and locks.conflict(owner, start, end, exclusive)) or (
+            file.missing_rights(start, end, exclusive) != []
+        ):
             return False
         locks.lock(owner, start, end, exclusive, pid)
-        file.wanted(start, end, now)
+        file.record_request(start, end, now)
         return True
 
-    def request(self, raw: bytes, now: float) -> None:
-        """A request was read."""
-        self._serve(self.book.take(raw), now)
-
-    def _serve(self, r: FcntlRequest, now: float) -> None:
-        if r.operation in (UNLOCK, CANCEL):
-            self._release(r, now)
-        elif r.operation not in (LOCK, GET):
-            self.book.decide(r, r.result(-errno.EINVAL))
-        elif self._informed and r.fsid not in self.volumes:
-            self.book.decide(r, r.result(-errno.ENOLCK))
+    def handle_request(self, raw: bytes, now: float) -> Steps:
+        """Handle a request that was read."""
+        request = self.table.add(raw)
+        if request.operation == LOCK and not self.table.quota.may_lock(request.pid, extra=0):  # it is counted already
+            self.table.decide(request, request.result(-errno.ENOLCK))
         else:
-            file = self._file(self._volume(r.fsid), r.number)
-            self._place += 1
-            r.place, r.since = (self._place, self.me), now
-            file.wanted(r.start, r.end, now)
-            file.requests.append(r)
-            if not (r.wait and file.locks.conflict(r.owner, r.start, r.end, r.exclusive)):
-                self._settle(file, now)
+            yield from self._serve(request, now)
 
-    def _release(self, r: FcntlRequest, now: float) -> None:
-        file = self.volumes[r.fsid].files.get(r.number) if r.fsid in self.volumes else None
-        answer = r.result(-errno.ENOENT) if r.operation == CANCEL else b"" if r.flags & CLOSE else r.raw
-        if file is None:
-            self.book.decide(r, answer)
+    def _serve(self, r: LocalRequest, now: float) -> Steps:
+        if r.operation in (UNLOCK, CANCEL):
+            yield from self._release(r, now)
+        elif r.operation not in (LOCK, GET):
+            self.table.decide(r, r.result(-errno.EINVAL))
+        elif self._refusing or (self._groups_known and r.fsid not in self.volumes):
+            self.table.decide(r, r.result(-errno.ENOLCK))
+        else:
+            volume = self._volume(r.fsid)
+            if (file := volume.files.get(r.number)) is None:
+                yield from self._drop_idle_files(volume)
+                file = volume.files[r.number] = LockedFile(r.number, volume.peers, self.table, self.out)
+            self._clock += 1
+            r.place, r.since = (self._clock, self.local_node), now
+            file.record_request(r.start, r.end, now)
+            file.enqueue(r)
+            yield from self._run_queue(volume, file, now)
+
+    def _release(self, r: LocalRequest, now: float) -> Steps:
+        """Handle an unlock, a close or a cancel."""
+        volume = self.volumes.get(r.fsid)
+        reply = r.result(-errno.ENOENT) if r.operation == CANCEL else b"" if r.flags & CLOSE else r.raw
+        if volume is None or (file := volume.files.get(r.number)) is None:
+            self.table.decide(r, reply)
             return
-        for waiter in [other for other in file.requests if other.wait and other.owner == r.owner]:
-            if r.flags & CLOSE:
-                # Mostly it was killed, and the kernel drops this answer. But it may be a thread beside one that closes.
-                file.finish(waiter, waiter.result(-errno.EINTR))
-            elif r.operation == CANCEL and waiter.lock == r.lock:
-                file.finish(waiter, b"")
-                answer = r.raw
-                break
-        self.book.decide(r, answer)
-        file.released = now
-        self._settle(file, now)
+        waiters = file.queue.waiting_for(r.owner)
+        if r.operation == CANCEL:
+            if waiter := waiters.get(r.lock):
+                file.cancel(waiter)
+                reply = r.raw
+            self.table.decide(r, reply)
+        elif reply and not self.table.quota.may_split(r.pid) and file.locks.splits(r.owner, r.start, r.end):
+            self.table.decide(r, r.result(-errno.ENOENT))  # the kernel turns this into success; see quota.py
+        else:
+            for waiter in tuple(waiters.values()) if r.flags & CLOSE else ():
+                # Usually it was killed, and the kernel drops this reply. But it may be a thread beside one that closes.
+                yield from file.finish(waiter, waiter.result(-errno.EINTR))
+                yield
+            yield from file.unlock(r, reply)
+        file.released_at = now
+        yield from self._run_queue(volume, file, now)
 
-    # The groups.
+    # Lockspace membership.
 
-    def groups(self, peers: Mapping[int, tuple[int, ...] | None], now: float) -> None:
-        """All lockspaces of this node, each with the other nodes that may hold locks; None where it is no member."""
-        self._informed = True
+    def set_groups(self, peers: Mapping[int, tuple[int, ...] | None], now: float) -> Steps:
+        """Set this node's lockspaces, each with the other nodes that may hold locks, or None if it is no member."""
+        self._groups_known = True
         for fsid in self.volumes.keys() - peers.keys():
-            self._unmounted(fsid, now)
+            yield from self._remove_volume(fsid, now)
         for fsid, nodes in peers.items():
             volume = self._volume(fsid)
             if nodes == volume.peers.nodes:
                 continue
             gone = set(volume.peers.nodes or ()) - set(nodes or ())
-            volume.peers.change(nodes, volume.files)
-            for file in volume.files.values():
-                # While A is no member, B locks without asking it: what B had promised is void when A comes back.
+            were_unknown = volume.peers.nodes is None
+            yield from volume.peers.set_members(nodes, volume.files)
+            for file in volume.files.values() if gone else ():
+                # While A is no member, B locks without asking it: B's promises are void when A comes back.
                 for node in gone:
                     file.rights.pop(node, None)
-                    for request in file.requests:
+                yield
+            for file in tuple(volume.contended.values()):
+                for request in tuple(file.queue.local if were_unknown else file.queue.asking):
+                    for node in gone:
                         file.withdraw(request, node)
-                self._settle(file, now)
+                    if not file.queue.is_follower(request):
+                        file.queue.schedule(request)
+                    yield
+                yield from self._run_queue(volume, file, now)
 
-    def _unmounted(self, fsid: int, now: float) -> None:
-        """The closes that are still to come find nothing."""
-        for file in self.volumes.pop(fsid).files.values():
-            for request in tuple(file.requests):
-                file.finish(request, request.result(-errno.ENOLCK))
+    def _remove_volume(self, fsid: int, now: float) -> Steps:
+        """Drop the locks of an unmounted volume. The closes that are still to come will find nothing."""
+        volume = self.volumes[fsid]
+        for file in volume.files.values():
+            for request in tuple(file.queue.local):
+                yield from file.finish(request, request.result(-errno.ENOLCK))
+                yield
             for owner in tuple(file.locks.owners):
                 file.locks.unlock(owner, 0, LAST_BYTE)
-                self.outdated = True
-            file.eager = False
-            self._settle(file, now)
-        self.book.locks.pop(fsid, None)
+                self.needs_snapshot = True
+                yield
+            file.relocking = False
+            yield from file.queue.released([0, LAST_BYTE + 1], 0, LAST_BYTE, file.locks)
+            yield from self._run_queue(volume, file, now)
+        del self.volumes[fsid]
+        self.table.forget(fsid)
 
-    # The channel.
+    # The CPG channel.
 
-    def members(self, event: ChannelMembers, now: float) -> None:
-        """Daemons came or went."""
-        here = {member.node for member in event.members}
-        if self.me not in here:
-            self.cut_off()
+    def handle_members(self, event: ChannelMembers, now: float) -> Steps:
+        """Handle daemons that joined or left the channel."""
+        present = {member.node for member in event.members}
+        if self.local_node not in present:
+            self.disconnected()
             return
         for volume in self.volumes.values():
-            for member, why in (*event.left, *event.joined):
-                if why in (Reason.PROCDOWN, Reason.LEAVE) and member.node not in here:
-                    volume.peers.ended(member.node)
+            for member, reason in (*event.left, *event.joined):
+                if reason in (Reason.PROCDOWN, Reason.LEAVE) and member.node not in present:
+                    volume.peers.daemon_ended(member.node)
                 else:
-                    volume.peers.doubt(member.node)
-        self.greet(now)
+                    volume.peers.forget_files(member.node)
+        yield from self.resync(now)
 
-    def cut_off(self) -> None:
-        """This daemon is off the channel: others may take files without a word to it."""
+    def disconnected(self) -> None:
+        """Handle the loss of the channel: other nodes may now take files without this daemon noticing."""
         for volume in self.volumes.values():
             for node in volume.peers.nodes or ():
-                volume.peers.doubt(node)
+                volume.peers.forget_files(node)
 
-    def greet(self, now: float) -> None:
-        """Words may have been lost: everybody asks anew."""
-        self.out.say(LockWord(Verb.HELLO))
-        for file in self._waited_for():
-            file.asks.clear()
-            for request in file.requests:
-                for node in tuple(request.asked):
-                    file.withdraw(request, node)
-            self._settle(file, now)
+    def resync(self, now: float) -> Steps:
+        """Have every node ask again, because words may have been lost."""
+        self.out.add(LockWord(Verb.HELLO))
+        for volume, file in self._contended():
+            yield from self._void_asks(file, None)
+            yield from self._run_queue(volume, file, now)
 
-    def hear(self, node: int, words: Iterable[LockWord], now: float) -> None:
-        """Another node's message."""
-        stirred: dict[LockedFile, None] = {}
+    def handle_message(self, node: int, words: Iterable[LockWord], now: float) -> Steps:
+        """Handle another node's message."""
+        touched: dict[LockedFile, Volume] = {}
         for word in words:
-            if asks := word.verb == Verb.ASK:
-                self._place = max(self._place, word.value)
-            if word.to not in (self.me, EVERYBODY):
+            if word.verb == Verb.ASK:
+                self._clock = max(self._clock, word.value)
+            if word.to not in (self.local_node, EVERYBODY):
                 continue
-            volume = self.volumes.get(word.fsid)
-            if asks and volume:
-                volume.peers.wants(node, word.number)
-            if word.verb in _OF_A_FILE:
-                if volume and (file := volume.files.get(word.number)):
-                    file.hear(node, word)
-                    stirred[file] = None
-                elif asks:
-                    self.out.say(LockWord(Verb.GIVE, node, word.fsid, word.serial, word.number, 0, LAST_BYTE, True))
+            if word.verb in _FILE_VERBS:
+                self._handle_file_word(node, word, touched)
             elif word.verb == Verb.HELLO:
-                stirred.update(dict.fromkeys(self._greeted(node)))
-            elif volume:
-                volume.peers.hear(node, word, volume.files)
-        self._settle_all(stirred, now)
+                yield from self._handle_hello(node, touched)
+            elif volume := self.volumes.get(word.fsid):
+                yield from volume.peers.handle_word(node, word, volume.files)
+            yield
+        for file, volume in touched.items():
+            yield from self._run_queue(volume, file, now)
 
-    def _greeted(self, node: int) -> Iterator[LockedFile]:
+    def _handle_file_word(self, node: int, word: LockWord, touched: dict[LockedFile, Volume]) -> None:
+        volume = self.volumes.get(word.fsid)
+        if volume and word.verb == Verb.ASK:
+            volume.peers.record_use(node, word.number)
+        if volume and (file := volume.files.get(word.number)):
+            file.handle_word(node, word)
+            touched[file] = volume
+        elif word.verb == Verb.ASK:
+            self.out.add(LockWord(Verb.GIVE, node, word.fsid, word.serial, word.number, 0, LAST_BYTE, True))
+
+    def _handle_hello(self, node: int, touched: dict[LockedFile, Volume]) -> Steps:
         for volume in self.volumes.values():
-            volume.peers.inquire(node)
-        for file in self._waited_for():
-            file.asks = [ask for ask in file.asks if ask.node != node]
-            for request in file.requests:
-                file.withdraw(request, node)
-            yield file
+            volume.peers.query_files(node)
+        touched.update((file, volume) for volume, file in self._contended())
+        for file in touched:  # also those that got their first waiter in this very message
+            yield from self._void_asks(file, node)
+            yield
 
-    # Time, and files.
+    def _void_asks(self, file: LockedFile, node: int | None) -> Steps:
+        """Drop the ASKs to and from one node, or all nodes."""
+        for theirs in tuple(file.queue.remote.values()):
+            if node in (None, theirs.node):
+                file.queue.remove(theirs, file.locks)
+            yield
+        for ours in tuple(file.queue.asking):
+            for asked in tuple(ours.asked) if node is None else (node,):
+                file.withdraw(ours, asked)
+            file.queue.schedule(ours)
+            yield
 
-    def tick(self, now: float) -> None:
-        """Turns may have ended."""
-        self._settle_all(tuple(self.turns), now)
+    # Timers and housekeeping.
 
-    def _settle_all(self, files: Iterable[LockedFile], now: float) -> None:
-        for file in files:
-            self._settle(file, now)
+    def tick(self, now: float) -> Steps:
+        """End the turns that are over."""
+        for file, volume in tuple(self.turns.items()):
+            yield from self._run_queue(volume, file, now)
 
-    def _settle(self, file: LockedFile, now: float) -> None:
-        file.settle(self.me, now)
-        if file.until > now:
-            self.turns[file] = None
+    def drop_idle_files(self) -> Steps:
+        """Free the memory of files that are no longer locked."""
+        for volume in self.volumes.values():
+            yield from self._drop_idle_files(volume)
+
+    def _drop_idle_files(self, volume: Volume) -> Steps:
+        """Keep the IDLE_FILES that were unlocked last. Wait until enough are idle to pay for the scan."""
+        fsid = volume.peers.fsid
+        in_use = len(volume.contended) + (usage.files if (usage := self.table.usage.get(fsid)) else 0)
+        if len(volume.files) < 2 * max(IDLE_FILES, in_use):
+            return
+        idle = []
+        for file in volume.files.values():
+            if not (file.locks.owners or file.has_waiters):
+                idle.append(file)
+            yield
+        for file in sorted(idle, key=attrgetter("released_at"), reverse=True)[IDLE_FILES:]:
+            del volume.files[file.number], self.table.locks[fsid][file.number]
+            if volume.peers.nodes:
+                self.out.add(LockWord(Verb.UNUSED, EVERYBODY, fsid, number=file.number))
+            yield
+
+    def _run_queue(self, volume: Volume, file: LockedFile, now: float) -> Steps:
+        yield from file.run_queue(self.local_node, now)
+        if file.has_waiters:
+            volume.contended[file.number] = file
+        else:
+            volume.contended.pop(file.number, None)
+        if file.turn_end > now:
+            self.turns[file] = volume
         else:
             self.turns.pop(file, None)
+        yield
 
-    def _waited_for(self) -> Iterator[LockedFile]:
-        return (f for volume in self.volumes.values() for f in volume.files.values() if f.requests or f.asks)
+    def _contended(self) -> Iterable[tuple[Volume, LockedFile]]:
+        return ((volume, file) for volume in self.volumes.values() for file in tuple(volume.contended.values()))
 
-    def _volume(self, fsid: int) -> LockedVolume:
-        return self.volumes.get(fsid) or self.volumes.setdefault(fsid, LockedVolume(LockPeers(fsid, self.out)))
-
-    def _file(self, volume: LockedVolume, number: int) -> LockedFile:
-        if number not in volume.files:
-            if len(volume.files) >= 2 * max(IDLE_FILES, volume.swept):
-                self._sweep(volume)
-            volume.files[number] = LockedFile(number, volume.peers, self.book, self.out)
-        return volume.files[number]
-
-    def _sweep(self, volume: LockedVolume) -> None:
-        """Forget the files that nobody has locked for longest."""
-        fsid = volume.peers.fsid
-        idle = [file for file in volume.files.values() if not (file.locks.owners or file.requests or file.asks)]
-        for file in sorted(idle, key=lambda file: -file.released)[IDLE_FILES:]:
-            del volume.files[file.number], self.book.locks[fsid][file.number]
-            if volume.peers.nodes:
-                self.out.say(LockWord(Verb.UNUSED, EVERYBODY, fsid, number=file.number))
-        volume.swept = len(volume.files)
+    def _volume(self, fsid: int) -> Volume:
+        return self.volumes.get(fsid) or self.volumes.setdefault(fsid, Volume(Peers(fsid, self.out)))

@@ -1,21 +1,21 @@
-"""What the mind has to say to other nodes."""
+"""The words that wait to be sent to other nodes."""
 
 from typing import Final
 
 from protocol.plocks import LockWord
 
-MOST_KEPT: Final = 64
-"""Words that may wait for a message to go with."""
+MAX_DELAYED: Final = 64
+"""Words that may wait for a message to travel with."""
 
 
-class LockOutbox:
-    """Words, in their order.
+class Outbox:
+    """Words in the order in which they are to be sent.
 
     Args:
-        serial: where this daemon's serials begin: far from any predecessor's, whose answers may still come.
+        serial: where this daemon's serials begin: far from those of any predecessor, whose answers may still arrive.
 
     Attributes:
-        due: whether they are to be sent now.
+        due: whether they must be sent now.
     """
 
     def __init__(self, serial: int) -> None:
@@ -23,17 +23,17 @@ class LockOutbox:
         self._words: list[LockWord] = []
         self._serial = serial
 
-    def serial(self) -> int:
-        """A name for a question."""
+    def next_serial(self) -> int:
+        """Return a new identifier for a question."""
         self._serial += 1
         return self._serial
 
-    def say(self, word: LockWord, *, urgent: bool = True) -> None:
-        """Say a word. One that is not urgent goes with the next that is."""
+    def add(self, word: LockWord, *, urgent: bool = True) -> None:
+        """Queue a word. One that is not urgent is sent with the next that is."""
         self._words.append(word)
-        self.due = self.due or urgent or len(self._words) > MOST_KEPT
+        self.due = self.due or urgent or len(self._words) > MAX_DELAYED
 
     def take(self) -> list[LockWord]:
-        """All words, to be sent."""
+        """Remove and return all words."""
         words, self._words, self.due = self._words, [], False
         return words

@@ -1,14 +1,15 @@
-"""The other nodes of a lockspace, and which files each uses. Pure.
+"""The other nodes of a lockspace, and which files each of them uses. No I/O.
 
-B's daemon is away, and can be asked nothing. But B has locks only on files that it has told A of, or has asked A for.
-Its next daemon starts without any right, and will ask. So A goes on with all other files (law 8). That is not so for a
-node that is cut off: its daemon runs, and would think the same of A.
+B's daemon is down and cannot be asked. But B holds locks only on files that it has reported to A or has asked A for,
+and its next daemon starts without any right. So A goes on with all other files (invariant 8). This does not hold for a
+node in another partition: its daemon runs, and would assume the same of A.
 """
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from ocfs2_controld.plugins.plocks.outbox import LockOutbox
+from ocfs2_controld.plugins.plocks.outbox import Outbox
+from ocfs2_controld.plugins.plocks.records import LocalRequest, Steps
 from protocol.plocks import LockWord, Verb
 
 
@@ -19,91 +20,94 @@ class FilesInUse:
     Attributes:
         serial: of our WHICH.
         numbers: the files.
-        told: how many its answer has named so far.
+        reported: how many its answer has named so far.
         complete: there are no others.
-        away: its daemon has ended since.
+        daemon_down: its daemon has ended since.
     """
 
     serial: int
     numbers: set[int] = field(default_factory=set)
-    told: int = 0
+    reported: int = 0
     complete: bool = False
-    away: bool = False
+    daemon_down: bool = False
 
 
-class LockPeers:
-    """The other nodes of one lockspace.
+class Peers:
+    """The other nodes of one lockspace. Where a method takes `files`, those are the files that this node uses.
 
     Attributes:
-        nodes: those that may hold locks; None while this node is not known to be a member.
+        nodes: the nodes that may hold locks; None while this node is not known to be a member.
+        asks: by node and serial, our outstanding ASKs, oldest first.
     """
 
-    def __init__(self, fsid: int, out: LockOutbox) -> None:
+    def __init__(self, fsid: int, out: Outbox) -> None:
         self.fsid = fsid
         self.nodes: tuple[int, ...] | None = None
+        self.asks: dict[int, dict[int, LocalRequest]] = {}
         self._out = out
         self._uses: dict[int, FilesInUse] = {}
-        self._curious: dict[int, int] = {}
+        self._unanswered: dict[int, int] = {}  # by node, the serial of its WHICH
 
-    def change(self, nodes: tuple[int, ...] | None, files: Collection[int]) -> None:
-        """The group has other members; these are the files that we use."""
+    def set_members(self, nodes: tuple[int, ...] | None, files: Collection[int]) -> Steps:
+        """Follow a change of the lockspace's members."""
         self.nodes = nodes
         self._uses = {node: uses for node, uses in self._uses.items() if node in (nodes or ())}
         for node in nodes or ():
             if node not in self._uses:
-                self.inquire(node)
-            self._tell(node, files)
+                self.query_files(node)
+            yield from self._report_files(node, files)
 
-    def inquire(self, node: int) -> None:
-        """Ask a node which files it uses, unless we know."""
+    def query_files(self, node: int) -> None:
+        """Ask a node which files it uses, unless that is known."""
         known = self._uses.get(node)
         if node in (self.nodes or ()) and (known is None or not known.complete):
-            uses = self._uses[node] = FilesInUse(self._out.serial())
-            self._out.say(LockWord(Verb.WHICH, node, self.fsid, uses.serial))
+            uses = self._uses[node] = FilesInUse(self._out.next_serial())
+            self._out.add(LockWord(Verb.WHICH, node, self.fsid, uses.serial))
 
-    def ended(self, node: int) -> None:
-        """A node's daemon has left the channel, and we have heard all that it said."""
+    def daemon_ended(self, node: int) -> None:
+        """Record that a node's daemon has left the channel, and that all its messages were received."""
         if node in self._uses:
-            self._uses[node].away = True
+            self._uses[node].daemon_down = True
 
-    def doubt(self, node: int) -> None:
-        """Forget what a node uses."""
+    def forget_files(self, node: int) -> None:
+        """Forget which files a node uses."""
         self._uses.pop(node, None)
 
-    def spared(self, node: int, number: int) -> bool:
-        """Whether a node need not be asked for a file."""
+    def is_exempt(self, node: int, number: int) -> bool:
+        """Return whether a node need not be asked for a file."""
         uses = self._uses.get(node)
-        return uses is not None and uses.away and uses.complete and number not in uses.numbers
+        return uses is not None and uses.daemon_down and uses.complete and number not in uses.numbers
 
-    def wants(self, node: int, number: int) -> None:
-        """A node asks for a file."""
+    def record_use(self, node: int, number: int) -> None:
+        """Record that a node has asked for a file."""
         if node in self._uses:
             self._uses[node].numbers.add(number)
 
-    def hear(self, node: int, word: LockWord, files: Collection[int]) -> None:
-        """A word about files in use; these are ours."""
+    def handle_word(self, node: int, word: LockWord, files: Collection[int]) -> Steps:
+        """Handle WHICH, USES, USES_END or UNUSED."""
         uses = self._uses.get(node)
         if word.verb == Verb.WHICH:
-            self._curious[node] = word.serial
-            self._tell(node, files)
+            self._unanswered[node] = word.serial
+            yield from self._report_files(node, files)
             if uses is not None and not uses.complete and not word.wait:
-                # Our own question may have come before that node knew the lockspace. `wait`: this one is a repeat.
-                uses = self._uses[node] = FilesInUse(self._out.serial())
-                self._out.say(LockWord(Verb.WHICH, node, self.fsid, uses.serial, wait=True))
+                # Our own question may have arrived before that node knew the lockspace. `wait` marks the repeat.
+                uses = self._uses[node] = FilesInUse(self._out.next_serial())
+                self._out.add(LockWord(Verb.WHICH, node, self.fsid, uses.serial, wait=True))
         elif uses is None:
             return
         elif word.verb == Verb.UNUSED:
             uses.numbers.discard(word.number)
         elif word.verb == Verb.USES and word.serial == uses.serial:
             uses.numbers.add(word.number)
-            uses.told += 1
+            uses.reported += 1
         elif word.verb == Verb.USES_END and word.serial == uses.serial:
-            uses.complete = uses.told == word.value
+            uses.complete = uses.reported == word.value
 
-    def _tell(self, node: int, files: Collection[int]) -> None:
-        """Answer a WHICH, but only a member's: we would take more files without a word to anybody else."""
-        if node in self._curious and node in (self.nodes or ()):
-            serial = self._curious.pop(node)
+    def _report_files(self, node: int, files: Collection[int]) -> Steps:
+        """Answer a WHICH, but only a member's: any other node would not learn of the files that we take later."""
+        if node in self._unanswered and node in (self.nodes or ()):
+            serial = self._unanswered.pop(node)
             for number in files:
-                self._out.say(LockWord(Verb.USES, node, self.fsid, serial, number))
-            self._out.say(LockWord(Verb.USES_END, node, self.fsid, serial, value=len(files)))
+                self._out.add(LockWord(Verb.USES, node, self.fsid, serial, number))
+                yield
+            self._out.add(LockWord(Verb.USES_END, node, self.fsid, serial, value=len(files)))

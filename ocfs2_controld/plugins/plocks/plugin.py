@@ -1,292 +1,313 @@
-"""The shell of POSIX locks: it connects their mind to device, channel, group table and timers."""
+"""The plugin for POSIX locks: follows the lockspaces, reports to status, and decides what happens after a failure.
+
+Unlike other plugins it cannot simply stop, because processes would hang in the kernel for ever. It steps down instead:
+
+1. Normal service.
+2. After an exception the table is reloaded from the journal. New locks fail with ENOLCK; all else goes on.
+3. After a second one, or if the journal is damaged, nobody knows which locks are held. `Fallback` serves until this
+   node has no filesystem mounted, and then normal service begins again.
+"""
 
 import asyncio
-import os
 import traceback
-from collections.abc import Callable, Iterator
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator
+from io import FileIO
+from itertools import chain
+from math import inf
 from time import monotonic
 from typing import Final
 
-from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelRing, Delivered
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
-from libo2cb.status.schema import Ocfs2Report, Wait
+from libo2cb.status.schema import FailedPlugin, Ocfs2Report, Wait
+from libo2cb.wording import os_words
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.plocks import listing
-from ocfs2_controld.plugins.plocks.device import LockDevice, open_device
-from ocfs2_controld.plugins.plocks.file import GAP
-from ocfs2_controld.plugins.plocks.journal import LockJournal
+from ocfs2_controld.plugins.plocks.device import SPARE_SLOTS, open_device
+from ocfs2_controld.plugins.plocks.fallback import Fallback
+from ocfs2_controld.plugins.plocks.journal import Journal, JournalDamaged, JournalMissing
 from ocfs2_controld.plugins.plocks.listing import ListedLock
-from ocfs2_controld.plugins.plocks.manager import LockMind
+from ocfs2_controld.plugins.plocks.service import Groups, LockService
+from ocfs2_controld.plugins.plocks.table import LockTable
 from ocfs2_controld.status.reasons import title
 from protocol.group import Group
-from protocol.plocks import BadLockMessage, LockWord, Verb, decode, encode
 
+NAME: Final = "plocks"
 CHANNEL: Final = "ocfs2_controld.plocks"
 JOURNAL: Final = "plocks.journal"
-LIST_SECONDS: Final = 2.0
-"""How long other nodes' lists are waited for."""
-WATCH_SECONDS: Final = 1.0
-"""How often it is looked at what waits for a daemon, or for room."""
+POLL_SECONDS: Final = 1.0
+"""Between two checks of what waits for a daemon, for room, or for an unmount."""
+QUIET_SECONDS: Final = 60.0
+"""Between two log lines about limits."""
+
+_REFUSED: Final = "new POSIX locks fail with ENOLCK on this node"
+_ALL_REFUSED: Final = f"{_REFUSED}, and other nodes get no new ones on its filesystems"
+_RESTART: Final = "restart ocfs2_controld (mounts and locks stay): systemctl restart ocfs2_controld"
+_UNMOUNT: Final = "unmount all OCFS2 and GFS2 filesystems on this node and mount them again, or reboot it"
 
 
 def peers_of(state: State, group: Group) -> tuple[int, ...] | None:
-    """The other nodes that may hold locks in a group; None unless this node is a member."""
+    """Return the other nodes that may hold locks in a group, or None unless this node is a member."""
     if state.table is None or state.me not in group.members or state.reset is not None:
         return None
-    lives = (*group.members, *(life for life in group.lost if life not in state.table.fenced))
-    return tuple(sorted({life.node for life in lives} - {state.engine.local}))
+    boots = (*group.members, *(boot for boot in group.lost if boot not in state.table.fenced))
+    return tuple(sorted({boot.node for boot in boots} - {state.engine.local}))
 
 
-@dataclass(slots=True)
-class _Survey:
-    """A LIST that is under way."""
+def may_hold_locks(state: State) -> bool:
+    """Return whether this node has a lockspace with files in it. Those of LVM have none."""
+    return any(local.region and not name.startswith("lvm_") for name, local in state.locals.items())
 
-    silent: set[int]
-    locks: dict[int, list[ListedLock]] = field(default_factory=dict)
-    done: asyncio.Event = field(default_factory=asyncio.Event)
+
+def in_recovery(state: State) -> bool:
+    """Return whether a membership change, a fence or a stopped lockspace needs the daemon's time."""
+    stopped = any(local.region and not local.running for local in state.locals.values())
+    return stopped or bool(state.fences) or not state.complete
 
 
 class PlockPlugin(Plugin):
-    """Answers fcntl(2) locks. It serves from when the engine has told this node's number."""
+    """Serves fcntl(2) locks, from the moment this node's number is known."""
 
-    _loop: asyncio.AbstractEventLoop
-    _device: LockDevice
-    _mind: LockMind
+    _file: FileIO
     _state: State
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
-        self._channel, self._note, self._open = context.channel(CHANNEL), context.logger.write, open_device
-        self._journal = LockJournal(context.config.sockets.run / JOURNAL, context.logger.origin.boot)
-        self._opened = self._serving = self._reading = False
-        self._joining: asyncio.Task[None] | None = None
-        self._turn: asyncio.TimerHandle | None = None
-        self._watch: asyncio.TimerHandle | None = None
-        self._paused_at = 0.0
-        self._present: frozenset[int] = frozenset()
+        self._log = context.logger.write
+        self._journal = Journal(context.config.sockets.run / JOURNAL, context.logger.origin.boot)
+        self._service: LockService | None = None
+        self._last_resort: Fallback | None = None
+        self._opened = False
+        self._node_known, self._groups_known = asyncio.Event(), asyncio.Event()
         self._groups: dict[str, tuple[Group, int, tuple[int, ...] | None]] = {}
-        self._peers: dict[int, tuple[int, ...] | None] | None = None
-        self._surveys: dict[int, _Survey] = {}
-        self._garbled: dict[int, str] = {}
-        self._named: set[tuple[str, str]] = set()
+        self._peers: Groups | None = None
+        self._failure: FailedPlugin | None = None
+        self._failed_at = 0.0
+        self._no_room_since: float | None = None
+        self._poll_timer: asyncio.TimerHandle | None = None
+        self._logged_waits: set[tuple[str, str]] = set()
+        self._logged_garbled: set[int] = set()
+        self._limit_logged_at = -inf
 
     async def start(self) -> None:
-        """Open the device, and take over what a predecessor has left."""
-        self._loop = asyncio.get_running_loop()
-        self._device = LockDevice(self._open(), self._journal)
-        self._opened = True
-        self._device.take_over()
+        """Open the device. Loading the journal may take seconds, so it does not delay the daemon's start."""
+        self._file, self._opened = open_device(), True
+        self.context.spawn(self._supervise())
 
     def update(self, state: State) -> None:
-        """Follow the groups."""
-        if not self._opened or not state.engine.local:
+        """Follow the lockspaces and their members."""
+        if not state.engine.local:
             return
-        before, self._state = self._state if self._serving else None, state
-        if before is None:
-            self._mind = LockMind(self._device.book, state.engine.local, int.from_bytes(os.urandom(7)), monotonic())
-            self._serving = True
-            self._joining = self._loop.create_task(self._channel.start(self._hear))
-            self._act()
-        self._mind.me = state.engine.local  # corosync may come back with another number, while nothing is mounted
+        before, self._state = self._state if self._node_known.is_set() else None, state
+        self._node_known.set()
+        if self._service and self._service.manager:
+            # corosync may come back with another node number while nothing is mounted.
+            self._service.manager.local_node = state.engine.local
         if state.table is None:
             return
+        self._groups_known.set()
         if before is None or before.table is None or before.table.fenced != state.table.fenced or state.reset:
             self._groups = {}
         elif before.table is state.table and before.locals.keys() == state.locals.keys():
             return
+        self._update_groups(state)
+
+    def _update_groups(self, state: State) -> None:
         known, self._groups = self._groups, {}
         for name in state.locals:
             group, had = state.group(name), known.get(name)
             self._groups[name] = had if had and had[0] is group else (group, lockspace_id(name), peers_of(state, group))
-        # Of two names with one id the kernel has only one: the other's join is refused.
+        # Of two names with the same id the kernel has only one: the other's join is refused.
         peers = dict.fromkeys(fsid for _, fsid, _ in self._groups.values())
         for _, fsid, nodes in self._groups.values():
             if nodes is not None:
                 peers[fsid] = nodes if peers[fsid] is None else tuple(sorted({*nodes, *(peers[fsid] or ())}))
         if peers != self._peers:
             self._peers = peers
-            waited = bool(self._mind.book.undecided)
-            self._mind.groups(peers, monotonic())
-            self._act(send=waited)  # else there is time: a mount is under way, and shall have the engine to itself
-
-    async def close(self) -> None:
-        """End. Locks stay, and requests wait for the successor."""
-        self._halt()
-        if self._joining is not None:
-            await self._joining
-        await self._channel.close()
-
-    # For status and dlm_tool.
+            if self._service and self._service.manager:
+                self._service.set_groups(peers)
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """The report with this node's locks counted, and what they have long waited for."""
-        if not self._serving:
+        """Add the counts of this node's locks, what they have long waited for, and a failure."""
+        if self._failure:
+            failure = self._failure.model_copy(update={"seconds": monotonic() - self._failed_at})
+            report = report.model_copy(update={"failed_plugins": (*report.failed_plugins, failure)})
+        if not self._service or not (manager := self._service.manager):
             return report
-        counts = [listing.counts(self._mind, fsid, name) for name, (_, fsid, _) in self._groups.items()]
+        counts = [listing.counts(manager, fsid, name) for name, (_, fsid, _) in self._groups.items()]
         waits = (*report.waits, *(w for w in self._waits() if w.seconds >= self._state.settings.naming_seconds))
         return report.model_copy(update={"posix_locks": tuple(filter(None, counts)), "waits": waits})
 
-    def listed(self, name: str) -> list[ListedLock]:
-        """The locks and waiters of this node's processes in a lockspace."""
-        return list(listing.listed(self._mind, lockspace_id(name))) if self._serving else []
+    async def on_failure(self) -> None:
+        """This class itself has failed, so the lockspaces are no longer followed: fall back for good."""
+        if self._opened and self._node_known.is_set():
+            unanswered = _unanswered(self._service.device.table if self._service else LockTable())
+            self._last_resort = self._fallback(may_hold=True)
+            self._journal.invalidate()
+            await self._last_resort.start(unanswered)
 
-    async def everywhere(self, name: str) -> tuple[list[ListedLock], tuple[int, ...]]:
-        """The locks and waiters of all nodes in a lockspace, by file; and the nodes that have not told theirs."""
-        if not self._serving or name not in self._groups:
-            return self.listed(name), ()
-        _, fsid, nodes = self._groups[name]
-        serial, survey = self._mind.out.serial(), _Survey(set(nodes or ()))
-        if asked := survey.silent & self._present:
-            self._surveys[serial] = survey
-            try:
-                for node in asked:
-                    self._mind.out.say(LockWord(Verb.LIST, node, fsid, serial))
-                self._act()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(LIST_SECONDS):
-                        await survey.done.wait()
-            finally:
-                del self._surveys[serial]
-        locks = [*self.listed(name), *(lock for told in survey.locks.values() for lock in told)]
-        return sorted(locks, key=lambda x: (x.number, x.waiting, x.start, x.node)), tuple(sorted(survey.silent))
+    async def close(self) -> None:
+        """Stop. Locks stay, and requests wait for the next daemon."""
+        if self._poll_timer:
+            self._poll_timer.cancel()
+        if self._last_resort:
+            await self._last_resort.close()
+        if self._opened:
+            self._file.close()
+
+    async def list_locks(self, name: str) -> tuple[list[ListedLock], tuple[int, ...]]:
+        """Return the locks and waiters of all nodes in a lockspace, and the nodes whose locks are missing."""
+        _, fsid, nodes = self._groups.get(name, (None, lockspace_id(name), ()))
+        if not (service := self._service) or not service.manager:
+            return [], (self._state.engine.local, *(nodes or ())) if name in self._groups else ()
+        locks, silent = await service.list_remote(fsid, set(nodes or ()))
+        locks += listing.local_locks(service.manager, fsid)
+        return sorted(locks, key=lambda x: (x.number, x.waiting, x.start, x.node)), tuple(sorted(silent))
+
+    # Stepping down and up again.
+
+    async def _supervise(self) -> None:
+        await self._node_known.wait()
+        fresh = False
+        while True:
+            error, table = await self._serve(fresh=fresh, refusing=False)
+            if fresh and isinstance(error, OSError) and not self._journal.path.exists() and not table.usage:
+                why = f"{self._journal.path} cannot be created: {os_words(error)}"
+                self._report_failure(why, _REFUSED, f"make room in {self._journal.path.parent}")
+                await self._wait_for_room()
+                continue
+            if not isinstance(error, JournalMissing | JournalDamaged):
+                self._report_failure(self._describe(error), _REFUSED, _RESTART)
+                error, table = await self._serve(fresh=False, refusing=True)
+            await self._groups_known.wait()
+            fresh = True
+            if may_hold_locks(self._state) and not self._journal.was_never_written():
+                self._report_failure(self._describe(error), _ALL_REFUSED, _UNMOUNT)
+                await self._wait_for_unmount(table)
+            elif self._failure:
+                await asyncio.sleep(POLL_SECONDS)  # nothing is mounted, but the error may come again at once
+
+    async def _serve(self, *, fresh: bool, refusing: bool) -> tuple[Exception, LockTable]:
+        """Run a service until it fails. Return why, and its table as it was then."""
+        channel = self.context.channel(CHANNEL)
+        service = LockService(self._file, self._journal, channel, lambda: in_recovery(self._state), self._poll_soon)
+        self._service = service
+        try:
+            await service.run(service.device.create() if fresh else service.device.take_over())
+            if not refusing:
+                self._failure = None
+            error = await service.serve(self._state.engine.local, self._peers, refusing=refusing)
+        except Exception as raised:  # noqa: BLE001 (returned)
+            error = raised
+        finally:
+            await service.close()
+        self._service = None
+        return error, service.device.table
+
+    async def _wait_for_room(self) -> None:
+        fallback = self._fallback(may_hold=False)
+        try:
+            await fallback.start(())
+            while True:
+                await asyncio.sleep(POLL_SECONDS)
+                if self._journal.has_room(SPARE_SLOTS):
+                    return
+        finally:
+            await fallback.close()
+
+    async def _wait_for_unmount(self, table: LockTable) -> None:
+        self._journal.invalidate()  # unlocks are not recorded from here on
+        fallback = self._fallback(may_hold=True)
+        try:
+            await fallback.start(_unanswered(table))
+            while may_hold_locks(self._state):  # noqa: ASYNC110 (only after a failure)
+                await asyncio.sleep(POLL_SECONDS)
+        finally:
+            await fallback.close()
+
+    def _fallback(self, *, may_hold: bool) -> Fallback:
+        return Fallback(self._file, self.context.channel(CHANNEL), self._state.engine.local, may_hold=may_hold)
+
+    def _describe(self, error: Exception) -> str:
+        """Return the cause for status. The details of a bug go to the log only."""
+        if isinstance(error, JournalMissing):
+            return f"{self._journal.path} is missing or was set aside, so it is not known which locks are held"
+        if isinstance(error, JournalDamaged):
+            return f"{self._journal.path} {error}, so it is not known which locks are held"
+        if isinstance(error, OSError):
+            return str(error)
+        self._log(log(Event.PLUGIN_FAILED, "error", plugin=NAME, cause="".join(traceback.format_exception(error))))
+        return f"internal error ({type(error).__name__}); please report it"
+
+    def _report_failure(self, why: str, impact: str, do: str) -> None:
+        if self._failure and (self._failure.why, self._failure.impact) == (why, impact):
+            return
+        self._log(log(Event.PLUGIN_FAILED, "error", plugin=NAME, cause=f"{why}; {impact}: {do}"))
+        self._failure, self._failed_at = FailedPlugin(name=NAME, seconds=0, why=why, impact=impact, do=do), monotonic()
+
+    # What requests wait for.
 
     def _waits(self) -> Iterator[Wait]:
-        """What requests wait for, other than locks."""
+        """Return what requests wait for, other than locks."""
+        if not (service := self._service) or not service.manager:
+            return
         now = monotonic()
-        if self._device.trouble:
-            do = f"make room in {self._journal.path.parent}"
-            yield Wait(what="POSIX locks", seconds=now - self._paused_at, why=self._device.trouble, do=do)
-        unanswered = listing.unanswered(self._mind, self._present)
+        self._no_room_since = (self._no_room_since or now) if service.device.no_room else None
+        if self._no_room_since:
+            why, do = f"{service.device.no_room}, so {_REFUSED}", f"make room in {self._journal.path.parent}"
+            yield Wait(what="the journal of POSIX locks", seconds=now - self._no_room_since, why=why, do=do)
+        unanswered = listing.unanswered(service.manager, service.present)
         names = {lockspace_id(name): name for name in self._state.locals} if unanswered else {}
         for (fsid, node), since in sorted(unanswered.items()):
             if name := names.get(fsid):
-                what, (why, do) = f"POSIX locks on {title(self._state, name)}", self._why(node)
+                what, (why, do) = f"POSIX locks on {title(self._state, name)}", self._explain(service, node)
                 yield Wait(what=what, seconds=now - since, why=why, do=do or None, fs=name, node=node or None)
 
-    def _why(self, node: int) -> tuple[str, str]:
+    def _explain(self, service: LockService, node: int) -> tuple[str, str]:
         name = self._state.engine.name(node)
-        if not self._present:
+        if not service.present:
             return "this daemon is not connected to the cluster engine", "see that corosync runs on this node"
         if not node:
             return "it is not known yet which nodes have the volume", ""
-        if node in self._garbled:
-            return f"what {name} says cannot be understood: {self._garbled[node]}", "run the same release on both nodes"
-        if node in self._present:
-            return f"ocfs2_controld on {name} has not answered", f"run ocfs2_hb_ctl -I on {name}"
-        # What to do about a node that is lost, or whose daemon is away, stands with its group.
+        if node in service.garbled:
+            return f"{name} sent an invalid message: {service.garbled[node]}", "run the same release on both nodes"
+        if node in service.present:
+            return f"ocfs2_controld on {name} has not answered", f"run ocfs2_ctl status on {name}"
+        # The advice for a failed node, or one whose daemon is down, is shown with its group.
         return f"{name} may hold locks: they wait until its ocfs2_controld answers, or it is fenced", ""
 
-    # Events.
+    def _poll_soon(self) -> None:
+        if self._poll_timer is None:
+            self._poll_timer = asyncio.get_running_loop().call_later(POLL_SECONDS, self.context.guard(self._poll))
 
-    def _step(self, work: Callable[..., None], *arguments: object) -> None:
-        """After a bug the mind is half changed, and processes would wait for ever. A successor has the journal."""
-        if not self._serving:
-            return
-        try:
-            work(*arguments)
-            self._act()
-        except Exception as error:
-            self._halt()
-            self._note(log(Event.EXITING, "error", cause=f"POSIX locks cannot be served: {traceback.format_exc()}"))
-            raise SystemExit(1) from error
-
-    def _requests(self) -> None:
-        self._read(more=self._device.serve(self._mind, monotonic))
-
-    def _hear(self, event: ChannelEvent) -> None:
-        if not isinstance(event, Delivered):
-            self._step(self._changed, event)
-        elif event.sender.node != self._mind.me:
-            self._step(self._message, event.sender.node, event.payload)
-
-    def _changed(self, event: ChannelEvent) -> None:
-        if isinstance(event, ChannelMembers):
-            self._present = frozenset(member.node for member in event.members)
-            self._garbled = {node: why for node, why in self._garbled.items() if node in self._present}
-            self._mind.members(event, monotonic())
-        elif isinstance(event, ChannelRing):
-            self._mind.greet(monotonic())
-        else:
-            self._present = frozenset()
-            self._mind.cut_off()
-
-    def _message(self, node: int, payload: bytes) -> None:
-        try:
-            words = decode(payload)
-        except BadLockMessage as error:
-            if node not in self._garbled:
-                self._note(log(Event.VIOLATION, "error", peer=self._state.engine.name(node), cause=str(error)))
-            self._garbled[node] = str(error)
-            return
-        if self._reading and any(word.verb == Verb.ASK and not word.wait for word in words):
-            # close(2) waits for no answer. A closes its file and tells B, whose F_SETLK must find the lock gone.
-            self._requests()
-        self._mind.hear(node, words, monotonic())
-        for word in words:
-            if word.verb >= Verb.LIST and word.to == self._mind.me:
-                self._of_lists(node, word)
-
-    def _of_lists(self, node: int, word: LockWord) -> None:
-        if word.verb == Verb.LIST:
-            listing.tell(self._mind, node, word)
-        elif survey := self._surveys.get(word.serial):
-            locks = survey.locks.setdefault(node, [])
-            if word.verb == Verb.LISTED:
-                locks.append(listing.told(node, word))
-            elif word.verb == Verb.LIST_END and word.value == len(locks):
-                survey.silent.discard(node)
-                if not survey.silent & self._present:
-                    survey.done.set()
-
-    def _turn_over(self) -> None:
-        self._turn = None
-        self._mind.tick(monotonic())
-
-    def _look_at_waits(self) -> None:
-        """Log what has waited for long, once (law 17). Waiters for locks alone keep no timer running."""
-        self._step(self._requests)  # the journal may have room again; words that were put off go now
+    def _poll(self) -> None:
+        """Log each long wait once (invariant 17). Requests that wait only for locks keep no timer running."""
         waits = list(self._waits())
-        long = {(w.what, w.why): w for w in waits if w.seconds + WATCH_SECONDS >= self._state.settings.naming_seconds}
-        for key in sorted(long.keys() - self._named):
+        if service := self._service:
+            service.poll()
+            self._log_refusals(service)
+        threshold = self._state.settings.naming_seconds - POLL_SECONDS
+        long = {(wait.what, wait.why): wait for wait in waits if wait.seconds >= threshold}
+        for key in sorted(long.keys() - self._logged_waits):
             wait = long[key]
             cause = f"{wait.why}: {wait.do}" if wait.do else wait.why
-            self._note(log(Event.WAITING, "warning", what=wait.what, seconds=round(wait.seconds, 1), cause=cause))
-        self._named = set(long)
-        self._watch = self._loop.call_later(WATCH_SECONDS, self._look_at_waits) if waits else None
+            self._log(log(Event.WAITING, "warning", what=wait.what, seconds=round(wait.seconds, 1), cause=cause))
+        self._logged_waits, self._poll_timer = set(long), None
+        if waits:
+            self._poll_soon()
 
-    # Actions.
+    def _log_refusals(self, service: LockService) -> None:
+        for node in service.garbled.keys() - self._logged_garbled:
+            self._log(log(Event.VIOLATION, "error", peer=self._state.engine.name(node), cause=service.garbled[node]))
+        self._logged_garbled = set(service.garbled)
+        quota = service.device.table.quota
+        if quota.exceeded and monotonic() - self._limit_logged_at >= QUIET_SECONDS:
+            self._limit_logged_at = monotonic()
+            self._log(log(Event.NOTE, "warning", cause=f"POSIX locks fail with ENOLCK: {quota.exceeded}"))
+        quota.exceeded = ""
 
-    def _act(self, *, send: bool = True) -> None:
-        mind, device = self._mind, self._device
-        device.flush()
-        if mind.out.due and send:
-            for message in encode(mind.out.take()):
-                if self._present:  # else all is said anew when the channel is there
-                    self._channel.send(message)
-        if (mind.outdated or not self._reading) and not device.trouble:
-            self._read(more=device.may_read(mind))
-        if mind.turns and self._turn is None:
-            self._turn = self._loop.call_later(GAP, self._step, self._turn_over)
-        if self._watch is None and (mind.book.undecided or mind.out.due or device.trouble):
-            self._watch = self._loop.call_later(WATCH_SECONDS, self._look_at_waits)
 
-    def _read(self, *, more: bool) -> None:
-        if more and not self._reading:
-            self._loop.add_reader(self._device.fd, self._step, self._requests)
-        elif self._reading and not more:
-            self._loop.remove_reader(self._device.fd)
-            self._paused_at = monotonic()
-        self._reading = more
-
-    def _halt(self) -> None:
-        for timer in (self._turn, self._watch):
-            if timer is not None:
-                timer.cancel()
-        if self._opened:
-            self._read(more=False)
-            self._device.close()
-        self._opened = self._serving = False
+def _unanswered(table: LockTable) -> Iterable[bytes]:
+    """Return the requests of a table that the kernel may still wait for, oldest first."""
+    return chain(chain.from_iterable(table.writes), (request.raw for request in table.open_requests()))

@@ -1,51 +1,114 @@
-"""The records of /dev/dlm_plock (struct dlm_plock_info). An answer is its request with the result filled in."""
+"""The records of /dev/dlm_plock (struct dlm_plock_info). A reply is its request with the result filled in."""
 
 import struct
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, TypeAlias
 
-from ocfs2_controld.plugins.plocks.held import HeldLock
+from ocfs2_controld.plugins.plocks.held import REMOTE, HeldLock
+from protocol.plocks import LockWord
 
 LOCK, UNLOCK, GET, CANCEL = 1, 2, 3, 4
 CLOSE: Final = 1
-"""A flag of UNLOCK: the file was closed, or a waiter was killed. It gets no answer."""
+"""A flag of UNLOCK: the file was closed, or a waiter was killed. It gets no reply."""
 VERSION: Final = (1, 2, 0)
 
 RECORD: Final = struct.Struct("=3IB??BIiiIQQQQ")
 """version, operation, exclusive, wait, flags, pid, node, result, fsid, number, start, end, owner"""
-ASKED: Final = struct.Struct("=12xB??BI8xIQQQQ")
+REQUEST: Final = struct.Struct("=12xB??BI8xIQQQQ")
 """The same without version, node and result."""
 RESULT: Final = struct.Struct("=24xi36x")
 OPERATION_AT, FLAGS_AT = 12, 15
 
+Steps: TypeAlias = Iterator[None]
+"""Work that may be long, as a generator. It yields wherever the event loop may run, and does nothing until iterated.
 
-class FcntlRequest:
-    """What a process of this node asks for.
+No other work on POSIX locks may start before it is exhausted.
+"""
+
+
+class Waiter:
+    """A request of this node or of another one, as the wait queue sees it.
 
     Attributes:
-        raw: as it was read.
-        serial: names it in the journal.
-        answer: what the kernel is told; None while it is undecided, empty for nothing.
-        place: its place in line among the requests of all nodes; the lower one is older.
-        since: when it last began to wait for other daemons.
-        asked: node to the serial of the ask that this node has not met yet.
-        blocked: those of them that hold a lock in its way.
+        place: its place in line among the requests of all nodes: a Lamport time and a node. Lower is older.
+        scheduled: it will be examined in the next pass over the queue.
+        parked_on: the queue's key of a byte on which it conflicts with a lock of this node.
     """
 
+    __slots__ = ("end", "exclusive", "owner", "parked_on", "place", "scheduled", "start", "wait")
+
+    start: int
+    end: int
+    exclusive: bool
+    wait: bool
+    owner: int
+
+    def __init__(self, place: tuple[int, int]) -> None:
+        self.place = place
+        self.scheduled = False
+        self.parked_on: int | None = None
+
+    def __lt__(self, other: "Waiter") -> bool:
+        return self.place < other.place
+
+    def conflicts_with(self, other: "Waiter") -> bool:
+        """Return whether two different owners could not hold both locks."""
+        return (self.exclusive or other.exclusive) and self.start <= other.end and other.start <= self.end
+
+
+class RemoteRequest(Waiter):
+    """Another node's ASK.
+
+    Attributes:
+        node: who asks.
+        serial: identifies it in the answer.
+        told_busy: it was sent BUSY.
+    """
+
+    __slots__ = ("node", "serial", "told_busy")
+
+    def __init__(self, node: int, ask: LockWord) -> None:
+        super().__init__((ask.value, node))
+        self.start, self.end, self.exclusive, self.wait = ask.start, ask.end, ask.exclusive, ask.wait
+        self.owner, self.node, self.serial, self.told_busy = REMOTE, node, ask.serial, False
+
+
+class LocalRequest(Waiter):
+    """The request of a process on this node.
+
+    Attributes:
+        raw: the record as it was read.
+        serial: identifies it in the journal.
+        user: the uid that is charged for it.
+        reply: the record for the kernel; None while it is undecided, empty if it gets none.
+        since: when it last began to wait for other daemons.
+        asked: for each node that has yet to give the range, the serial of our ASK.
+        blocked_by: those of these nodes that have answered BUSY.
+        twins: identical requests of other threads of the same owner. They share this request's fate.
+    """
+
+    __slots__ = (
+        "asked", "blocked_by", "flags", "fsid", "number", "operation", "pid", "raw", "reply", "serial", "since",
+        "twins", "user",
+    )  # fmt: skip
+
     def __init__(self, raw: bytes, serial: int = 0) -> None:
-        fields: tuple[int, bool, bool, int, int, int, int, int, int, int] = ASKED.unpack(raw)
+        super().__init__((0, 0))
+        fields: tuple[int, bool, bool, int, int, int, int, int, int, int] = REQUEST.unpack(raw)
         self.operation, self.exclusive, self.wait, self.flags, self.pid = fields[:5]
         self.fsid, self.number, self.start, self.end, self.owner = fields[5:]
         self.raw = raw
         self.serial = serial
-        self.answer: bytes | None = None
-        self.place = (0, 0)
+        self.user = 0
+        self.reply: bytes | None = None
         self.since = 0.0
         self.asked: dict[int, int] = {}
-        self.blocked: set[int] = set()
+        self.blocked_by: tuple[int, ...] = ()
+        self.twins: list[LocalRequest] = []
 
     @property
     def in_order(self) -> bool:
-        """Whether the kernel takes the next such answer of the lockspace for this request, whatever the answer says."""
+        """Whether the kernel matches a reply to this request by order within the lockspace, and not by content."""
         return not self.wait and not self.flags & CLOSE
 
     @property
@@ -54,13 +117,13 @@ class FcntlRequest:
         return HeldLock(self.start, self.end, self.exclusive, self.pid, self.owner)
 
     def result(self, code: int) -> bytes:
-        """The answer 0, or a negative errno."""
-        return self._answer(self.lock, 0, code)
+        """Return the reply with 0 or a negative errno."""
+        return self._reply(self.lock, 0, code)
 
     def held_by(self, node: int, holder: HeldLock) -> bytes:
-        """The answer to F_GETLK that names a lock in the way."""
-        return self._answer(holder, node, 1)
+        """Return the reply to F_GETLK that names a conflicting lock."""
+        return self._reply(holder, node, 1)
 
-    def _answer(self, lock: HeldLock, node: int, code: int) -> bytes:
+    def _reply(self, lock: HeldLock, node: int, code: int) -> bytes:
         how = (self.operation, lock.exclusive, self.wait, self.flags, lock.pid)
         return RECORD.pack(*VERSION, *how, node, code, self.fsid, self.number, lock.start, lock.end, self.owner)

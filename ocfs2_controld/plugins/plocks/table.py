@@ -1,11 +1,11 @@
-"""What must outlive the daemon: this node's locks, and the requests that were read and not answered. Pure.
+"""What must outlive the daemon: this node's locks, and the requests that were read but not answered. No I/O.
 
-The kernel shows a request once. It gives an answer to F_SETLK, F_GETLK or an unlock to the oldest such request of the
-lockspace that was read, whatever the answer says. A daemon that is killed at its write leaves no trace of whether it
-wrote: were its successor to write P's answer again, Q would get it, and take a lock that another node holds.
+The kernel delivers a request once. It gives a reply to F_SETLK, F_GETLK or an unlock to the oldest such request of the
+lockspace that was read, whatever the reply contains. A daemon that is killed at its write leaves no trace of whether it
+wrote. If its successor wrote P's reply again, Q would get it, and take a lock that another node holds.
 
-So these answers are kept back until all such requests of the lockspace are decided, and go in one system call. After it
-the kernel has nobody left to give them to. Whatever was to be written since the last read can be written twice.
+So these replies are held back until all such requests of the lockspace are decided, and are written in one system
+call. After it the kernel has nobody left to give them to, so whatever was due since the last read may be written twice.
 """
 
 from collections.abc import Iterable, Iterator
@@ -13,117 +13,142 @@ from enum import IntEnum
 from typing import Final, TypeAlias
 
 from ocfs2_controld.plugins.plocks.held import FileLocks
-from ocfs2_controld.plugins.plocks.records import ASKED, CLOSE, LOCK, RESULT, UNLOCK, FcntlRequest
+from ocfs2_controld.plugins.plocks.quota import Quota, Usage
+from ocfs2_controld.plugins.plocks.records import CLOSE, LOCK, REQUEST, RESULT, UNLOCK, LocalRequest, Steps
 
-MOST_ANSWERS: Final = 1024
-"""Answers that one writev(2) takes."""
+MAX_BATCH: Final = 1024
+"""Replies that one writev(2) takes."""
 
 
-class Noted(IntEnum):
-    """What an entry of the journal says."""
+class EntryKind(IntEnum):
+    """What an entry of the journal records."""
 
-    READ = 0  # a request, as the kernel has put it there; it has the next serial
+    READ = 0  # a request as the kernel delivered it; it gets the next serial
     DONE = 1  # a request that was read and granted at once
-    DECIDED = 2  # the answer to the request with this serial
-    SILENT = 3  # the request with this serial is over, and gets no answer
-    HELD = 4  # in a summary: a lock
-    KEPT = 5  # in a summary: an answer that is kept back
+    DECIDED = 2  # the reply to the request with this serial
+    SILENT = 3  # the request with this serial is finished and gets no reply
+    HELD = 4  # in a snapshot: a lock
+    KEPT = 5  # in a snapshot: a reply that is held back
 
 
-BookEntry: TypeAlias = tuple[int, int, bytes]
-"""A Noted, a serial, a record."""
+Entry: TypeAlias = tuple[int, int, bytes]
+"""An EntryKind, a serial and a record."""
 
 
-class LockBook:
+class LockTable:
     """This node's locks and open requests.
 
     Attributes:
+        quota: counts and limits.
+        usage: counts by lockspace.
         locks: by lockspace and file.
         undecided: requests by serial, oldest first.
-        batches: by lockspace, the requests whose answers go together.
-        full: lockspaces whose batch can take no more: nothing may be read.
-        entries: for the journal, all or none, before anything is written or sent.
-        writes: for the kernel; each list in one system call.
+        batches: by lockspace, the requests whose replies are written together.
+        full: lockspaces whose batch is full. Nothing may be read while there is one.
+        entries: for the journal. All or none must be stored, before anything is written or sent.
+        writes: replies for the kernel, each list in one system call.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, quota: Quota | None = None) -> None:
+        self.quota = quota or Quota()
+        self.usage: dict[int, Usage] = {}
         self.locks: dict[int, dict[int, FileLocks]] = {}
-        self.undecided: dict[int, FcntlRequest] = {}
-        self.batches: dict[int, list[FcntlRequest]] = {}
+        self.undecided: dict[int, LocalRequest] = {}
+        self.batches: dict[int, list[LocalRequest]] = {}
         self.full: set[int] = set()
-        self.entries: list[BookEntry] = []
+        self.entries: list[Entry] = []
         self.writes: list[list[bytes]] = []
         self._serial = 0
 
     def file(self, fsid: int, number: int) -> FileLocks:
-        """The locks on a file."""
+        """Return the locks on a file."""
         files = self.locks.setdefault(fsid, {})
-        return files.get(number) or files.setdefault(number, FileLocks())
+        return files.get(number) or files.setdefault(number, FileLocks(self._usage(fsid)))
 
-    def take(self, raw: bytes) -> FcntlRequest:
-        """A request was read."""
-        request = self.undecided[self._serial] = FcntlRequest(raw, self._serial)
+    def forget(self, fsid: int) -> None:
+        """Drop a lockspace that has no locks and no requests left."""
+        self.locks.pop(fsid, None)
+        self.usage.pop(fsid, None)
+
+    def snapshot_bound(self) -> int:
+        """Return the most entries that a snapshot can have before the next read: a grant adds up to two ranges."""
+        bound = self.quota.total + 2 * len(self.undecided)
+        if self.undecided:
+            bound += sum(map(len, self.batches.values())) - sum(usage.waiting for usage in self.usage.values())
+        return bound
+
+    def add(self, raw: bytes) -> LocalRequest:
+        """Register a request that was read."""
+        request = self.undecided[self._serial] = LocalRequest(raw, self._serial)
         self._serial += 1
+        if request.operation == LOCK:
+            request.user = self.quota.user_of(request.pid)
+            self._count(request, 1)
         if request.in_order:
             self._batch(request)
         return request
 
-    def decide(self, request: FcntlRequest, answer: bytes) -> None:
-        """Give a request its answer, or with an empty one none, and do to the locks what follows from it."""
+    def decide(self, request: LocalRequest, reply: bytes) -> None:
+        """Give a request its reply, or none if that is empty, and apply it to the locks if it succeeded."""
         del self.undecided[request.serial]
-        request.answer = answer
-        self.entries.append((Noted.DECIDED if answer else Noted.SILENT, request.serial, answer))
-        if request.operation == UNLOCK or (answer and RESULT.unpack(answer) == (0,)):
+        request.reply = reply
+        self.entries.append((EntryKind.DECIDED if reply else EntryKind.SILENT, request.serial, reply))
+        if request.operation == LOCK:
+            self._count(request, -1)
+        if RESULT.unpack(reply) == (0,) if reply else request.operation == UNLOCK:
             self._apply(request)
         if not request.in_order:
-            self.writes += [[answer]] if answer else []
-        elif all(other.answer for other in reversed(self.batches[request.fsid])):
-            self.writes.append([other.answer or b"" for other in self.batches.pop(request.fsid)])
+            self.writes += [[reply]] if reply else []
+        elif all(other.reply for other in reversed(self.batches[request.fsid])):
+            self.writes.append([other.reply or b"" for other in self.batches.pop(request.fsid)])
             self.full.discard(request.fsid)
 
-    def replay(self, entries: Iterable[BookEntry]) -> None:
-        """Become what a journal tells. `writes` then has what may not have been written.
+    def replay(self, entries: Iterable[Entry]) -> Steps:
+        """Rebuild the table from a journal. Afterwards `writes` has the replies that may not have been written.
 
         Raises:
-            KeyError, ValueError: no book has made these entries.
+            KeyError, ValueError: no table can have produced these entries.
         """
-        for noted, serial, raw in entries:
-            match Noted(noted):
-                case Noted.READ:
+        for kind, serial, raw in entries:
+            match EntryKind(kind):
+                case EntryKind.READ:
                     self.writes.clear()
-                    self.take(raw)
-                case Noted.DONE:
-                    self._apply(request := FcntlRequest(raw))
+                    self.add(raw)
+                case EntryKind.DONE:
+                    self._apply(request := LocalRequest(raw))
                     self.writes[:] = [] if request.flags & CLOSE else [[raw]]
-                case Noted.DECIDED:
+                case EntryKind.DECIDED:
                     self.decide(self.undecided[serial], raw)
-                case Noted.SILENT:
+                case EntryKind.SILENT:
                     self.decide(self.undecided[serial], b"")
-                case Noted.HELD:
-                    self._apply(FcntlRequest(raw))
-                case Noted.KEPT:
-                    self._batch(request := FcntlRequest(raw))
-                    request.answer = raw
-        self.entries.clear()
+                case EntryKind.HELD:
+                    self._apply(LocalRequest(raw))
+                case EntryKind.KEPT:
+                    self._batch(request := LocalRequest(raw))
+                    request.reply = raw
+            self.entries.clear()
+            yield
 
-    def summary(self) -> Iterator[BookEntry]:
-        """The shortest journal that tells this book, once `writes` are written. Call `summed_up` when it stands."""
+    def snapshot(self) -> Iterator[Entry]:
+        """Return the shortest journal for this table, valid once `writes` are written. `renumber` must follow."""
         for fsid, files in self.locks.items():
             for number, locks in files.items():
                 for start, end, exclusive, pid, owner in locks if locks.owners else ():
-                    yield Noted.HELD, 0, ASKED.pack(LOCK, exclusive, False, 0, pid, fsid, number, start, end, owner)
-        for request in self._open():
-            yield (Noted.KEPT, 0, request.answer) if request.answer else (Noted.READ, 0, request.raw)
+                    raw = REQUEST.pack(LOCK, exclusive, False, 0, pid, fsid, number, start, end, owner)
+                    yield EntryKind.HELD, 0, raw
+        for request in self.open_requests():
+            yield (EntryKind.KEPT, 0, request.reply) if request.reply else (EntryKind.READ, 0, request.raw)
 
-    def summed_up(self) -> None:
-        """The summary is the journal now: requests have the serials that it gives them."""
-        self.undecided = dict(enumerate(request for request in self._open() if request.answer is None))
-        for serial, request in self.undecided.items():
-            request.serial = serial
-        self._serial = len(self.undecided)
+    def renumber(self) -> Steps:
+        """Give the requests the serials that they have in the snapshot, which has become the journal."""
+        renumbered: dict[int, LocalRequest] = {}
+        for serial, request in enumerate(self.undecided.values()):
+            request.serial, renumbered[serial] = serial, request
+            yield
+        self.undecided, self._serial = renumbered, len(renumbered)
 
-    def _open(self) -> Iterator[FcntlRequest]:
-        """Undecided requests in their order, and among them each batch in its own."""
+    def open_requests(self) -> Iterator[LocalRequest]:
+        """Return the undecided requests and the held-back ones, keeping the order of both."""
         batches = {fsid: iter(batch) for fsid, batch in self.batches.items()}
         for request in self.undecided.values():
             while request.in_order and (before := next(batches[request.fsid])) is not request:
@@ -132,13 +157,20 @@ class LockBook:
         for rest in batches.values():
             yield from rest
 
-    def _batch(self, request: FcntlRequest) -> None:
+    def _usage(self, fsid: int) -> Usage:
+        return self.usage.get(fsid) or self.usage.setdefault(fsid, Usage(self.quota))
+
+    def _count(self, request: LocalRequest, count: int) -> None:
+        self._usage(request.fsid).waiting += count
+        self.quota.charge(request.user, count)
+
+    def _batch(self, request: LocalRequest) -> None:
         batch = self.batches.setdefault(request.fsid, [])
         batch.append(request)
-        if len(batch) >= MOST_ANSWERS:
+        if len(batch) >= MAX_BATCH:
             self.full.add(request.fsid)
 
-    def _apply(self, r: FcntlRequest) -> None:
+    def _apply(self, r: LocalRequest) -> None:
         if r.operation == LOCK:
             self.file(r.fsid, r.number).lock(r.owner, r.start, r.end, r.exclusive, r.pid)
         elif r.operation == UNLOCK and (locks := self.locks.get(r.fsid, {}).get(r.number)):

@@ -1,148 +1,272 @@
-"""Device and journal, ended at each line. A socket leads to the model of the kernel."""
+"""Device and journal: killed at each line, on a full file system, damaged, and migrated from version 1."""
 
+import errno
+import fcntl
 import os
 import socket
 import struct
 import sys
 from contextlib import closing, suppress
 from itertools import count
+from termios import FIONREAD
 
 import pytest
 
-from libo2cb.errors import IoError
 from ocfs2_controld.plugins.plocks import device, journal
 from ocfs2_controld.plugins.plocks.device import LockDevice
-from ocfs2_controld.plugins.plocks.journal import LockJournal
-from ocfs2_controld.plugins.plocks.manager import LockMind
-from ocfs2_controld.plugins.plocks.records import RECORD
-from ocfs2_controld.plugins.plocks.table import MOST_ANSWERS
-from tests.plocks.kernel import FSID, PlockKernel, record
+from ocfs2_controld.plugins.plocks.journal import SLOT, Journal, JournalDamaged, JournalMissing
+from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.records import RECORD, RESULT
+from ocfs2_controld.plugins.plocks.table import MAX_BATCH, EntryKind
+from tests.plocks.kernel import FSID, PlockKernel, drain, record
 
 
-class EndedHere(BaseException):
+class Killed(BaseException):
     """Stands for SIGKILL: nothing catches it."""
 
 
 class Wired(PlockKernel):
-    """In the place of the device's file. What writev(2) has brought comes first."""
+    """The model of the kernel as the device's file. What writev(2) sends arrives through a socket."""
 
-    def __init__(self):
+    def __init__(self, path):
         super().__init__()
         self.ours, self.theirs = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        self.fileno, self.journal, self.clock = self.theirs.fileno, Journal(path, "boot"), count()
 
     def readinto(self, view):
-        self.drain()
+        self.receive()
         if not self.unread:
             return None
         view[:] = self.take()
         return len(view)
 
-    def drain(self):
+    def receive(self):
         with suppress(BlockingIOError):
             while True:
                 self.write(self.ours.recv(RECORD.size))
 
     def close(self):
+        self.journal.close()
         self.ours.close()
         self.theirs.close()
 
-    def daemon(self, path, boot="boot"):
+    def restart(self):
+        """Start a daemon, as the plugin does."""
         before = sys.gettrace()
         sys.settrace(None)
-        opened = LockDevice(os.dup(self.theirs.fileno()), LockJournal(path, boot))
-        opened.close()
-        opened.fd, opened._file = self.theirs.fileno(), self
+        self.journal.close()
+        self.journal = Journal(self.journal.path, "boot")
         sys.settrace(before)
-        opened.take_over()
-        mind = LockMind(opened.book, 1, 0, 0.0)
-        opened.flush()
-        return opened, mind
+        self.device = LockDevice(self, self.journal)
+        drain(self.device.take_over() if self.journal.path.exists() else self.device.create())
+        self.manager = LockManager(self.device.table, 1, 0)
+        self.run(self.manager.resume(0.0))
+
+    def run(self, steps):
+        now = float(next(self.clock))
+        for part in (self.device.check(now), steps, self.device.flush(), self.device.maintain(self.manager, now)):
+            drain(part)
+        self.receive()
+
+    def serve(self):
+        while self.unread and self.device.reads_allowed and not self.device.table.full:
+            self.run(self.device.serve(self.manager, 0.0))
+
+    def held(self):
+        return {(x.owner, n, x.start) for n, locks in self.device.table.locks.get(FSID, {}).items() for x in locks}
 
 
-def scene(kernel, path, rounds):
+class Recorder(Wired):
+    """A kernel that only collects the results."""
+
+    def write(self, reply):
+        self.results.append(RESULT.unpack(reply)[0])
+
+    def restart(self):
+        self.results = []
+        super().restart()
+        self.run(self.manager.set_groups({FSID: ()}, 0.0))
+
+    def calls_return(self, calls):
+        self.results, self.unread = [], [record(*call) for call in calls]
+        self.serve()
+        assert not self.unread
+        return self.results
+
+
+@pytest.fixture
+def node(tmp_path, monkeypatch):
+    monkeypatch.setattr(device, "SPARE_SLOTS", 256)
+    monkeypatch.setattr(device, "MAX_READS", 4)
+    with closing(Recorder(tmp_path / "journal")) as recorder:
+        yield recorder
+
+
+def fill_file_system(monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(os, "posix_fallocate", full)
+
+
+def write_version_1(path, entries, boot=b"boot"):
+    """Write a journal as release 1 did: its snapshot, then further entries, then room."""
+    data = b"".join(struct.pack("=64sQB7x", raw, serial, kind) for kind, serial, raw in entries)
+    slots = 8192 + 3 * sum(kind == EntryKind.HELD for kind, _, _ in entries)
+    path.write_bytes(struct.pack("=4sI72s", b"o2pj", 1, boot) + data.ljust(slots * SLOT, b"\0"))
+
+
+def scene(kernel, rounds):
     """Until the members are known requests pile up; later ones are answered at once."""
-    opened, mind = kernel.daemon(path)
+    kernel.restart()
     while True:
-        opened.serve(mind, float)
-        mind.groups({FSID: ()}, 0.0)
-        opened.flush()
-        kernel.drain()
+        kernel.serve()
+        kernel.run(kernel.manager.set_groups({FSID: ()}, 0.0))
         if not rounds:
-            return mind
+            return
         rounds.pop(0)()
 
 
-def ended_at(line, path):
-    """Whether the scene has so many lines."""
-    lines = count()
+def play(path, kill_at=None, *, version_1):
+    """Play the scene, kill the daemon at a line, and check its successor.
+
+    Without a line, return those before which the files or the kernel have changed: dying elsewhere is no different.
+    """
+    lines, states = count(), []
 
     def trace(frame, event, _):
-        if event == "line" and next(lines) == line:
-            raise EndedHere
+        if event == "line" and next(lines) == kill_at:
+            raise Killed
+        if event == "line" and kill_at is None:
+            files = [(file.name, hash(file.read_bytes())) for file in sorted(path.parent.iterdir())]
+            states.append((files, len(kernel.unread), len(kernel.read), fcntl.ioctl(kernel.ours, FIONREAD, bytes(4))))
         return trace if frame.f_code.co_filename in (device.__file__, journal.__file__) else None
 
-    with closing(Wired()) as kernel:
+    with closing(Wired(path)) as kernel:
         for call in (("w", 1, 0, 1), ("u", 9), ("w", 2), ("W", 3), ("W", 4), ("r", 5, 2, 2)):
             kernel.call(*call).excused = call[1] == 2
+        if version_1:
+            write_version_1(path, [(EntryKind.READ, 0, kernel.take()) for _ in range(4)])
         rounds = [
             lambda: kernel.interrupt(3),
             lambda: kernel.call("c", 1),
             lambda: (kernel.call("w", 2, 1, 1), kernel.call("c", 5), kernel.call("w", 6, 2, 2)),
+            lambda: setattr(kernel.manager, "needs_snapshot", True),
         ]
         before = sys.gettrace()
         sys.settrace(trace)
-        with suppress(EndedHere):
-            scene(kernel, path, rounds)
+        with suppress(Killed):
+            scene(kernel, rounds)
         sys.settrace(before)
-        mind = scene(kernel, path, rounds)
+        scene(kernel, rounds)
         assert not kernel.calls
-        assert not mind.book.undecided
-        assert set(kernel.holds) == {(x.owner, 0, x.start) for x in mind.book.locks[FSID][0]}
-        assert set(kernel.holds) == {(4, 0, 0), (2, 0, 1), (6, 0, 2)}
+        assert not kernel.device.table.undecided
+        assert set(kernel.holds) == kernel.held() == {(4, 0, 0), (2, 0, 1), (6, 0, 2)}
     path.unlink()
-    return next(lines) > line
+    return [line for line, state in enumerate(states) if not line or state != states[line - 1]]
 
 
-@pytest.mark.parametrize("room", [2, 99])
-def test_a_successor_goes_on_from_any_line(tmp_path, monkeypatch, room):
-    monkeypatch.setattr(journal, "ROOM", room)
-    assert next(line for line in count() if not ended_at(line, tmp_path / "journal")) > 300
+@pytest.mark.parametrize("version_1", [False, True])
+def test_a_successor_goes_on_from_any_line(tmp_path, monkeypatch, version_1):
+    monkeypatch.setattr(device, "SPARE_SLOTS", 16)
+    lines = play(tmp_path / "journal", version_1=version_1)
+    assert len(lines) > 30
+    for line in lines:
+        play(tmp_path / "journal", line, version_1=version_1)
 
 
 def test_no_more_is_read_than_one_write_answers(tmp_path):
-    with closing(Wired()) as kernel:
-        for owner in range(MOST_ANSWERS + 5):
+    with closing(Wired(tmp_path / "journal")) as kernel:
+        for owner in range(MAX_BATCH + 5):
             kernel.call("w", owner, number=owner)
-        opened, mind = kernel.daemon(tmp_path / "journal")
-        assert not opened.serve(mind, float)
-        mind.groups({FSID: ()}, 0.0)
-        opened.flush()
-        assert opened.serve(mind, float)
+        kernel.restart()
+        kernel.serve()
+        assert len(kernel.unread) == 5
+        kernel.run(kernel.manager.set_groups({FSID: ()}, 0.0))
+        kernel.serve()
         assert not kernel.calls
 
 
-VERSION_1 = struct.pack("=4sI72s64sQB7x", b"o2pj", 1, b"boot", record("w", 5, 1, 2), 0, 4)
+def test_the_journal_grows_with_the_locks_and_shrinks_again(node):
+    node.restart()
+    empty = node.journal.path.stat().st_size
+    assert set(node.calls_return(("w", 1, 2 * n, 2 * n) for n in range(2000))) == {0}
+    assert node.journal.path.stat().st_size > 20 * empty
+    node.calls_return([("c", 1)])
+    assert node.journal.path.stat().st_size == empty
 
 
-@pytest.mark.parametrize(("boot", "locks"), [("boot", [(1, 2, True, 5, 5)]), ("another", [])])
-def test_a_journal_of_version_1_counts_in_its_own_boot(tmp_path, boot, locks):
-    (tmp_path / "journal").write_bytes(VERSION_1)
-    with closing(Wired()) as kernel:
-        assert list(kernel.daemon(tmp_path / "journal", boot)[0].book.file(FSID, 0)) == locks
+def test_on_a_full_file_system_only_new_locks_fail_also_after_a_restart(node, monkeypatch):
+    node.restart()
+    with monkeypatch.context() as patch:
+        fill_file_system(patch)
+        results = node.calls_return(("w", 1, 10 * n, 10 * n + 8) for n in range(500))
+        granted = results.count(0)
+        assert results == [0] * granted + [-errno.ENOLCK] * (500 - granted)
+        assert 20 < granted < 100
+        assert "space left" in node.device.no_room
+        held = node.held()
+        node.restart()
+        assert node.held() == held
+        assert node.calls_return([("w", 2, 0, 0), ("u", 1, 4, 4)]) == [-errno.ENOLCK, 0]
+        assert set(node.calls_return(("u", 1, 10 * n, 10 * n + 8) for n in range(500))) == {0}
+        assert set(node.calls_return([("w", 2), ("u", 2)] * 500)) == {0}
+    assert not node.held()
 
 
-@pytest.mark.parametrize(
-    ("data", "why"),
-    [
-        (b"", "no journal"),
-        (VERSION_1[:-1], "within an entry"),
-        (struct.pack("=4sI72s", b"o2pj", 2, b"boot"), "version 2"),
-        (VERSION_1[:-8] + b"\2" + bytes(7), "a request that it does not have"),
-    ],
-    ids=range(4),
-)
-def test_a_journal_that_is_not_understood_is_never_taken_for_empty(tmp_path, data, why):
-    (tmp_path / "journal").write_bytes(data)
-    with closing(Wired()) as kernel, pytest.raises(IoError, match=f"{why}.*reboot this node"):
-        kernel.daemon(tmp_path / "journal")
-    assert (tmp_path / "journal").read_bytes() == data
+def test_one_user_cannot_fill_a_small_file_system(node, monkeypatch):
+    monkeypatch.setattr(Journal, "max_slots", lambda _: 3000)
+    node.restart()
+    me = os.getpid()
+    assert node.calls_return(("w", me, 2 * n, 2 * n) for n in range(2000))[-1] == -errno.ENOLCK
+    assert f"uid {os.geteuid()} " in node.device.table.quota.exceeded
+    assert node.journal.slots <= 3000
+    assert node.calls_return([("w", 2**31 - 1, 1, 1)]) == [0]
+
+
+@pytest.mark.parametrize("harm", [os.unlink, lambda path: os.truncate(path, 0)], ids=["removed", "emptied"])
+def test_a_journal_that_is_lost_under_the_daemon_is_written_again(node, harm):
+    node.restart()
+    node.calls_return([("w", 1), ("W", 2)])
+    harm(node.journal.path)
+    assert node.calls_return([("u", 1)]) == [0, 0]
+    node.restart()
+    assert node.held() == {(2, 0, 0)}
+
+
+def test_every_changed_byte_and_every_cut_is_noticed(node):
+    node.restart()
+    node.calls_return([("w", 1), ("W", 2), ("w", 3, 5, 5)])
+    path, used = node.journal.path, (node.journal.used + 1) * SLOT
+    good = path.read_bytes()
+    changed = [good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :] for at in range(used)]
+    emptied = [good[:at].ljust(len(good), b"\0") for at in range(0, used, SLOT)]
+    for data in (*changed, *emptied, *(good[:at] for at in range(0, used + SLOT, 20))):
+        path.write_bytes(data)
+        with pytest.raises((JournalDamaged, JournalMissing)):
+            node.restart()
+
+
+@pytest.mark.parametrize("room", ["plenty", "full", "full, and so is the journal"])
+def test_version_1_is_migrated_with_its_locks_and_waiters(node, monkeypatch, room):
+    entries = [(EntryKind.HELD, 0, record("w", 1)), (EntryKind.READ, 0, record("W", 2))]
+    entries += [(EntryKind.DONE, 0, record("c", 9))] * (8192 if "journal" in room else 1)
+    write_version_1(node.journal.path, entries)
+    if room != "plenty":
+        fill_file_system(monkeypatch)
+    node.restart()
+    assert node.journal.path.read_bytes()[:8] == struct.pack("=4sI", b"o2pj", 2)
+    assert node.calls_return([("w", 3), ("u", 1)]) == [-errno.EAGAIN, 0, 0]
+    node.restart()
+    assert node.held() == {(2, 0, 0)}
+
+
+def test_version_1_of_another_boot_is_void_and_a_cut_one_is_damaged(node):
+    entries = [(EntryKind.HELD, 0, record("w", 1, n, n, n)) for n in range(1000)]
+    write_version_1(node.journal.path, entries, b"another")
+    with pytest.raises(JournalMissing):
+        node.restart()
+    write_version_1(node.journal.path, entries)
+    os.truncate(node.journal.path, 20480)
+    with pytest.raises(JournalDamaged, match="cut short"):
+        node.restart()

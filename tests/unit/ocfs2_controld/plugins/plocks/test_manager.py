@@ -1,17 +1,20 @@
 """What simulation and search do not judge: what locks cost, who comes first, and threads."""
 
 import errno
-import sys
-from itertools import count, permutations
+import random
+from itertools import permutations
 
 import pytest
 
-from ocfs2_controld.plugins.plocks import manager as minds
+from ocfs2_controld.plugins.plocks import held
+from ocfs2_controld.plugins.plocks import manager as managers
 from ocfs2_controld.plugins.plocks.file import GAP, TURN
-from ocfs2_controld.plugins.plocks.manager import LockMind
-from ocfs2_controld.plugins.plocks.records import RESULT
-from ocfs2_controld.plugins.plocks.table import LockBook
-from tests.plocks.kernel import FSID, record
+from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.quota import Quota
+from ocfs2_controld.plugins.plocks.records import CANCEL, RESULT
+from ocfs2_controld.plugins.plocks.table import LockTable
+from tests.plocks.kernel import FSID, drain, record
+from tests.plocks.workloads import WORKLOADS, count_lines
 from tests.plocks.world import LockWorld
 
 
@@ -26,9 +29,9 @@ def holders(world):
 
 
 def alone():
-    mind = LockMind(LockBook(), 1, 0, 0.0)
-    mind.groups({FSID: ()}, 0.0)
-    return mind
+    manager = LockManager(LockTable(Quota(lambda pid: pid // 100)), 1, 0)
+    drain(manager.set_groups({FSID: ()}, 0.0))
+    return manager
 
 
 def test_a_file_that_one_node_uses_costs_one_question():
@@ -86,7 +89,7 @@ def test_a_turn_ends_at_its_limit_or_when_the_node_stops_locking(again, longest)
     began = node.now
     while holders(world) != [2] and node.now < began + 1:
         node.now += GAP / 4
-        node.mind.tick(node.now)
+        drain(node.manager.tick(node.now))
         world._act(1, node)
         run(world, 1, again if holders(world) == [1] else "", but=("tick",))
     assert node.now - began == pytest.approx(longest, abs=GAP / 2)
@@ -103,45 +106,82 @@ def test_a_daemon_that_is_away_holds_up_only_the_files_of_its_node():
 
 
 def test_idle_files_are_forgotten_on_all_nodes(monkeypatch):
-    monkeypatch.setattr(minds, "IDLE_FILES", 4)
+    monkeypatch.setattr(managers, "IDLE_FILES", 4)
     world = LockWorld([], [])
     run(world, 1, "w0 " + " ".join(f"w0@{n} c@{n}" for n in range(1, 100)))
-    kept = set(world.nodes[1].mind.book.locks[FSID])
+    kept = set(world.nodes[1].manager.table.locks[FSID])
     assert 0 in kept
     assert len(kept) <= 10
-    assert world.nodes[2].mind.volumes[FSID].peers._uses[1].numbers == kept
+    assert world.nodes[2].manager.volumes[FSID].peers._uses[1].numbers == kept
 
 
 def test_a_thread_that_waits_while_another_closes_the_file_is_interrupted():
-    mind = alone()
+    manager = alone()
     for raw in (record("w", 1), record("W", 2), record("c", 2)):
-        mind.request(raw, 0.0)
-    assert [RESULT.unpack(answer)[0] for (answer,) in mind.book.writes] == [0, -errno.EINTR]
+        drain(manager.handle_request(raw, 0.0))
+    assert [RESULT.unpack(answer)[0] for (answer,) in manager.table.writes] == [0, -errno.EINTR]
 
 
-def lines(raws):
-    """Lines of Python that these requests take."""
-    mind, counter, before = alone(), count(), sys.gettrace()
-
-    def trace(*_):
-        next(counter)
-        return trace
-
-    sys.settrace(trace)
-    try:
-        for raw in raws:
-            if not mind.at_once(raw, 0.0):
-                mind.request(raw, 0.0)
-    finally:
-        sys.settrace(before)
-    return next(counter)
+@pytest.mark.parametrize("name", WORKLOADS)
+def test_work_grows_with_the_number_of_locks_and_comes_in_short_steps(name, monkeypatch):
+    monkeypatch.setattr(held, "MAX_INDEXED", 4)
+    (few, _), (many, longest) = (count_lines(name, size) for size in (80, 800))
+    assert many < 16 * few  # ten times the locks, and the logarithm of the interval tree
+    assert longest < 8000
 
 
-@pytest.mark.parametrize(
-    "what",
-    [lambda n: (1, 2 * n, 2 * n), lambda n: (n, n, n), lambda n: (1, 0, 0, n)],
-    ids=["locks", "owners", "files"],
-)
-def test_work_grows_as_locks_do(what):
-    few, many = (lines([record(kind, *what(n)) for kind in "wu" for n in range(size)]) for size in (1000, 10_000))
-    assert many < 10.5 * few
+def results(manager, *calls):
+    """Make these calls, and return the results that the kernel got."""
+    for call in calls:
+        if manager.try_fast_path(raw := record(*call), 0.0):
+            manager.table.writes += [[raw]] * (call[0] != "c")
+        else:
+            drain(manager.handle_request(raw, 0.0))
+    replies, manager.table.writes = manager.table.writes, []
+    return [RESULT.unpack(reply)[0] for batch in replies for reply in batch]
+
+
+def limited():
+    """A node where a user (pid // 100) may have 4 locks, and all users together 10."""
+    manager = alone()
+    manager.table.quota.fit_into(10)
+    return manager
+
+
+def test_locks_and_waiters_beyond_a_limit_get_enolck_until_some_are_released():
+    manager, no = limited(), -errno.ENOLCK
+    assert results(manager, ("w", 100, 0, 0), ("w", 101, 2, 2), ("w", 102, 0, 0, 1), ("W", 103, 0, 0)) == [0, 0, 0]
+    assert results(manager, ("w", 104, 9, 9), ("W", 104, 0, 0), ("g", 104, 0, 0)) == [no, no, 1]
+    assert "uid 1 (pid 104)" in manager.table.quota.exceeded
+    assert results(manager, *(("r", pid, 5, 5) for pid in (200, 201, 202, 203, 300, 301, 302))) == [0] * 6 + [no]
+    assert "this node" in manager.table.quota.exceeded
+    assert results(manager, ("c", 100), ("w", 104, 9, 9)) == [0, 0]
+
+
+def test_unlocks_that_split_a_range_always_succeed_and_stay_bounded():
+    manager = limited()
+    assert set(results(manager, ("w", 100, 0, 999), *(("u", 100, n, n) for n in range(1, 999, 2)))) == {
+        0,
+        -errno.ENOENT,  # which the kernel reports as success
+    }
+    assert manager.table.quota.total == 8
+    assert results(manager, ("w", 200, 1, 1), ("w", 200, 501, 501)) == [0, -errno.EAGAIN]
+    assert results(manager, ("c", 100), ("w", 200, 501, 501)) == [0]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_waiter_is_forgotten_among_many_threads_of_few_owners(seed):
+    chance, manager = random.Random(seed), alone()  # noqa: S311 (a seed is a history)
+    table = manager.table
+    for _ in range(400):
+        start = chance.randrange(4)
+        raw = record(chance.choice("RRWWWrwuuuuc"), chance.randrange(5), start, chance.choice((start, 3)))
+        if table.undecided and chance.random() < 0.1:
+            raw = chance.choice(list(table.undecided.values())).raw
+            raw = raw[:12] + bytes((CANCEL, raw[13], 0)) + raw[15:]
+        if not manager.try_fast_path(raw, 0.0):
+            drain(manager.handle_request(raw, 0.0))
+        locks = table.file(FSID, 0)
+        assert all(locks.conflict(r.owner, r.start, r.end, r.exclusive) for r in table.undecided.values())
+        assert not any(locks.conflict(x.owner, x.start, x.end, x.exclusive) for x in locks)
+        assert table.quota.total == len(table.undecided) + len(list(locks))

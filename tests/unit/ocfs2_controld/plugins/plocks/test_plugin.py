@@ -1,142 +1,251 @@
-"""The shell on the sandbox's engine, with its real journal. A socket stands for the device."""
+"""The plugin on the sandbox's engine, with its real journal. A socket stands for the device."""
 
 import asyncio
 import errno
 import os
 import socket
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from io import FileIO
+from unittest.mock import patch
 
 import pytest
 
 from libo2cb.events import Event
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.status.schema import Ocfs2Report
-from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.filesystem import Local
-from ocfs2_controld.core.settings import Settings
-from ocfs2_controld.core.state import State
-from ocfs2_controld.drivers.links.driver import LINKS
-from ocfs2_controld.plugins.plocks import journal, plugin
+from ocfs2_controld.plugins import registry
+from ocfs2_controld.plugins.plocks import device, plugin, service
+from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable
 from protocol.identity import Life
 from tests.engine.hubs import running_hub
 from tests.plocks.kernel import record
-from tests.unit.ocfs2_controld.plugin_support import context_on
+from tests.unit.ocfs2_controld import plugin_support
+from tests.unit.ocfs2_controld.plugins.plocks.test_device import fill_file_system
 
 FS = "A1" * 16
 A, B = Life(1, "boot"), Life(2, "boot")
+SPEC = replace(registry.PLUGINS[0], enabled=bool)
+ENOLCK, EAGAIN, UNLOCKED = -errno.ENOLCK, -errno.EAGAIN, -errno.ENOENT
 
 
-class SideNode:
+class Node:
     def __init__(self, hub, number):
-        self.hub, self.number, self.log = hub, number, []
+        self.hub, self.number = hub, number
         self.kernel, self.device = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         self.run = hub.home / f"run{number}"
         self.run.mkdir()
+        self.journal = self.run / plugin.JOURNAL
 
-    async def start(self):
-        context = context_on(self.hub, self.number, self.run)
-        context.logger.write = self.log.append
-        self.side = plugin.PlockPlugin(context)
-        self.side._open = lambda: os.dup(self.device.fileno())
-        self.channel = self.side._channel
-        await self.side.start()
-        self.look(Group((A, B)))
+    async def start(self, *, mounted=True):
+        self.host = plugin_support.host_of([SPEC], self.run, self.hub.path, self.number)
+        with patch.object(plugin, "open_device", lambda: FileIO(os.dup(self.device.fileno()), "r+")):
+            await self.host.start()
+        self.plugin = self.host.slots["plocks"].running
+        self.update(mounted=mounted)
 
-    def look(self, group, fenced=()):
-        settings, table = Settings("boot", "x", 1, LINKS, naming_seconds=0), GroupTable(FrozenMap({FS: group}), fenced)
-        self.side.update(State(settings, Engine(local=self.number), table=table, locals=FrozenMap({FS: Local()})))
+    async def restart(self, meanwhile=lambda: None):
+        await self.host.close()
+        meanwhile()
+        await self.start()
+
+    def update(self, group=None, fenced=(), *, mounted=True):
+        state = plugin_support.state_of((plugin_support.A, plugin_support.B)[self.number - 1])
+        state.settings = replace(state.settings, naming_seconds=0)
+        state.table = GroupTable(FrozenMap({FS: group or Group((A, B))}), fenced)
+        state.locals = FrozenMap({FS: Local(region=mounted, running=mounted)})
+        self.host.update(state)
 
     def ask(self, *what, fs=FS):
         self.kernel.send(record(*what, fsid=lockspace_id(fs)))
 
-    async def answer(self):
-        """Pid, node and result."""
-        return RECORD.unpack(await asyncio.get_running_loop().sock_recv(self.kernel, RECORD.size))[7:10]
+    async def answer(self, owner=None):
+        """Pid, node and result of the next reply, or of the next one for this owner."""
+        while True:
+            reply = RECORD.unpack(await asyncio.get_running_loop().sock_recv(self.kernel, RECORD.size))
+            if owner in (None, reply[-1]):
+                return reply[7:10]
 
     async def call(self, *what, fs=FS):
         self.ask(*what, fs=fs)
-        return (await self.answer())[2]
+        return (await self.answer(what[1]))[2]
 
     def report(self):
-        return self.side.extend_report(Ocfs2Report.model_construct(waits=()))
+        return self.host.extend_report(Ocfs2Report.model_construct(waits=()))
+
+    def failure(self):
+        return " ".join(f"{it.why}; {it.impact}; {it.do}" for it in self.report().failed_plugins)
 
     def logged(self, event):
-        return " ".join(dict(line.fields)["cause"] for line in self.log if line.event is event)
+        return " ".join(dict(line.fields)["cause"] for line in self.host.logged if line.event is event)
 
 
 async def until(condition):
-    while not condition():  # noqa: ASYNC110 (nothing tells of it)
+    while not condition():  # noqa: ASYNC110 (nothing signals it)
         await asyncio.sleep(0.005)
 
 
 @asynccontextmanager
 async def pair():
-    async with running_hub(2) as hub, asyncio.timeout(120):
-        nodes = [SideNode(hub, 1), SideNode(hub, 2)]
+    async with running_hub(2) as hub, asyncio.timeout(60):
+        nodes = [Node(hub, 1), Node(hub, 2)]
         try:
             for node in nodes:
-                await node.start()
+                await node.start(mounted=False)
+            await until(lambda: all(node.journal.exists() or node.failure() for node in nodes))
+            for node in nodes:
+                node.update()
             yield nodes
         finally:
             for node in nodes:
-                await node.side.close()
+                await node.host.close()
                 node.kernel.close()
                 node.device.close()
 
 
 @pytest.fixture(autouse=True)
 def _times(monkeypatch):
-    monkeypatch.setattr(plugin, "WATCH_SECONDS", 0.01)
-    monkeypatch.setattr(plugin, "LIST_SECONDS", 120)
+    monkeypatch.setattr(plugin, "POLL_SECONDS", 0.01)
+    monkeypatch.setattr(device, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(service, "LIST_SECONDS", 60)
 
 
 def test_locks_are_listed_outlive_their_daemon_and_end_with_the_fence():
     async def story():
         async with pair() as (a, b):
             assert await b.call("w", 20, 0, 9) == 0
-            assert await a.call("r", 10, 5, 5) == -errno.EAGAIN
-            assert await a.call("w", 10, fs="not mounted") == -errno.ENOLCK
+            assert await a.call("r", 10, 5, 5) == EAGAIN
+            assert await a.call("w", 10, fs="not mounted") == ENOLCK
             a.ask("W", 11, 9, 12)
-            await b.side.close()
-            await b.start()
+            await b.restart()
             a.ask("g", 10, 0, 5)
             assert await a.answer() == (20, 2, 1)
-            locks, silent = await a.side.everywhere(FS)
+            locks, silent = await a.plugin.list_locks(FS)
             assert [(x.node, x.pid, x.end, x.waiting) for x in locks] == [(2, 20, 9, False), (1, 11, 12, True)]
             assert not silent
             assert [(x.files, x.held, x.waiting) for x in b.report().posix_locks] == [(1, 1, 0)]
+            assert [(x.files, x.held, x.waiting) for x in a.report().posix_locks] == [(1, 0, 1)]
 
-            await b.side.close()
-            a.look(Group((A,), lost=(B,)))
-            await until(lambda: "may hold locks" in a.logged(Event.WAITING) and 2 not in a.side._present)
+            await b.host.close()
+            a.update(Group((A,), lost=(B,)))
+            await until(lambda: "may hold locks" in a.logged(Event.WAITING) and 2 not in a.plugin._service.present)
             assert [(wait.fs, wait.node) for wait in a.report().waits] == [(FS, 2)]
-            assert (await a.side.everywhere(FS))[1] == (2,)
-            a.look(Group((A,), lost=(B,)), fenced=(B,))
+            assert (await a.plugin.list_locks(FS))[1] == (2,)
+            a.update(Group((A,), lost=(B,)), fenced=(B,))
             assert await a.answer() == (11, 0, 0)
             assert not a.report().waits
 
     asyncio.run(story())
 
 
-def test_bad_messages_and_a_full_run_directory_are_named_and_lose_nothing(monkeypatch):
-    def full(*_):
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
+def test_bad_messages_limits_and_a_full_run_directory_are_named_and_lose_nothing(monkeypatch):
     async def story():
         async with pair() as (a, b):
             assert await a.call("w", 10) == 0
-            b.channel.send(b"o2pl\x02\x00")
+            b.plugin._service._channel.send(b"o2pl\x02\x00")
             await until(lambda: "version 2" in a.logged(Event.VIOLATION))
-            with monkeypatch.context() as patch:
-                patch.setattr(os, "posix_fallocate", full)
-                for owner in range(1, 30):
-                    a.ask("w", owner, owner, owner)
+            with monkeypatch.context() as full:
+                fill_file_system(full)
+                assert [await a.call("w", owner, owner, owner) for owner in range(11, 40)][-1] == ENOLCK
                 await until(lambda: f"make room in {a.run}" in a.logged(Event.WAITING))
-                assert await b.call("w", 20) == -errno.EAGAIN
-            assert [await a.answer() for _ in range(1, 30)] == [(owner, 0, 0) for owner in range(1, 30)]
+                assert await b.call("w", 20) == EAGAIN
+            await until(lambda: not a.report().waits)
+            assert await a.call("w", 50, 50, 50) == 0
+            a.plugin._service.device.table.quota.fit_into(5)
+            assert await a.call("w", 50, 60, 60) == ENOLCK
+            await until(lambda: "has reached" in a.logged(Event.NOTE))
 
-    monkeypatch.setattr(journal, "ROOM", 8)
+    monkeypatch.setattr(device, "SPARE_SLOTS", 32)
+    asyncio.run(story())
+
+
+def test_without_room_for_a_first_journal_locks_fail_here_until_there_is_room(monkeypatch):
+    async def story():
+        with monkeypatch.context() as full:
+            fill_file_system(full)
+            full.setattr(device.Journal, "has_room", lambda *_: False)
+            async with pair() as (a, _):
+                assert await a.call("w", 10) == ENOLCK
+                await a.restart()
+                assert await a.call("w", 10) == ENOLCK
+                assert f"make room in {a.run}" in a.failure()
+                full.undo()
+                await until(lambda: not a.failure())
+                assert await a.call("w", 10) == 0
+
+    asyncio.run(story())
+
+
+def plant_bug(monkeypatch, method, condition):
+    real = getattr(LockManager, method)
+    monkeypatch.setattr(LockManager, method, lambda m, *args: 1 / 0 if condition(m, *args) else real(m, *args))
+
+
+def test_after_a_bug_new_locks_fail_and_held_ones_stand_until_they_are_unlocked(monkeypatch):
+    async def story():
+        async with pair() as (a, b):
+            assert [await a.call("w", 10, 0, 0), await a.call("w", 11, 1, 1)] == [0, 0]
+            a.ask("W", 12, 0, 0)
+            b.ask("W", 20, 0, 0)
+            with monkeypatch.context() as buggy:
+                plant_bug(buggy, "handle_request", lambda _, raw, __: RECORD.unpack(raw)[-1] == 666)
+                a.ask("w", 666, 0, 0, 666)
+                assert [await a.answer(), await a.answer()] == [(12, 0, ENOLCK), (666, 0, ENOLCK)]
+            assert "ZeroDivisionError" in a.failure()
+            assert await a.call("w", 13, 5, 5) == ENOLCK
+            assert [await b.call("w", 21, 1, 1), await b.call("w", 21, 5, 5)] == [EAGAIN, 0]
+            a.ask("c", 10)
+            assert await b.answer() == (20, 0, 0)
+            await a.restart()
+            assert [await a.call("w", 14, 1, 1), await a.call("w", 14, 2, 2)] == [EAGAIN, 0]
+            assert not a.failure()
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("cause", ["cut", "changed", "removed", "a bug that comes again"])
+def test_when_the_held_locks_are_unknown_nothing_is_granted_until_the_volume_is_unmounted(cause, monkeypatch):
+    async def story():
+        async with pair() as (a, b):
+            assert await a.call("w", 10) == 0
+            with monkeypatch.context() as buggy:
+                if "bug" in cause:
+                    plant_bug(buggy, "resume", lambda *_: True)
+                await a.restart(
+                    {
+                        "cut": lambda: os.truncate(a.journal, 200),
+                        "changed": lambda: a.journal.write_bytes(a.journal.read_bytes().replace(b"boot", b"Xoot")),
+                        "removed": a.journal.unlink,
+                    }.get(cause, lambda: None)
+                )
+                await until(lambda: "unmount all" in a.failure())
+            for owner in (11, 13):
+                assert [await a.call("w", owner), await a.call("u", owner + 1)] == [ENOLCK, UNLOCKED]
+                assert await b.call("w", 20) == EAGAIN
+                await a.restart()
+            b.ask("W", 21)
+            await until(lambda: "unmount all" in a.failure())
+            a.update(mounted=False)
+            assert await b.answer() == (21, 0, 0)
+            assert not a.failure()
+
+    asyncio.run(story())
+
+
+def test_processes_get_an_answer_even_if_the_plugin_itself_fails(monkeypatch):
+    async def story():
+        async with pair() as (a, b):
+            assert await a.call("w", 10) == 0
+            a.ask("W", 11)
+            assert await a.call("g", 12) == 1
+            monkeypatch.setattr(a.plugin, "update", lambda _: 1 / 0)
+            a.update()
+            assert await a.answer() == (11, 0, ENOLCK)
+            assert [await a.call("w", 13), await b.call("w", 20)] == [ENOLCK, EAGAIN]
+            assert "ZeroDivisionError" in a.failure()
+
     asyncio.run(story())

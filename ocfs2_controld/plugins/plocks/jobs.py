@@ -1,0 +1,69 @@
+"""Runs the work on POSIX locks in order and in slices, so that membership and recovery never wait long for the loop."""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from time import monotonic
+from typing import Final
+
+from ocfs2_controld.plugins.plocks.records import Steps
+
+SLICE: Final = 0.001
+"""Seconds of work after which the event loop gets control."""
+RECOVERY_PAUSE: Final = 0.009
+"""Seconds between two slices during a recovery, which leaves it nine tenths of the time."""
+MAX_BACKLOG: Final = 1000
+"""Waiting jobs from which on there is no pause, so that the messages of other nodes cannot pile up."""
+_UNTIMED_STEPS: Final = 8  # on some machines a look at the clock costs as much as a request
+
+
+class JobQueue:
+    """Runs one job at a time.
+
+    Args:
+        in_recovery: returns whether the daemon has more urgent work.
+        on_error: takes the exception of a job. No job runs after it.
+    """
+
+    def __init__(self, in_recovery: Callable[[], bool], on_error: Callable[[Exception], None]) -> None:
+        self._in_recovery, self._on_error = in_recovery, on_error
+        self._jobs: deque[Steps] = deque()
+        self._worked = 0.0  # seconds since the last pause
+        self._timer: asyncio.TimerHandle | None = None
+        self._closed = False
+
+    def submit(self, job: Steps) -> None:
+        """Queue a job. If the queue is idle, it starts within this call."""
+        if not self._closed:
+            self._jobs.append(job)
+            if len(self._jobs) == 1:
+                self._run()
+
+    def close(self) -> None:
+        """Abandon all jobs where they are. The journal makes that as safe as a crash."""
+        self._closed = True
+        self._jobs.clear()
+        if self._timer:
+            self._timer.cancel()
+
+    def _run(self) -> None:
+        jobs, steps, last = self._jobs, 0, 0.0
+        try:
+            while jobs:
+                for _ in jobs[0]:
+                    steps += 1
+                    if steps >= _UNTIMED_STEPS:
+                        now = monotonic()
+                        self._worked, last = self._worked + now - (last or now), now
+                        if self._worked >= SLICE:
+                            self._pause()
+                            return
+                jobs.popleft()
+        except Exception as error:  # noqa: BLE001 (handed on)
+            self.close()
+            self._on_error(error)
+
+    def _pause(self) -> None:
+        self._worked = 0.0
+        delay = RECOVERY_PAUSE if len(self._jobs) < MAX_BACKLOG and self._in_recovery() else 0
+        self._timer = asyncio.get_running_loop().call_later(delay, self._run)

@@ -1,0 +1,241 @@
+"""Connects the lock manager to the device, the CPG channel and timers. Every event becomes a job."""
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from io import FileIO
+from time import monotonic
+from typing import Final
+
+from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered
+from ocfs2_controld.plugins.plocks import listing
+from ocfs2_controld.plugins.plocks.device import LockDevice
+from ocfs2_controld.plugins.plocks.file import GAP
+from ocfs2_controld.plugins.plocks.jobs import JobQueue
+from ocfs2_controld.plugins.plocks.journal import Journal
+from ocfs2_controld.plugins.plocks.listing import ListedLock
+from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.records import Steps
+from protocol.plocks import BadLockMessage, LockWord, Verb, decode, encode
+
+LIST_SECONDS: Final = 2.0
+"""How long to wait for the lists of other nodes."""
+WORDS_PER_MESSAGE: Final = 512
+"""Fewer than fit, so that encoding or decoding one message is a short step."""
+MAX_CATCH_UP: Final = 16
+"""Batches of requests that are read before another node's F_SETLK is answered."""
+
+Groups = Mapping[int, tuple[int, ...] | None]
+"""See `LockManager.set_groups`."""
+
+
+@dataclass(slots=True)
+class _Listing:
+    """A LIST in progress."""
+
+    silent: set[int]
+    locks: dict[int, list[ListedLock]] = field(default_factory=dict)
+    done: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class LockService:
+    """Serves POSIX locks from one load of the journal until it is closed or fails.
+
+    Args:
+        file: the open device. It stays open.
+        journal: the journal, not loaded.
+        channel: the channel, not started.
+        in_recovery: see `JobQueue`.
+        on_wait: called when something may need a line in the log if it lasts.
+
+    Attributes:
+        manager: None until `serve` has set it up.
+        present: the nodes whose daemons are on the channel.
+        garbled: by node, why its last message could not be decoded.
+    """
+
+    def __init__(
+        self,
+        file: FileIO,
+        journal: Journal,
+        channel: ChannelPort,
+        in_recovery: Callable[[], bool],
+        on_wait: Callable[[], None],
+    ) -> None:
+        self.device = LockDevice(file, journal)
+        self.manager: LockManager | None = None
+        self.present: frozenset[int] = frozenset()
+        self.garbled: dict[int, str] = {}
+        self._fd, self._journal, self._channel, self._on_wait = file.fileno(), journal, channel, on_wait
+        self._loop = asyncio.get_running_loop()
+        self._failure: asyncio.Future[Exception] = self._loop.create_future()
+        self._jobs = JobQueue(in_recovery, self._failure.set_result)
+        self._watching = self._read_queued = False
+        self._turn_timer: asyncio.TimerHandle | None = None
+        self._listings: dict[int, _Listing] = {}
+
+    async def run(self, job: Steps) -> None:
+        """Run a job to its end, and raise what it raises."""
+        done = self._loop.create_future()
+
+        def steps() -> Steps:
+            yield from job
+            done.set_result(None)
+
+        self._jobs.submit(steps())
+        await asyncio.wait([done, self._failure], return_when=asyncio.FIRST_COMPLETED)
+        if self._failure.done():
+            raise self._failure.result()
+
+    async def serve(self, local_node: int, groups: Groups | None, *, refusing: bool) -> Exception:
+        """Serve until a job raises, and return its exception. The device must have its journal by now."""
+        self.manager = LockManager(self.device.table, local_node, int.from_bytes(os.urandom(7)), refusing=refusing)
+        self._submit(LockManager.resume)
+        if groups is not None:
+            self.set_groups(groups)
+        await self._channel.start(self._on_channel_event)
+        return await asyncio.shield(self._failure)
+
+    async def close(self) -> None:
+        """Stop. Locks stay in the journal, and requests wait there and in the kernel."""
+        self._jobs.close()
+        self._watch_device(wanted=False)
+        if self._turn_timer:
+            self._turn_timer.cancel()
+        self._journal.close()
+        await self._channel.close()
+
+    def set_groups(self, groups: Groups) -> None:
+        """Follow the lockspaces. Nothing is read meanwhile, since a request may be for a volume that is new."""
+        self.device.paused += 1
+        # If nothing waits there is time: a mount is in progress, and should have corosync to itself.
+        self._submit(partial(self._apply_groups, groups), send=bool(self.device.table.undecided))
+
+    def poll(self) -> None:
+        """Send the words that were delayed, and try again to grow the journal."""
+        self._submit(lambda *_: iter(()))
+
+    async def list_remote(self, fsid: int, nodes: set[int]) -> tuple[list[ListedLock], set[int]]:
+        """Return the locks and waiters of other nodes, and the nodes that did not answer."""
+        result = _Listing(nodes)
+        if self.manager and (asked := nodes & self.present):
+            serial = self.manager.out.next_serial()
+            self._listings[serial] = result
+            for node in asked:
+                self.manager.out.add(LockWord(Verb.LIST, node, fsid, serial))
+            self.poll()
+            try:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(LIST_SECONDS):
+                        await result.done.wait()
+            finally:
+                del self._listings[serial]
+        return [lock for locks in result.locks.values() for lock in locks], result.silent
+
+    # Jobs.
+
+    def _submit(self, work: Callable[[LockManager, float], Steps], *, send: bool = True) -> None:
+        if self.manager:
+            self._jobs.submit(self._job(self.manager, work, send=send))
+
+    def _job(self, manager: LockManager, work: Callable[[LockManager, float], Steps], *, send: bool) -> Steps:
+        device, table, now = self.device, manager.table, monotonic()
+        yield from device.check(now)
+        yield from work(manager, now)
+        if table.entries:
+            yield from device.flush()
+        if manager.out.due and send:
+            yield from self._send(manager.out.take())
+        yield from device.maintain(manager, now)
+        self._watch_device(wanted=bool(device.reads_allowed and not table.full and not device.paused))
+        if manager.turns and self._turn_timer is None:
+            self._turn_timer = self._loop.call_later(GAP, self._submit, self._end_turns)
+        if table.undecided or manager.out.due or device.no_room or table.quota.exceeded:
+            self._on_wait()
+
+    def _send(self, words: list[LockWord]) -> Steps:
+        for at in range(0, len(words) if self.present else 0, WORDS_PER_MESSAGE):  # else `resync` will repeat them
+            for message in encode(words[at : at + WORDS_PER_MESSAGE]):
+                self._channel.send(message)
+            yield
+
+    def _apply_groups(self, groups: Groups, manager: LockManager, now: float) -> Steps:
+        yield from manager.set_groups(groups, now)
+        self.device.paused -= 1
+
+    def _end_turns(self, manager: LockManager, now: float) -> Steps:
+        self._turn_timer = None
+        return manager.tick(now)
+
+    # The device.
+
+    def _watch_device(self, *, wanted: bool) -> None:
+        if wanted and not self._watching:
+            self._loop.add_reader(self._fd, self._on_readable)
+        elif self._watching and not wanted:
+            self._loop.remove_reader(self._fd)
+        self._watching = wanted
+
+    def _on_readable(self) -> None:
+        if self._read_queued or self._failure.done():
+            self._watch_device(wanted=False)  # or the loop would spin until the job has run
+        else:
+            self._read_queued = True
+            self._submit(self._read)
+
+    def _read(self, manager: LockManager, now: float) -> Steps:
+        yield from self.device.serve(manager, now)
+        self._read_queued = False
+
+    # The channel.
+
+    def _on_channel_event(self, event: ChannelEvent) -> None:
+        if not isinstance(event, Delivered):
+            self._submit(partial(self._handle_change, event))
+        elif self.manager and event.sender.node != self.manager.local_node:
+            self._submit(partial(self._handle_message, event.sender.node, event.payload))
+
+    def _handle_change(self, event: ChannelEvent, manager: LockManager, now: float) -> Steps:
+        if isinstance(event, ChannelMembers):
+            self.present = frozenset(member.node for member in event.members)
+            self.garbled = {node: why for node, why in self.garbled.items() if node in self.present}
+            yield from manager.handle_members(event, now)
+        elif isinstance(event, ChannelRing):
+            yield from manager.resync(now)
+        else:
+            self.present = frozenset()
+            manager.disconnected()
+
+    def _handle_message(self, node: int, payload: bytes, manager: LockManager, now: float) -> Steps:
+        try:
+            words = decode(payload)
+        except BadLockMessage as error:
+            self.garbled[node] = str(error)
+            self._on_wait()
+            return
+        if any(word.verb == Verb.ASK and not word.wait for word in words):
+            # close(2) waits for no reply. A closes its file and tells B, whose F_SETLK must find the lock gone.
+            for _ in range(MAX_CATCH_UP):
+                yield from self.device.serve(manager, now)
+                if self.device.drained:
+                    break
+                yield from self.device.maintain(manager, now)
+        yield from manager.handle_message(node, words, now)
+        for word in words:
+            if word.verb >= Verb.LIST and word.to == manager.local_node:
+                yield from self._handle_list_word(manager, node, word)
+
+    def _handle_list_word(self, manager: LockManager, node: int, word: LockWord) -> Steps:
+        if word.verb == Verb.LIST:
+            yield from listing.answer_list(manager, node, word)
+        elif result := self._listings.get(word.serial):
+            locks = result.locks.setdefault(node, [])
+            if word.verb == Verb.LISTED:
+                locks.append(listing.from_word(node, word))
+            elif word.verb == Verb.LIST_END and word.value == len(locks):
+                result.silent.discard(node)
+                if not result.silent & self.present:
+                    result.done.set()
