@@ -4,7 +4,6 @@ Both are made from what the command itself reads its arguments with, and shows f
 """
 
 import argparse
-import re
 import sys
 import textwrap
 from collections.abc import Iterator
@@ -14,8 +13,10 @@ from pathlib import Path
 from typing import Final, NoReturn
 from unittest.mock import patch
 
+import config_page
 import shtab
-from argparse_manpage.manpage import Manpage
+from argparse_manpage.manpage import Manpage, get_reproducible_date
+from config_page import escaped
 
 from libo2cb.ctl import parser as ctl
 from libo2cb.tools import hb_ctl
@@ -44,7 +45,8 @@ sys.exit({0.attr}())
 """
 FILES: Final = r""".TP
 .I /etc/ocfs2/controld.toml
-The configuration.
+The configuration; see
+.BR controld.toml (5).
 .TP
 .I /usr/share/doc/ocfs2\-controld/docs
 The manual; begin with install.md."""
@@ -92,7 +94,7 @@ def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[s
     listed = []
     for subparser in subcommands.choices.values() if subcommands else ():
         summary = ctl.SUBCOMMANDS[subparser.prog.partition(" ")[2]]
-        listed += [".TP", f".BR {roff(subparser.prog.replace(' ', '-'))} (8)", roff(summary)]
+        listed += [".TP", f".BR {escaped(subparser.prog.replace(' ', '-'))} (8)", escaped(summary)]
         yield from ctl_pages(subparser, summary)
     usage = " ".join(parser.format_usage().removeprefix(f"usage: {parser.prog}").split())
     if subcommands:
@@ -101,11 +103,11 @@ def ctl_pages(parser: argparse.ArgumentParser, purpose: str) -> Iterator[tuple[s
     parser.description = parser.epilog = None
     made = Manpage(parser)
     made.prog = parser.prog.replace(" ", "-")
-    made.add_section("synopsis", "=", f".B {parser.prog}\n{roff(usage)}")
-    made.add_section("description", "=", roff(description.strip()).replace("\n\n", "\n.PP\n"))
+    made.add_section("synopsis", "=", f".B {parser.prog}\n{escaped(usage)}")
+    made.add_section("description", "=", escaped(description.strip()).replace("\n\n", "\n.PP\n"))
     if listed:
         made.add_section("subcommands", "=", "\n".join(listed))
-    made.add_section("examples", "=", f".nf\n{roff(textwrap.dedent(examples))}\n.fi")
+    made.add_section("examples", "=", f".nf\n{escaped(textwrap.dedent(examples))}\n.fi")
     if parser.prog == ctl.COMMAND:
         made.add_section("flags of ocfs2_hb_ctl", "=", forms(hb_ctl.usage(ctl.COMMAND)))
     yield made.prog, finished(made, f"sbin/{made.prog}", purpose)
@@ -121,15 +123,10 @@ def finished(made: Manpage, place: str, purpose: str) -> str:
     return str(made).replace("\n.SH NAME", "\n.ad l\n.nh\n.SH NAME", 1)
 
 
-def roff(text: str) -> str:
-    """Plain text, escaped so that roff prints it as it is."""
-    return re.sub(r"(?m)^(?=[.'])", r"\\&", text.replace("\\", r"\e").replace("-", r"\-"))
-
-
 def forms(usage: str) -> str:
     """A text of --help as roff. In a line, two blanks or more part a form from what it does."""
     lines = []
-    for line in roff(usage.removeprefix("usage:")).splitlines():
+    for line in escaped(usage.removeprefix("usage:")).splitlines():
         form, _, meaning = line.strip().partition("  ")
         lines += [".TP", rf"\fB{form}\fR", rf"\&{meaning.strip()}"] if meaning else [".PP", rf"\&{form}"]
     return "\n".join(lines)
@@ -153,6 +150,8 @@ def complete_files(parser: argparse.ArgumentParser) -> None:
 
 def main(root: Path) -> None:
     """Write them below this directory."""
+    reference = (Path(__file__).parents[1] / "docs" / "configuration.md").read_text("utf-8")
+    write(root, "share/man/man5/controld.toml.5", config_page.page(reference, PROJECT.version, get_reproducible_date()))
     for command, (place, purpose) in COMMANDS.items():
         entry = PROJECT.entry_points[command]
         name, section = Path(place).name, section_of(place)
@@ -162,9 +161,14 @@ def main(root: Path) -> None:
             *((f"share/man/man{section}/{title}.{section}", text) for title, text in pages),
             (f"share/bash-completion/completions/{name}", completion(entry)),
         ):
-            file = root / "usr" / path
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_text(text, "utf-8")
+            write(root, path, text)
+
+
+def write(root: Path, path: str, text: str) -> None:
+    """Write a file below the package's /usr."""
+    file = root / "usr" / path
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text, "utf-8")
 
 
 if __name__ == "__main__":

@@ -35,6 +35,7 @@ SUBCOMMANDS: Final = {
     "convert": "translate the configuration of another cluster stack",
     "replace": "make the daemons exit for an update, keeping all mounts",
     "history": "list past failures and recoveries, and where the time went",
+    "metrics": "print this node's status as Prometheus metrics",
     "report": "write one archive for a bug report",
 }
 """The summary of each subcommand. A name that begins other names is a group: it comes first and has no module."""

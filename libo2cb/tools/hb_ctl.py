@@ -91,6 +91,7 @@ def _parser() -> common.Arguments:
     parser.add_argument("-n", dest="priority", type=int)
     parser.add_argument("--json", action="store_true")
     parser.add_argument("--count", action="store_true")
+    parser.add_argument("--strict", action="store_true")
     parser.add_argument("--watch", metavar="SECONDS", nargs="?", const=watch.SECONDS, type=watch.seconds)
     parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true")
     parser.add_argument("-v", dest="verbose", action="store_true")
@@ -149,6 +150,8 @@ def _check_forms(options: argparse.Namespace) -> None:
         raise UsageError("--json and --count belong to -I alone, one of them; --json also to --check")
     if options.watch is not None and (options.action != "info" or options.json or options.count):
         raise UsageError("--watch belongs to -I, without --json and --count")
+    if options.strict and (not alone or options.count):
+        raise UsageError("--strict requires a plain -I or -I --json")
     if options.sure and options.action != "fenced":
         raise UsageError("--yes-i-am-sure belongs to --fenced")
     if options.priority is not None and options.action != "priority":

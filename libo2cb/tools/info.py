@@ -15,6 +15,7 @@ from libo2cb.errors import O2cbError
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts, Silent
+from libo2cb.status.redundancy import degraded, node_states, strict_exit_code
 from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
 from libo2cb.tools import common, watch
@@ -41,12 +42,12 @@ def show(command: str, options: argparse.Namespace) -> int:
         fs = filesystem(options)
         picture = partial(_filesystem, config, fs)
     else:
-        ask = _facts(options.config)
+        ask = gatherer(options.config)
         if options.json:
             facts = ask()
-            common.answer(document(facts))
-            return exit_code(findings(facts))
-        picture = partial(_everything, ask)
+            common.answer(document(facts, strict=options.strict))
+            return _exit_code(facts, strict=options.strict)
+        picture = partial(_everything, ask, strict=options.strict)
     if options.watch is not None:
         return watch.watch(command, picture, options.watch)
     lines, code = picture()
@@ -61,8 +62,9 @@ def filesystem(options: argparse.Namespace) -> str:
     return common.uuid(options.uuid) if options.uuid is not None else read_superblock(options.device).uuid
 
 
-def _facts(option: str | None) -> Callable[[], Facts]:
-    """What asks for all that is known, also while the configuration has a mistake."""
+def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Facts]:
+    """Return a function that gathers the facts, even if the configuration (--config is `option`) has errors."""
+    ask = _ask if count_locks else partial(common.facts, timeout=common.REPORT_TIMEOUT)
     try:
         config = common.configuration(option)
     except ConfigError as error:
@@ -70,17 +72,21 @@ def _facts(option: str | None) -> Callable[[], Facts]:
         if left is None and not error.path.exists():
             raise
         mistakes = tuple(str(error).splitlines())
-        return lambda: replace(_ask(left) if left else Facts(), mistakes=mistakes)
-    return lambda: _ask(config)
+        return lambda: replace(ask(left) if left else Facts(), mistakes=mistakes)
+    return lambda: ask(config)
 
 
 def _ask(config: Config) -> Facts:
     return with_uses(config, common.facts(config, common.REPORT_TIMEOUT))
 
 
-def _everything(ask: Callable[[], Facts]) -> watch.Picture:
+def _exit_code(facts: Facts, *, strict: bool) -> int:
+    return strict_exit_code(facts) if strict else exit_code(findings(facts))
+
+
+def _everything(ask: Callable[[], Facts], *, strict: bool) -> watch.Picture:
     facts = ask()
-    return screens.status(facts), exit_code(findings(facts))
+    return screens.status(facts), _exit_code(facts, strict=strict)
 
 
 def _filesystem(config: Config, fs: str) -> watch.Picture:
@@ -97,20 +103,18 @@ def _references(config: Config, fs: str) -> int | str:
         return error.sentence()
 
 
-def document(facts: Facts) -> str:
-    """The facts of `-I` for programs: one JSON object.
-
-    Its keys: schema (as the reports'), verdict, exit, findings, silent, and as "o2cb", "ocfs2" and "kernel" the
-    reports and what stands by itself, each null when there is none; with the driver dlm also "lockspaces".
-    """
-    found = findings(facts)
+def document(facts: Facts, *, strict: bool = False) -> str:
+    """The status as one JSON object, whose keys docs/status.md describes. `strict` affects only "exit"."""
+    found, reasons = findings(facts), degraded(facts)
     verdict = min((f.verdict for f in found), key=SEVERITY.index, default=Verdict.OK)
-    code = exit_code(found)
     return json.dumps(
         {
             "schema": 1,
             "verdict": verdict,
-            "exit": code,
+            "exit": _exit_code(facts, strict=strict),
+            "degraded": bool(reasons),
+            "degraded_reasons": reasons,
+            "node_states": node_states(facts),
             "findings": [asdict(finding) for finding in found],
             "silent": [asdict(silent) for silent in facts.silent],
             "o2cb": json.loads(dump(facts.o2cb)) if facts.o2cb else None,

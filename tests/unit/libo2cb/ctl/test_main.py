@@ -1,6 +1,7 @@
 """ocfs2_ctl: its subcommands, their help, and the flags of ocfs2_hb_ctl."""
 
 import io
+import json
 import shlex
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import pytest
 
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.parser import SUBCOMMANDS, build
+from libo2cb.status.facts import Facts
 from libo2cb.tools import hb_ctl
 from protocol import client, group
 from tests.unit import samples
@@ -28,6 +30,7 @@ LEAVES = [name for name in SUBCOMMANDS if not any(other.startswith(f"{name} ") f
     [
         ("status", "-I"),
         ("status --json", "-I --json"),
+        ("status --strict", "-I --strict"),
         ("status --count", "-I --count"),
         (f"status -u {samples.VM}", f"-I -u {samples.VM}"),
         ("fence test n2", "--fence-test n2"),
@@ -49,6 +52,19 @@ def test_a_subcommand_does_what_its_flag_does_under_both_names(node, capsys, mon
         assert "usage:" not in printed[1]
         results.append((code, printed, node.words()))
     assert results[0] == results[1] == results[2]
+
+
+def test_a_degraded_cluster_changes_the_exit_code_only_with_strict(node, capsys):
+    facts, two = samples.healthy(), samples.engine(2, 3)
+    node.tells(Facts(facts.o2cb.model_copy(update={"engine": two}), facts.ocfs2.model_copy(update={"engine": two})))
+    node.start()
+    for arguments, code in ((["status"], 0), (["status", "--strict"], 1), (["-I", "--strict"], 1)):
+        assert main([*arguments, "--config", str(node.config)]) == code
+        capsys.readouterr()
+        assert main([*arguments, "--json", "--config", str(node.config)]) == code
+        document = json.loads(capsys.readouterr().out)
+        assert (document["verdict"], document["exit"], document["degraded"]) == ("OK", code, True)
+        assert document["node_states"] == {"n1": "online", "n2": "online", "n3": "offline"}
 
 
 def test_common_options_may_come_before_the_subcommand(node, capsys):

@@ -49,7 +49,8 @@ def test_json_says_the_same(node: Node, capsys: pytest.CaptureFixture[str]) -> N
     node.tells(samples.dead()).start()
     assert run(node, "-I", "--json") == 2
     document = json.loads(capsys.readouterr().out)
-    assert set(document) == {"schema", "verdict", "exit", "findings", "silent", "o2cb", "ocfs2", "kernel"}
+    released = {"schema", "verdict", "exit", "findings", "silent", "o2cb", "ocfs2", "kernel"}
+    assert set(document) == released | {"degraded", "degraded_reasons", "node_states"}
     assert (document["verdict"], document["exit"], document["kernel"]) == ("STOPPED", 2, None)
     assert document["findings"][0]["group"] == samples.VM
     assert document["ocfs2"]["groups"][0]["lost"][0]["attempts"] == 3

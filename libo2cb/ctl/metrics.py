@@ -1,0 +1,51 @@
+"""Print this node's status as Prometheus metrics.
+
+With -o, replace a file atomically, for node_exporter's textfile collector. The
+package's ocfs2-metrics.timer does that every 30 seconds once you enable it.
+
+Exit status: 0 whatever the cluster's state is. A daemon that does not answer
+shows as ocfs2_daemon_up 0.
+"""
+
+import argparse
+import time
+from pathlib import Path
+from typing import Final
+
+from prometheus_client import CollectorRegistry, generate_latest, write_to_textfile
+
+from libo2cb.ctl.parser import nonempty
+from libo2cb.status.metrics import StatusCollector
+from libo2cb.tools import common, info
+
+EXAMPLES: Final = """\
+ocfs2_ctl metrics
+ocfs2_ctl metrics -o /var/lib/prometheus/node-exporter/ocfs2.prom"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("-o", "--output", metavar="FILE", type=nonempty, help="replace this file instead of printing")
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print or write the metrics."""
+    registry = CollectorRegistry()
+    # Counting DLM locks walks the kernel's lock tables, which is too costly to do on a timer.
+    registry.register(StatusCollector(info.gatherer(options.config, count_locks=False)(), time.time()))
+    if options.output is None:
+        common.answer(generate_latest(registry).decode().rstrip("\n"))
+    else:
+        _replace(Path(options.output), registry)
+    return 0
+
+
+def _replace(path: Path, registry: CollectorRegistry) -> None:
+    if not path.parent.is_dir():
+        raise common.Failure(f"{path.parent} does not exist: install node_exporter, or name its textfile directory")
+    if path.is_symlink() or (path.exists() and not path.is_file()):
+        raise common.Failure(f"{path} is not a regular file, so it is not replaced")
+    try:
+        write_to_textfile(str(path), registry)
+    except OSError as error:
+        raise common.Failure(f"cannot write {path}: {error.strerror}") from error
