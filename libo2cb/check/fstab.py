@@ -137,7 +137,9 @@ def option_mistakes(line: FstabLine, fstype: str, *, driver: str, stack: str) ->
     """
     options = mount_options.parse([",".join(line.options)]).data
     if fstype == "ocfs2":
-        refused = [option for option in options if mount_options.strange(mount_options.MountOptions(data=(option,)))]
+        refused = [
+            option for option in options if mount_options.unknown_option(mount_options.MountOptions(data=(option,)))
+        ]
         if not traits(driver).disk_heartbeat:
             refused += [f"heartbeat={mode}" for mode in line.values("heartbeat") if mode != "none"]
         refused += [f"cluster_stack={x}" for x in line.values("cluster_stack") if stack not in {"", x}]

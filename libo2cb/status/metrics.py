@@ -71,7 +71,9 @@ def _cluster(facts: Facts) -> Iterator[Metric]:
     engines = [report.engine for report in (facts.o2cb, facts.ocfs2) if report]
     yield _metric("corosync_up", "Whether the daemons are connected to corosync.", all(it.up for it in engines))
     yield _metric("quorate", "Whether this node has quorum.", any(it.up and it.quorate for it in engines))
-    yield _metric("degraded", "Whether a node or a vote is missing, or one failure loses quorum.", bool(degraded(facts)))
+    yield _metric(
+        "degraded", "Whether a node or a vote is missing, or one failure loses quorum.", bool(degraded(facts))
+    )
     states = {(name, str(state)): state is now for name, now in node_states(facts).items() for state in NodeState}
     yield _metric("node_state", "1 for each configured node's state, 0 for the others.", states, "node state")
 

@@ -1,7 +1,7 @@
-"""`python -m libo2cb.tools.admitted`: waits without limit until the cluster admits a mount. For ocfs2-cluster.service.
+"""`python -m libo2cb.tools.admitted`: waits until the cluster admits a mount. ocfs2-cluster.service runs it.
 
-It asks as a mount does, for a volume that does not exist. To watch for quorum would not do: A and B boot, and C stays
-off. They have quorum, but C has to be fenced first, and that begins only when somebody asks.
+It sends a mount request for a volume that does not exist. Waiting for quorum would not be enough: if two nodes boot
+and the third stays off, they have quorum, but the third must be fenced first, and only a request starts that fence.
 """
 
 import argparse
@@ -24,10 +24,10 @@ COMMAND: Final = "ocfs2-cluster"
 USAGE: Final = f"usage: python -m libo2cb.tools.admitted [--config FILE]\n{helper.VERBOSE}"
 NO_VOLUME: Final = "0" * common.UUID_DIGITS
 PAUSE: Final = 1.0
-"""Seconds between a refusal and the next question."""
+"""Seconds between a refusal and the next request."""
 
 
-def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = common.Arguments(COMMAND)
     parser.add_argument("--config")
     parser.add_argument("-v", dest="verbose", action="store_true")
@@ -35,30 +35,30 @@ def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; its exit code."""
-    return helper.main(COMMAND, USAGE, _parsed, _run, argv, failed=1, interrupted=("interrupted", 1))
+    """Run the command and return its exit code."""
+    return helper.main(COMMAND, USAGE, _parse, _run, argv, failed=1, interrupted=("interrupted", 1))
 
 
 def _run(options: argparse.Namespace) -> int:
     config = common.configuration(options.config)
     if not traits(config.kernel.driver).lockspaces:
-        raise common.Failure(f"kernel.driver is {config.kernel.driver}; only with dlm do mounts ask for admission")
-    said = ""
+        raise common.Failure(f"kernel.driver is {config.kernel.driver}; only the dlm driver admits mounts")
+    reported = ""
     while why := _refusal(config):
-        if why != said:
+        if why != reported:
             common.say(COMMAND, f"still waiting: {why}")
-            said = why
+            reported = why
         time.sleep(PAUSE)
     return 0
 
 
 def _refusal(config: Config) -> str:
-    """Ask once, for as long as the daemon lets a mount wait: why it was not admitted, or ""."""
+    """Send one request and wait for the answer. Returns why it was refused, or ""."""
     cluster = common.cluster_here(config)
     if not cluster:
         return "the kernel has no cluster yet; see why: ocfs2_hb_ctl -I"
     waiting = WaitDisplay(COMMAND, f"cluster {cluster}", NO_VOLUME, partial(common.group_facts, config))
-    device = config.sockets.run / COMMAND  # a MOUNT has to name one that exists
+    device = config.sockets.run / COMMAND  # a MOUNT must name an existing file
     try:
         device.touch()
         clients, uids = config.sockets.clients, server_uids(config)

@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl --check`: gathers the lines of libo2cb.check, and prints each as soon as it is known."""
+"""`ocfs2_ctl check`: runs the checks of libo2cb.check in order."""
 
 import asyncio
 import os
@@ -26,11 +26,11 @@ from libo2cb.tools.salvage import without_mistakes
 
 
 def check(option: str | None, *, as_json: bool) -> int:
-    """Check this node; the exit code.
+    """Check this node and return the exit code.
 
     Args:
-        option: --config.
-        as_json: one JSON object in place of the lines.
+        option: the value of --config.
+        as_json: print one JSON object instead of lines.
     """
     return print_lines(_lines(option), as_json=as_json)
 
@@ -42,13 +42,13 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
         yield from (wrong("config", mistake, f"edit {error.path}") for mistake in str(error).splitlines())
         left = without_mistakes(error)
         if left is None or any(problem.key.startswith("fencing") for problem in error.problems):
-            yield skipped("config", "all else needs the configuration")
+            yield skipped("config", "the other checks need a valid configuration")
             return
         config = left
     else:
         yield fine("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
     if in_sandbox(config):
-        yield skipped("kernel", f"the directory {config.kernel.root} of a sandbox stands for it")
+        yield skipped("kernel", f"the directory {config.kernel.root} simulates it in a sandbox")
     elif os.geteuid() != 0:
         raise common.Failure("only root can ask corosync and read the disks: run the check as root")
     else:
@@ -62,7 +62,7 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
     if isinstance(asked, CheckLine):
         engine, known = None, None
         yield asked
-        yield skipped("peers", "names, quorum and ports need the engine")
+        yield skipped("peers", "names, quorum and ports cannot be checked without corosync")
     else:
         engine, members = known = asked
         yield from cluster.of_nodelist(config, engine)

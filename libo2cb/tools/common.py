@@ -1,4 +1,4 @@
-"""What the commands share: configuration, the daemons' facts, the mount table, and errors as sentences."""
+"""What the commands share: configuration, the daemons' reports, the kernel's state, output and errors."""
 
 import argparse
 import errno
@@ -31,44 +31,37 @@ O2CB: Final = "o2cb_controld"
 OCFS2: Final = "ocfs2_controld"
 UUID_DIGITS: Final = 32
 REPORT_TIMEOUT: Final = 5.0
-"""Seconds for a report that a person waits for."""
+"""Seconds to wait for a report that the user asked for."""
 SOON: Final = 1.0
-"""Seconds for a report while something else is waited for."""
+"""Seconds to wait for a report that only explains another wait."""
 STACK: Final = "cman"
 
 R = TypeVar("R", O2cbReport, Ocfs2Report)
 
 
 class UsageError(Exception):
-    """The command line cannot be meant."""
+    """The command line is invalid."""
 
 
 class Arguments(argparse.ArgumentParser):
-    """A parser that raises UsageError: each command has an exit code of its own for bad usage.
+    """A parser that raises UsageError, because each command has its own exit code for a usage error.
 
-    Options are typed whole: nobody is sure by "--y", and none changes its meaning when another is added.
-
-    Args:
-        command: the program's name.
+    Abbreviations are refused: "--y" must not confirm a fence, and a new option must not change what an old one means.
     """
 
     def __init__(self, command: str) -> None:
         super().__init__(command, add_help=False, allow_abbrev=False)
 
     def error(self, message: str) -> NoReturn:
-        """Bad usage.
-
-        Raises:
-            UsageError: always.
-        """
+        """Raise UsageError."""
         raise UsageError(message)
 
 
 class Failure(Exception):
-    """A command cannot do what it was asked for. Its text is the sentence that the user reads.
+    """A command has failed. The text is the message for the user.
 
     Attributes:
-        code: the exit code; None for the command's ordinary one.
+        code: the exit code; None for the command's default.
     """
 
     def __init__(self, sentence: str, code: int | None = None) -> None:
@@ -77,18 +70,18 @@ class Failure(Exception):
 
 
 def say(command: str, sentence: str) -> None:
-    """One line for the user, on stderr. A closed stderr is no reason to fail."""
+    """Print one line on stderr. A closed stderr is ignored."""
     with suppress(OSError, ValueError):
         sys.stderr.write(f"{command}: {clean(sentence)}\n")
         sys.stderr.flush()
 
 
 def answer(text: str) -> None:
-    """What a command was asked for, on stdout, with a line end.
+    """Print the command's result on stdout, followed by a newline.
 
     Raises:
-        BrokenPipeError: its reader has gone.
-        Failure: it cannot be written.
+        BrokenPipeError: the reader has closed the pipe.
+        Failure: any other write error.
     """
     try:
         sys.stdout.write(f"{text}\n")
@@ -96,44 +89,36 @@ def answer(text: str) -> None:
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise Failure(f"the answer cannot be written to stdout: {errno_words(error.errno or errno.EIO)}") from error
+        raise Failure(f"cannot write to stdout: {errno_words(error.errno or errno.EIO)}") from error
 
 
 def given(text: str, what: str) -> str:
-    """An argument that names something.
-
-    Raises:
-        UsageError: it is empty, as a variable of a script that was never set.
-    """
+    """Return the argument, or raise UsageError if it is empty, as a script's unset variable is."""
     if not text:
         raise UsageError(f"the {what} is empty")
     return text
 
 
 def own_namespace(namespace: str | None) -> None:
-    """Refuse what mount(8) and umount(8) pass on as -N.
-
-    Raises:
-        Failure: it was given.
-    """
+    """Raise Failure if mount(8) or umount(8) passed -N."""
     if namespace is not None:
         raise Failure(
-            f"-N {namespace}: another mount namespace is not served, for the daemons see the mounts of their own alone;"
-            " say it without -N"
+            f"-N {namespace}: other mount namespaces are not supported, because the daemons cannot see their mounts;"
+            " omit -N"
         )
 
 
 def complain(command: str, error: Exception) -> None:
-    """Say an error, each of its lines."""
+    """Print each line of an error on stderr."""
     for line in str(error).splitlines():
         say(command, line)
 
 
 def configuration(option: str | None, environ: Mapping[str, str] = os.environ) -> Config:
-    """The configuration: --config, then $OCFS2_CONTROLD_CONFIG, then the default path.
+    """Load the configuration from --config, $OCFS2_CONTROLD_CONFIG or the default path, in that order.
 
     Raises:
-        ConfigError: there is none, or it cannot be used.
+        ConfigError: the file is missing or invalid.
         UsageError: --config is empty.
     """
     if option is not None:
@@ -142,39 +127,31 @@ def configuration(option: str | None, environ: Mapping[str, str] = os.environ) -
 
 
 def uuid(text: str) -> str:
-    """A UUID as it travels: 32 upper-case hexadecimal digits; dashes are taken out.
-
-    Raises:
-        Failure: it is none.
-    """
+    """Normalise a UUID to 32 upper-case hexadecimal digits without dashes, or raise Failure."""
     digits = text.replace("-", "").upper()
     if len(digits) != UUID_DIGITS or set(digits) - set("0123456789ABCDEF"):
-        raise Failure(f'"{text}" is no UUID: {UUID_DIGITS} hexadecimal digits are needed, as `mounted.ocfs2 -d` shows')
+        raise Failure(f'"{text}" is not a UUID: expected {UUID_DIGITS} hexadecimal digits, as `mounted.ocfs2 -d` shows')
     return digits
 
 
 def sandbox_home(config: Config) -> Path | None:
-    """The home of this node, with the sandbox driver; None with every other.
-
-    Raises:
-        Failure: kernel.root is in no home.
-    """
+    """This node's sandbox directory, or None outside a sandbox. Raises Failure if the directory is missing."""
     if not choose.in_sandbox(config):
         return None
     home = choose.sandbox_home(config)
     if not (home / "kernel").is_dir():
         root = config.kernel.root
-        raise Failure(f"kernel.root {root} belongs to no sandbox home: is the sandbox up (`o2cb_sandbox up`)?")
+        raise Failure(f"kernel.root {root} is not in a sandbox: is the sandbox up (`o2cb_sandbox up`)?")
     return home
 
 
 def enter_home(config: Config, program: str) -> Path | None:
-    """The home of this node with the sandbox driver, of which this process is a part from now on; None otherwise.
+    """Register this process with its sandbox node, and return the node's directory; None outside a sandbox.
 
-    A power-off of the node ends this process too, as it would on a real machine.
+    Powering the node off then ends this process too, as it would on a real machine.
 
     Raises:
-        Failure: the node is off, or there is no such home.
+        Failure: the node is off, or its directory is missing.
     """
     home = sandbox_home(config)
     if home is not None:
@@ -184,14 +161,14 @@ def enter_home(config: Config, program: str) -> Path | None:
             raise Failure(str(error)) from error
         except OSError as error:
             why = errno_words(error.errno or errno.EIO)
-            raise Failure(f"the sandbox home {home} cannot be entered: {why}; do it as who made it") from error
+            raise Failure(f"cannot enter the sandbox {home}: {why}; run this as the user who created it") from error
     return home
 
 
 def ask_for(kind: type[R], config: Config, timeout: float = TIMEOUT) -> R | Silent:
     """A daemon's report, or why there is none."""
-    of_nodes = issubclass(kind, O2cbReport)
-    name = config.sockets.ordering if of_nodes else config.sockets.clients
+    is_o2cb = issubclass(kind, O2cbReport)
+    name = config.sockets.ordering if is_o2cb else config.sockets.clients
     try:
         return ask_report(kind, name, server_uids(config), timeout)
     except Unanswered as silence:
@@ -199,8 +176,8 @@ def ask_for(kind: type[R], config: Config, timeout: float = TIMEOUT) -> R | Sile
 
 
 def facts(config: Config, timeout: float = TIMEOUT) -> Facts:
-    """What both daemons say, and what stands without their word when one is silent."""
-    # With the classic driver no mount asks us, and ocfs2_controld need not run.
+    """Ask both daemons. If one does not answer, also read the kernel's state directly."""
+    # The classic driver does not need ocfs2_controld.
     o2cb = ask_for(O2cbReport, config, timeout)
     ocfs2 = ask_for(Ocfs2Report, config, timeout) if traits(config.kernel.driver).mount_groups else None
     silent = tuple(answer for answer in (o2cb, ocfs2) if isinstance(answer, Silent))
@@ -214,34 +191,26 @@ def facts(config: Config, timeout: float = TIMEOUT) -> Facts:
 
 
 def group_facts(config: Config, timeout: float = SOON) -> Facts:
-    """What ocfs2_controld alone says, for a wait that shows what it waits for: soon, or not at all."""
+    """Ask only ocfs2_controld, with a short timeout, to show what a wait is waiting for."""
     report = ask_for(Ocfs2Report, config, timeout)
     setup = choose.choose_setup(config)
     return Facts(silent=(report,), setup=setup) if isinstance(report, Silent) else Facts(ocfs2=report, setup=setup)
 
 
 def kernel(config: Config) -> TreeKernel:
-    """The kernel's cluster tree, as the configuration has it.
-
-    Raises:
-        Failure: the sandbox home is not there.
-    """
+    """The configured cluster tree in configfs. Raises Failure if the sandbox directory is missing."""
     sandbox_home(config)
     return choose.choose_kernel(config)
 
 
 def dlm_fs(config: Config) -> DlmFs:
-    """The kernel's fs/dlm, or the sandbox's.
-
-    Raises:
-        Failure: the sandbox home is not there.
-    """
+    """The kernel's DLM, or the sandbox's. Raises Failure if the sandbox directory is missing."""
     sandbox_home(config)
     return choose.choose_dlm(config)
 
 
 def kernel_view(config: Config) -> KernelView:
-    """What the kernel tree and the mount table say by themselves. Never fails: what cannot be read is told."""
+    """Read configfs and the mount table without the daemons. Errors are returned in `trouble`, never raised."""
     trouble: list[str] = []
     view = KernelView()
     mounts: tuple[tuple[str, str], ...] = ()
@@ -265,9 +234,9 @@ def _o2cb_view(config: Config) -> KernelView:
 
 
 def _dlm_view(config: Config) -> KernelView:
-    """fs/dlm calls its nodes by their numbers, and has lockspaces for regions."""
+    """The DLM names nodes by number, and its lockspaces take the place of heartbeat regions."""
     if choose.in_sandbox(config):
-        _clusters(config, kernel(config))  # says so if the node is off
+        _clusters(config, kernel(config))  # raises if the node is off
     calls = Calls(dlm_fs(config))
     try:
         cluster, port = calls.read(*CLUSTER, "cluster_name"), int(calls.read(*CLUSTER, "tcp_port"))
@@ -296,11 +265,7 @@ def _clusters(config: Config, port: TreeKernel) -> list[str]:
 
 
 def mount_table(config: Config) -> MountTable:
-    """This node's mount table: the kernel's, or the sandbox's.
-
-    Raises:
-        Failure: the sandbox home is not there.
-    """
+    """This node's mount table. Raises Failure if the sandbox directory is missing."""
     sandbox_home(config)
     return choose.choose_mounts(config)
 
@@ -316,24 +281,16 @@ def mounted(config: Config) -> list[tuple[str, str]]:
 
 
 def check_driver(config: Config, program: str) -> None:
-    """Refuse what the classic driver has no use for: its kernel beats on the disk, and its mounts ask no daemon.
-
-    Args:
-        config: the configuration.
-        program: ours, which has the name of the one that serves there.
-
-    Raises:
-        Failure: names that program.
-    """
+    """Raise Failure with the classic driver, whose mounts ask no daemon: there ocfs2-tools' `program` applies."""
     if traits(config.kernel.driver).disk_heartbeat:
         raise Failure(
-            f"kernel.driver is classic, where the kernel beats on the disk: use the {program} of ocfs2-tools, which is"
+            f"kernel.driver is classic, which uses the disk heartbeat: use the {program} of ocfs2-tools, which is"
             f" /sbin/{program}"
         )
 
 
 def labels(config: Config | None) -> tuple[str, ...]:
-    """The cluster stacks that a volume may be labelled for."""
+    """The cluster stacks that a volume's superblock may name."""
     return (
         traits(config.kernel.driver).stacks
         if config is not None and traits(config.kernel.driver).mount_groups
@@ -342,23 +299,23 @@ def labels(config: Config | None) -> tuple[str, ...]:
 
 
 def check_stack(volume: Superblock, device: str, config: Config | None = None) -> None:
-    """Refuse a volume whose clients would not ask this daemon.
+    """Refuse a volume whose cluster stack would make its clients bypass this daemon.
 
-    "cman" is the one label with which the clients of ocfs2-tools 1.8.7 always speak MOUNT. With the driver dlm the
-    kernel asks for them, so "pcmk" is served, too.
+    "cman" is the only stack for which the clients of ocfs2-tools 1.8.7 always send MOUNT. With the dlm driver the
+    kernel itself asks the daemon, so "pcmk" works too.
 
     Args:
-        volume: what the device says of itself.
+        volume: the device's superblock.
         device: its path.
-        config: the configuration, so that the line to type fits this node.
+        config: lets the advice fit this node.
 
     Raises:
-        Failure: names the line that relabels it.
+        Failure: with the command that changes the volume's stack.
     """
     if volume.stack not in labels(config):
         label = volume.stack or "none"
         served = " or ".join(f'"{each}"' for each in labels(config))
-        why = f'is labelled for the cluster stack "{label}", and only {served} is served here'
+        why = f'is formatted for the cluster stack "{label}", and only {served} is supported here'
     elif not volume.cluster:
         why = "names no cluster"
     else:
@@ -367,11 +324,11 @@ def check_stack(volume: Superblock, device: str, config: Config | None = None) -
 
 
 def relabel(volume: Superblock, device: str, config: Config | None) -> str:
-    """What to do about a volume that has another stack or cluster than this node, with the line to type."""
+    """Advice for a volume whose cluster stack or cluster name differs from this node's."""
     here = cluster_here(config) if config is not None else ""
     stack = volume.stack if volume.stack in labels(config) else STACK
     offline = relabel_offline_command(device, stack, here or volume.cluster or "CLUSTER")
-    # No program of ocfs2-tools sees the cluster of a sandbox.
+    # ocfs2-tools cannot see a sandbox's cluster.
     if not volume.cluster or (config is not None and choose.in_sandbox(config)):
         return f"with no node using it, relabel it with `{offline}`"
     online = relabel_command(device)
@@ -379,7 +336,7 @@ def relabel(volume: Superblock, device: str, config: Config | None) -> str:
 
 
 def cluster_here(config: Config) -> str:
-    """The cluster that this node serves; empty when that cannot be seen."""
+    """The name of this node's cluster; empty if it is unknown."""
     with suppress(O2cbError, OSError, Failure):
         if traits(config.kernel.driver).lockspaces:
             return config.cluster.name or Calls(dlm_fs(config)).read(*CLUSTER, "cluster_name")

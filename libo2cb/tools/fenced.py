@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl --fenced`: an operator's word that a lost node is off."""
+"""`ocfs2_ctl fence ack`: an operator confirms that a failed node is off."""
 
 import sys
 
@@ -14,84 +14,77 @@ from protocol import client
 
 
 def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:
-    """Pass on an operator's word that every lost life of a node is over.
+    """Tell the daemon that every failed boot of a node has ended, and return the exit code 0.
 
     Args:
-        command: the program's name, for the line that says what to look at.
-        config: of the daemons.
-        node: its name.
-        sure: whether that was said already; else it is asked for, twice.
-
-    Returns:
-        The exit code, 0.
+        command: the program's name, for the closing hint.
+        config: the configuration.
+        node: the node's name.
+        sure: skip the two confirmation prompts.
 
     Raises:
-        Failure: the node is not lost, the word was not given, or it is not taken.
-        Unanswered: the daemon is silent.
+        Failure: the node does not await fencing, the operator did not confirm, or the daemon refuses.
+        Unanswered: the daemon does not answer.
     """
     if traits(config.kernel.driver).disk_heartbeat:
         raise Failure(
-            "kernel.driver is classic, where nobody waits for a fence: the kernels see on the disk who has died"
+            "kernel.driver is classic, which needs no acknowledgement: the disk heartbeat detects failed nodes"
         )
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, Silent):
         raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
-    lives = _lost_lives(report, node)
-    if not lives:
-        waiting = names(sorted({lost.name for lost in _all_lost(report)}))
-        raise Failure(f"{node} is not lost, so there is nothing to acknowledge; lost and not fenced: {waiting}")
+    boots = _unfenced_boots(report, node)
+    if not boots:
+        waiting = names(sorted({lost.name for lost in _unfenced(report)}))
+        raise Failure(f"{node} does not await fencing, so there is nothing to acknowledge; awaiting it: {waiting}")
     groups = names([g.label or g.fs[:8] for g in report.groups if any(lost.name == node for lost in g.lost)], "")
     if not sure:
-        _ask_twice(node, groups)
-    for life in lives:
-        message = client.Fenced(node, life)
+        _confirm(node, groups)
+    for boot in boots:
+        message = client.Fenced(node, boot)
         answer = ask(OCFS2, config.sockets.clients, server_uids(config), message)
-        if answer.code and _is_lost(config, node, life):
-            raise Failure(f"ocfs2_controld does not take the word for {node}: {answer.text}")
-    common.answer(f"{clean(node)} counts as fenced; {groups or 'mounts'} may go on. See: {command} -I")
+        if answer.code and _awaits_fence(config, node, boot):
+            raise Failure(f"ocfs2_controld refuses the acknowledgement for {node}: {answer.text}")
+    common.answer(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {command} -I")
     return 0
 
 
-def _is_lost(config: Config, node: str, life: str) -> bool:
-    """Whether a life is still to be fenced, as far as can be known.
+def _awaits_fence(config: Config, node: str, boot: str) -> bool:
+    """Whether this boot may still await fencing.
 
-    A life of n2 is lost, and one that nobody has seen. The word for the latter was taken for both, and when that for
-    the former comes nothing waits for it any more: its refusal is no failure.
+    A node can be listed twice: with a known boot and with an unseen one. Acknowledging one can settle both, and the
+    daemon then refuses the second acknowledgement, which is not an error.
     """
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
-    return isinstance(report, Silent) or life in _lost_lives(report, node)
+    return isinstance(report, Silent) or boot in _unfenced_boots(report, node)
 
 
-def _all_lost(report: Ocfs2Report) -> list[Lost]:
+def _unfenced(report: Ocfs2Report) -> list[Lost]:
     everyone = [*report.unfenced, *(lost for group in report.groups for lost in group.lost)]
     return [lost for lost in everyone if not lost.fenced]
 
 
-def _lost_lives(report: Ocfs2Report, node: str) -> list[str]:
-    """Boot ids of the lost lives of a node; "" for the life that nobody has seen."""
-    boots = (lost.life.partition("/")[2] for lost in _all_lost(report) if lost.name == node)
+def _unfenced_boots(report: Ocfs2Report, node: str) -> list[str]:
+    """The boot ids of a node that await fencing; "" for a boot that nobody has seen."""
+    boots = (lost.life.partition("/")[2] for lost in _unfenced(report) if lost.name == node)
     return list(dict.fromkeys("" if boot == "unknown" else boot for boot in boots))
 
 
-def _ask_twice(node: str, groups: str) -> None:
-    """Have a person say it twice, in two different words, so that neither is typed from habit.
-
-    Raises:
-        Failure: nobody is there to ask, or the answer is another.
-    """
+def _confirm(node: str, groups: str) -> None:
+    """Ask for two different answers, so that neither is typed from habit. Raises Failure unless both match."""
     if not sys.stdin.isatty():
-        raise Failure("not a terminal, so nobody can be asked twice: a program that is sure says --yes-i-am-sure")
+        raise Failure("cannot ask for confirmation: stdin is not a terminal; use --yes-i-am-sure")
     sys.stderr.write(
-        f"Is {clean(node)} switched off, and will it stay off until it boots anew?\n"
-        f"A node that still runs goes on writing, and the others will then destroy {groups or 'what it had mounted'}.\n"
+        f"Is {clean(node)} powered off, and will it stay off until it is rebooted?\n"
+        f"If it is still running, its writes will corrupt {groups or 'what it had mounted'}.\n"
     )
-    if _answer("Type the node's name if it is off: ") != node:
+    if _prompt("Type the node's name if it is off: ") != node:
         raise Failure(f"that is not {node}: nothing was acknowledged")
-    if _answer('You have seen that it is off, not only that it does not answer? Type "off": ') != "off":
+    if _prompt('Have you verified that it is off, and not just unreachable? Type "off": ') != "off":
         raise Failure("nothing was acknowledged")
 
 
-def _answer(question: str) -> str:
+def _prompt(question: str) -> str:
     sys.stderr.write(question)
     sys.stderr.flush()
     return sys.stdin.readline().rstrip("\n")

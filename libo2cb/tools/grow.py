@@ -1,7 +1,7 @@
-"""`ocfs2_grow`: extend a shared logical volume, have every node refresh it, then grow the filesystem.
+"""`ocfs2_ctl grow` and `ocfs2_grow`: extend a shared logical volume, refresh it on every node, grow the filesystem.
 
-lvextend changes the device of its own node alone. A grows the filesystem before B has refreshed: B sees the new space
-at once, and its writes there fail.
+lvextend resizes only the local device. If the filesystem grew before another node had refreshed its device, that node
+would see the new space at once, and its writes there would fail.
 """
 
 import argparse
@@ -32,13 +32,13 @@ from protocol import client, framing, grow
 COMMAND: Final = "ocfs2_grow"
 USAGE: Final = f"""\
 usage: ocfs2_grow [-L SIZE | -l EXTENTS] [--config FILE] (MOUNTPOINT | DEVICE)
-       grows an OCFS2 or GFS2 filesystem on a shared logical volume; type it on one node that has it mounted
+       grows an OCFS2 or GFS2 filesystem on a shared logical volume; run it on one node that has it mounted
        -L, --size, -l, --extents: as for lvextend, such as -L +10G or -l +100%FREE
        without them: grow the filesystem to the size that the logical volume has already
 {helper.VERBOSE}"""
 _GROWERS: Final = {"ocfs2": ("tunefs.ocfs2", "ocfs2-tools"), "gfs2": ("gfs2_grow", "gfs2-utils")}
 _LOCKSPACE_BYTES: Final = 64
-_FINISH: Final = f"{COMMAND} without a size finishes the job"
+_FINISH: Final = "to finish, run the command again without a size"
 INTERRUPTED: Final = f"interrupted; {_FINISH}"
 
 
@@ -50,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, a device or VG/LV")
 
 
-def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = common.Arguments(COMMAND)
     add_arguments(parser)
     parser.add_argument("-v", dest="verbose", action="store_true")
@@ -59,8 +59,8 @@ def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; its exit code."""
-    return helper.main(COMMAND, USAGE, _parsed, run, argv, failed=1, interrupted=(INTERRUPTED, 1))
+    """Run the command and return its exit code."""
+    return helper.main(COMMAND, USAGE, _parse, run, argv, failed=1, interrupted=(INTERRUPTED, 1))
 
 
 def run(options: argparse.Namespace) -> int:
@@ -79,7 +79,7 @@ def run(options: argparse.Namespace) -> int:
     request = grow.Refresh(volume, size, _lockspace(mount, device), f"lvm_{group}"[:_LOCKSPACE_BYTES])
     state = "nothing was grown"
     try:
-        # Also before lvextend, which cannot be taken back under a mount: who cannot refresh says so now.
+        # lvextend cannot be undone under a mount, so first find out whether every node can refresh.
         nodes = _refresh(config, request)
         if options.size or options.extents:
             _call(lvm, "lvextend", f"--size={options.size}" if options.size else f"--extents={options.extents}", name)
@@ -90,7 +90,7 @@ def run(options: argparse.Namespace) -> int:
         common.answer(f"{name}: up to date on {clean(nodes)}")
         state = f"every node has the logical volume at {_mib(size)}; {_FINISH}"
         if mount.fstype == "ocfs2":
-            # To the size that all have confirmed: somebody else may have extended it again meanwhile.
+            # Use the size that all nodes have confirmed: somebody may have extended the volume again.
             _call(grower, "-S", device, str(size // read_superblock(device).block_size))
         else:
             _call(grower, mount.mount_point)
@@ -116,19 +116,19 @@ def _mount_of(target: str) -> Mount:
     device = found.st_rdev if stat.S_ISBLK(found.st_mode) else found.st_dev
     mounts = [mount for mount in KernelMounts(_GROWERS).mounts() if mount.device.device == device]
     if not mounts:
-        raise Failure(f"{target} is no mounted OCFS2 or GFS2 filesystem: mount it, or grow it on a node that has")
+        raise Failure(f"{target} is not a mounted OCFS2 or GFS2 filesystem: mount it, or use a node that has")
     if os.statvfs(mounts[0].mount_point).f_flag & os.ST_RDONLY:
-        raise Failure(f"{target} is mounted read-only here: grow it on a node that may write")
+        raise Failure(f"{target} is mounted read-only here: grow it on a node where it is writable")
     return mounts[0]
 
 
 def _logical_volume(mount: Mount) -> tuple[str, str]:
-    """Its UUID in the device mapper, and its device."""
+    """The device-mapper UUID and the device of a mount's logical volume."""
     mapped = Path("/sys/dev/block", _numbers(mount), "dm")
     volume = (mapped / "uuid").read_text().strip() if mapped.is_dir() else ""
     if not grow.VOLUME.fullmatch(volume):
         by_hand = f"tunefs.ocfs2 -S {mount.source}" if mount.fstype == "ocfs2" else f"gfs2_grow {mount.mount_point}"
-        raise Failure(f"{mount.source} is no logical volume: enlarge it, rescan it on every node, then `{by_hand}`")
+        raise Failure(f"{mount.source} is not a logical volume: enlarge it, rescan it on every node, then `{by_hand}`")
     return volume, f"/dev/mapper/{(mapped / 'name').read_text().strip()}"
 
 
@@ -151,23 +151,23 @@ def _program(name: str, package: str) -> str:
 def _call(*command: str) -> str:
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (no shell)
     if done.returncode:
-        said = " ".join(os.fsdecode(done.stderr or done.stdout).split()) or f"exit code {done.returncode}"
-        raise Failure(f"`{Path(command[0]).name} {' '.join(command[1:])}` failed: {said}")
+        output = " ".join(os.fsdecode(done.stderr or done.stdout).split()) or f"exit code {done.returncode}"
+        raise Failure(f"`{Path(command[0]).name} {' '.join(command[1:])}` failed: {output}")
     return os.fsdecode(done.stdout)
 
 
 def _describe(lvm: str, device: str) -> tuple[str, str, int]:
-    """Volume group, VG/LV and bytes, as the metadata on the disk has them."""
+    """The volume group, VG/LV and the size in bytes, according to the metadata on disk."""
     form = ("--reportformat=basic", "--noheadings", "--nosuffix", "--units=b", "--separator= ")
-    said = _call(lvm, "lvs", *form, "--options=vg_name,lv_full_name,lv_size", device)
-    match said.split():
+    output = _call(lvm, "lvs", *form, "--options=vg_name,lv_full_name,lv_size", device)
+    match output.split():
         case [*_, group, name, size] if size.isdecimal():
             return group, name, int(size)
-    raise Failure(f'lvs does not tell the size of {device}, but says "{said.strip()}"')
+    raise Failure(f'lvs did not report the size of {device}; it printed "{output.strip()}"')
 
 
 def _refresh(config: Config, request: grow.Refresh) -> str:
-    """Have all nodes refresh; their names."""
+    """Make all nodes refresh the logical volume, and return their names."""
 
     def waiting(seconds: float) -> None:
         common.say(COMMAND, f"waiting for lvchange --refresh on all nodes, {seconds:.0f} of {grow.SECONDS} s")
@@ -176,7 +176,7 @@ def _refresh(config: Config, request: grow.Refresh) -> str:
         connection.send(framing.encode(grow.text(request)))
         answer = connection.wait("REFRESH", grow.SECONDS + common.REPORT_TIMEOUT, waiting, config.status.waiting)
     if not isinstance(answer, client.Status):
-        raise Failure(f"ocfs2_controld answered {answer.word} where STATUS was due")
+        raise Failure(f"ocfs2_controld answered {answer.word} instead of STATUS")
     if answer.code:
         raise Failure(answer.text)
     return answer.text

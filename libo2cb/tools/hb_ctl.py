@@ -1,25 +1,9 @@
-"""`ocfs2_hb_ctl`: regions by hand, the kernel's call at umount, and the status of both daemons.
+"""`ocfs2_hb_ctl`: the interface of ocfs2-tools' program of that name. `ocfs2_ctl` accepts the same flags.
 
-Option letters and usage are those of the original, so that the kernel and old scripts find what they know:
+-S, -K, -I and -P have the original's letters and arguments, because scripts use them and the kernel runs
+`ocfs2_hb_ctl -K -u UUID` inside umount(2). Most long options are older spellings of the subcommands of ocfs2_ctl.
 
-    ocfs2_hb_ctl -S -d DEVICE SERVICE | -S -u UUID SERVICE     hold a region under a name of one's own
-    ocfs2_hb_ctl -K -d DEVICE SERVICE | -K -u UUID [SERVICE]   let it go; the kernel's call inside umount(2)
-    ocfs2_hb_ctl -I -d DEVICE | -I -u UUID                     one filesystem
-    ocfs2_hb_ctl -P -d DEVICE [-n N]                           refused: with links no thread heartbeats
-
-and these are new:
-
-    ocfs2_hb_ctl -I [--json | --count]    is anything stopped, why, what to do; exit 0, 1, 2 or 3 as verdict.EXITS says
-    ocfs2_hb_ctl -I --watch [SECONDS]     the same drawn again and again until Ctrl-C, also with -d or -u
-    ocfs2_hb_ctl --fenced NODE            an operator's word that a lost node is off; asked twice
-    ocfs2_hb_ctl --check [--json]         can this node mount, and recover; exit 2 if anything is wrong
-    ocfs2_hb_ctl --fence-test [NODE]      do the fence devices answer; exit 2 if one does not
-    ocfs2_hb_ctl --unfence                let this node in to the storage after a boot
-    ocfs2_hb_ctl --convert [FILE]         what replaces a cluster.conf
-    ocfs2_hb_ctl --replace [DAEMON]       a daemon leaves everything standing for its successor
-    ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID), --node-down ...    for external managers (libo2cb.client.manager)
-
-Everything else ends with 0, or with 1 and a sentence on stderr.
+-I, --check and --fence-test exit as their subcommands do. Everything else exits with 0, or with 1 and a message.
 """
 
 import argparse
@@ -51,23 +35,23 @@ __all__ = ["document", "main"]
 
 COMMAND: Final = "ocfs2_hb_ctl"
 MOUNT_SERVICE: Final = client.MOUNT_SERVICE
-_OF_A_REGION: Final = frozenset({"start", "kill", "node_up", "node_down"})
-_OF_THE_SETUP: Final = frozenset({"check", "fence_test", "unfence", "convert"})
+_VOLUME_ACTIONS: Final = frozenset({"start", "kill", "node_up", "node_down"})
+_SETUP_ACTIONS: Final = frozenset({"check", "fence_test", "unfence", "convert"})
 USAGE: Final = f"""\
-usage: ocfs2_hb_ctl -S (-d DEVICE | -u UUID) SERVICE     start to hold a region
-       ocfs2_hb_ctl -K (-d DEVICE | -u UUID) SERVICE     stop to hold it (with -u: SERVICE or "ocfs2")
-       ocfs2_hb_ctl -I [-d DEVICE | -u UUID]             status: of one filesystem, or of everything
-       ocfs2_hb_ctl -I [-d DEVICE | -u UUID] --watch [SECONDS]   drawn again and again until Ctrl-C
-       ocfs2_hb_ctl -I --json | -I --count               the same facts for programs; number of live regions
-       ocfs2_hb_ctl --fenced NODE [--yes-i-am-sure]      say that a lost node has been switched off
-       ocfs2_hb_ctl --check [--json]                     check this node: kernel, peers, ports, fencing, volumes
-       ocfs2_hb_ctl --fence-test [NODE]                  ask the fence devices; nobody is fenced
-       ocfs2_hb_ctl --unfence                            with storage fencing: let this node in after a boot
-       ocfs2_hb_ctl --convert [FILE]                     print what replaces /etc/ocfs2/cluster.conf
-       ocfs2_hb_ctl --replace [ocfs2_controld | o2cb_controld]
-       ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID)     for external managers: a node shall be alive there,
-       ocfs2_hb_ctl --node-down NODE (-d DEVICE | -u UUID)   or no longer; refused where it would not be so
-       common: --config FILE (else $OCFS2_CONTROLD_CONFIG, else /etc/ocfs2/controld.toml)
+usage: ocfs2_hb_ctl -S (-d DEVICE | -u UUID) SERVICE   hold a reference to a volume, under the name SERVICE
+       ocfs2_hb_ctl -K (-d DEVICE | -u UUID) SERVICE   drop that reference (with -u, SERVICE defaults to "ocfs2")
+       ocfs2_hb_ctl -I [-d DEVICE | -u UUID] [--watch [SECONDS]]   show the status of one volume, or of the node
+       ocfs2_hb_ctl -I (--json | --count)              print the status as JSON, or the number of volumes in use
+       ocfs2_hb_ctl -I [--json] --strict               exit with 1 instead of 0 if the cluster is degraded
+       ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID)     for cluster managers: join the mount group
+       ocfs2_hb_ctl --node-down NODE (-d DEVICE | -u UUID)   leave it; for another node, both only verify its state
+       ocfs2_hb_ctl --fenced NODE [--yes-i-am-sure]    same as ocfs2_ctl fence ack
+       ocfs2_hb_ctl --fence-test [NODE]                same as ocfs2_ctl fence test
+       ocfs2_hb_ctl --unfence                          same as ocfs2_ctl fence unfence
+       ocfs2_hb_ctl --check [--json]                   same as ocfs2_ctl check
+       ocfs2_hb_ctl --convert [FILE]                   same as ocfs2_ctl convert
+       ocfs2_hb_ctl --replace [ocfs2_controld | o2cb_controld]   same as ocfs2_ctl replace
+       --config FILE: the configuration (default: $OCFS2_CONTROLD_CONFIG, or /etc/ocfs2/controld.toml)
 {helper.VERBOSE}"""
 
 
@@ -100,16 +84,16 @@ def _parser() -> common.Arguments:
     return parser
 
 
-def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
-    """The command line, or UsageError."""
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse the command line, or raise UsageError."""
     options = _parser().parse_args(arguments)
     action = options.action
     for words in ("fenced", "replace", "node_up", "node_down", "fence_test", "convert"):
         if getattr(options, words) is not None:
             action = options.action = words
     if action is None:
-        meant = (options.service or "").replace("-", "_") in _OF_THE_SETUP
-        raise UsageError(f"write --{options.service}" if meant else "nothing to do")
+        meant = (options.service or "").replace("-", "_") in _SETUP_ACTIONS
+        raise UsageError(f"write --{options.service}" if meant else "no action was given")
     for text, what in (
         (options.device, "DEVICE"),
         (options.uuid, "UUID"),
@@ -121,41 +105,41 @@ def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
     ):
         if text is not None:
             common.given(text, what)
-    _check_names(options)
-    _check_forms(options)
+    _check_operands(options)
+    _check_options(options)
     return options
 
 
-def _check_names(options: argparse.Namespace) -> None:
-    """What the action is done to."""
+def _check_operands(options: argparse.Namespace) -> None:
+    """Check that the action has the device, UUID and service that it needs, and no others."""
     action, named = options.action, (options.device is not None) + (options.uuid is not None)
-    if action in _OF_A_REGION and named != 1:
-        raise UsageError("one of -d DEVICE and -u UUID is needed")
+    if action in _VOLUME_ACTIONS and named != 1:
+        raise UsageError("-d DEVICE or -u UUID is required")
     if action == "info" and named == 2:  # noqa: PLR2004 (both of them)
-        raise UsageError("-d and -u name the same thing: one of them")
-    if action in {"fenced", "replace", *_OF_THE_SETUP} and named:
-        raise UsageError(f"--{action.replace('_', '-')} is of no one filesystem: without -d and -u")
+        raise UsageError("-d and -u cannot be combined")
+    if action in {"fenced", "replace", *_SETUP_ACTIONS} and named:
+        raise UsageError(f"--{action.replace('_', '-')} does not take -d or -u")
     if action in {"start", "kill"}:
         if options.service is None and not (action == "kill" and options.uuid):
-            raise UsageError("a SERVICE is needed")
+            raise UsageError("a SERVICE is required")
     elif options.service is not None:
-        raise UsageError(f'"{options.service}" is one word too many')
+        raise UsageError(f'unexpected argument "{options.service}"')
 
 
-def _check_forms(options: argparse.Namespace) -> None:
-    """How status is to be shown, and what belongs to one action alone."""
+def _check_options(options: argparse.Namespace) -> None:
+    """Check the options that belong to only one action."""
     alone = options.action == "info" and options.device is None and options.uuid is None
     json = options.json and options.action != "check"
     if (json or options.count) and (not alone or (json and options.count)):
-        raise UsageError("--json and --count belong to -I alone, one of them; --json also to --check")
+        raise UsageError("--json requires --check or a plain -I, --count a plain -I; they cannot be combined")
     if options.watch is not None and (options.action != "info" or options.json or options.count):
-        raise UsageError("--watch belongs to -I, without --json and --count")
+        raise UsageError("--watch requires -I, without --json or --count")
     if options.strict and (not alone or options.count):
         raise UsageError("--strict requires a plain -I or -I --json")
     if options.sure and options.action != "fenced":
-        raise UsageError("--yes-i-am-sure belongs to --fenced")
+        raise UsageError("--yes-i-am-sure requires --fenced")
     if options.priority is not None and options.action != "priority":
-        raise UsageError("-n belongs to -P")
+        raise UsageError("-n requires -P")
 
 
 def usage(command: str) -> str:
@@ -169,23 +153,23 @@ def main(argv: Sequence[str] | None = None, command: str = COMMAND) -> int:
     if {"-h", "--help"} & set(arguments):
         arguments = ["--help"]
     run = partial(_run, command)
-    return helper.main(command, usage(command), _parsed, run, arguments, failed=1, interrupted=("interrupted", 1))
+    return helper.main(command, usage(command), _parse, run, arguments, failed=1, interrupted=("interrupted", 1))
 
 
 def _run(command: str, options: argparse.Namespace) -> int:
     if options.action == "info":
         return info.show(command, options)
-    if options.action in _OF_THE_SETUP:
+    if options.action in _SETUP_ACTIONS:
         return _setup(options)
     return _act(command, common.configuration(options.config), options)
 
 
 def _act(command: str, config: Config, options: argparse.Namespace) -> int:
-    if options.action in {*_OF_A_REGION, "priority"}:
+    if options.action in {*_VOLUME_ACTIONS, "priority"}:
         common.check_driver(config, COMMAND)
     if options.action == "priority":
-        raise Failure("no heartbeat thread has a priority here: nodes are alive by links, which the daemons make")
-    if options.action in _OF_A_REGION:
+        raise Failure("-P has no effect: this driver has no disk heartbeat thread whose priority could be set")
+    if options.action in _VOLUME_ACTIONS:
         common.enter_home(config, COMMAND)
     match options.action:
         case "start":
@@ -202,8 +186,8 @@ def _act(command: str, config: Config, options: argparse.Namespace) -> int:
 
 
 def _setup(options: argparse.Namespace) -> int:
-    """What an operator types while setting a node up."""
-    from libo2cb.tools import check, convert, fence_devices  # noqa: PLC0415 (no umount waits for their import)
+    """Run one of the actions for setting up a node."""
+    from libo2cb.tools import check, convert, fence_devices  # noqa: PLC0415 (umount should not wait for them)
 
     if options.action == "check":
         return check.check(options.config, as_json=options.json)
@@ -216,11 +200,11 @@ def _setup(options: argparse.Namespace) -> int:
 
 
 def _start(command: str, config: Config, options: argparse.Namespace) -> int:
-    """Join a group under a service of one's own and say that it is in use: a region started by hand is a holder."""
-    device = options.device or _device_of(config, common.uuid(options.uuid))
+    """Join the volume's mount group, and hold a reference to it under the given service name."""
+    device = options.device or _find_device(config, common.uuid(options.uuid))
     volume = read_superblock(device)
     common.check_stack(volume, device, config)
-    path = os.path.abspath(device)  # noqa: PTH100 (the name that the user knows, without resolving links)
+    path = os.path.abspath(device)  # noqa: PTH100 (keep the user's name; do not resolve links)
     clients, uids = config.sockets.clients, server_uids(config)
     # No deadline here: the daemon has one, and a Ctrl-C closes the connection, which withdraws the join.
     title = f"{volume.label or volume.uuid[:8]} in cluster {volume.cluster}"
@@ -242,7 +226,7 @@ def _start(command: str, config: Config, options: argparse.Namespace) -> int:
 
 
 def _kill(config: Config, options: argparse.Namespace) -> int:
-    """End a service. Nothing of the device is read with -u: the kernel waits for this call inside umount(2)."""
+    """Drop a service's reference. With -u the device is not read: the kernel waits for this call in umount(2)."""
     fs = info.filesystem(options)
     service = options.service or MOUNT_SERVICE
     group_leave(fs, service, socket_name=config.sockets.clients, trusted_uids=server_uids(config))
@@ -250,18 +234,18 @@ def _kill(config: Config, options: argparse.Namespace) -> int:
 
 
 def _manage(config: Config, options: argparse.Namespace) -> int:
-    """What an external manager wants of a node; see libo2cb.client.manager."""
+    """Carry out --node-up or --node-down; see libo2cb.client.manager."""
     fs = info.filesystem(options)
     if options.action == "node_up":
-        told = node_up(config, fs, options.node_up, lambda: options.device or _device_of(config, fs))
+        result = node_up(config, fs, options.node_up, lambda: options.device or _find_device(config, fs))
     else:
-        told = node_down(config, fs, options.node_down)
-    common.answer(clean(told))
+        result = node_down(config, fs, options.node_down)
+    common.answer(clean(result))
     return 0
 
 
-def _device_of(config: Config, fs: str) -> str:
-    """The device with this UUID: one that ocfs2_controld knows, else a block device of this machine."""
+def _find_device(config: Config, fs: str) -> str:
+    """Find the device with this UUID, among those that ocfs2_controld knows and then among all block devices."""
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     known = [g.device for g in report.groups if g.fs == fs and g.device] if isinstance(report, Ocfs2Report) else []
     with contextlib.suppress(OSError):
@@ -271,14 +255,14 @@ def _device_of(config: Config, fs: str) -> str:
         with contextlib.suppress(SuperblockError):
             if read_superblock(device).uuid == fs:
                 return device
-    raise Failure(f"no device here holds a volume with UUID {fs}: name the device with -d")
+    raise Failure(f"no device on this node has the UUID {fs}: name the device with -d")
 
 
 def replace(config: Config, named: str) -> int:
-    """Have daemons exit and leave everything standing; ocfs2_controld first, since it needs the other."""
+    """Make the daemons exit and keep their kernel state. ocfs2_controld goes first, since it needs the other."""
     needed = traits(config.kernel.driver).daemons
     if named not in {"both", *needed}:
-        raise Failure(f"kernel.driver is classic, where {named} is not needed: there is none to replace")
+        raise Failure(f"kernel.driver is classic, where {named} is not needed: there is nothing to replace")
     daemons = needed if named == "both" else (named,)
     successor = choose_setup(config).successor
     sockets = {O2CB: config.sockets.ordering, OCFS2: config.sockets.clients}
@@ -293,7 +277,7 @@ def replace(config: Config, named: str) -> int:
         if answer.code:
             failed.append(f"{daemon} will not be replaced: {answer.text}")
         else:
-            common.answer(f"{daemon} makes room; all it made stays. {successor}")
+            common.answer(f"{daemon} is exiting; mounts are kept. {successor}")
     if failed:
         raise Failure("; ".join(failed))
     return 0

@@ -1,4 +1,4 @@
-"""The outside of a command: its streams, its command line, its exit codes, and errors as sentences on stderr."""
+"""The frame around a command: standard streams, --help, exit codes, and errors as messages on stderr."""
 
 import argparse
 import os
@@ -17,13 +17,13 @@ from protocol.framing import BadMessage
 
 EXIT_USAGE: Final = 1
 EXIT_FAILED: Final = 32
-"""Of mount(8)'s helpers."""
-VERBOSE: Final = "       -v: tell on stderr each message to a daemon and each call to the kernel\n"
-"""A line of each usage."""
+"""The exit code of a mount(8) helper that has failed."""
+VERBOSE: Final = "       -v: trace messages to the daemons and calls to the kernel on stderr\n"
+"""The last line of each usage text."""
 
 
 class Interrupted(Exception):
-    """A signal asked to end."""
+    """A signal has asked the command to stop."""
 
 
 def main(
@@ -36,19 +36,16 @@ def main(
     failed: int = EXIT_FAILED,
     interrupted: tuple[str, int],
 ) -> int:
-    """Run a command.
+    """Run a command and return its exit code.
 
     Args:
-        command: its name, before each sentence.
-        usage: what -h shows, with its line end.
-        parse: makes options of its arguments, or raises UsageError. With `verbose` the library tells what it does.
-        run: does what the options say; returns the exit code.
-        argv: its arguments; those of the process unless given.
-        failed: the exit code of an error that names no other.
-        interrupted: the sentence and the exit code when a signal ends it.
-
-    Returns:
-        The exit code.
+        command: its name, the prefix of each message.
+        usage: the text of --help, ending with a newline.
+        parse: parses the arguments, or raises UsageError. The result must have `verbose`.
+        run: does the work and returns the exit code.
+        argv: the arguments; by default those of the process.
+        failed: the exit code of an error that has none of its own.
+        interrupted: the message and the exit code after a signal.
     """
     arguments = sys.argv[1:] if argv is None else list(argv)
 
@@ -78,8 +75,8 @@ def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int,
             sys.stderr.write(usage)
         return EXIT_USAGE
     except (Interrupted, KeyboardInterrupt):
-        sentence, code = interrupted
-        common.say(command, sentence)
+        message, code = interrupted
+        common.say(command, message)
         return code
     except BrokenPipeError:  # `ocfs2_hb_ctl -I | head`: the reader has seen enough
         return failed
@@ -94,22 +91,21 @@ def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int,
         common.say(command, what + (errno_words(error.errno) if error.errno else str(error)))
         return failed
     finally:
-        _settle()
+        _flush_stdout()
 
 
 def _open_streams() -> None:
-    """Open what of the standard streams the process was started without; who calls from inside the kernel has none.
+    """Open /dev/null for each standard stream that is closed, as all are when the kernel runs a helper.
 
-    A started with its stderr closed opens a volume, which becomes descriptor 2. What is then written for a person, by
-    a library or by the interpreter, is written to the volume.
+    Otherwise a volume could be opened as descriptor 2, and the next error message would be written to the volume.
     """
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
-            setattr(sys, name, open(os.devnull, mode, encoding="utf-8"))  # noqa: PTH123, SIM115 (as long as we live)
+            setattr(sys, name, open(os.devnull, mode, encoding="utf-8"))  # noqa: PTH123, SIM115 (open until exit)
 
 
-def _settle() -> None:
-    """Let the interpreter's end not fail once more for an answer that nobody took."""
+def _flush_stdout() -> None:
+    """Discard output that cannot be written, so that the interpreter does not fail on it again at exit."""
     try:
         sys.stdout.flush()
     except (OSError, ValueError):

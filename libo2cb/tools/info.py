@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl -I` in all its forms: the screen, one filesystem, JSON, the number of regions."""
+"""`ocfs2_ctl status` in all its forms: the whole node, one volume, JSON, and the count."""
 
 import argparse
 import json
@@ -25,15 +25,15 @@ from libo2cb.tools.salvage import without_mistakes
 
 
 def show(command: str, options: argparse.Namespace) -> int:
-    """Status, in the form that was asked for; the exit code.
+    """Print the status in the requested form, and return the exit code.
 
     Args:
-        command: the program's name, for sentences on stderr.
-        options: of the command line.
+        command: the program's name, for messages.
+        options: the parsed command line.
 
     Raises:
-        ConfigError: there is no configuration, or it has a mistake and one filesystem or a number was asked for.
-        Failure: it cannot be told.
+        ConfigError: the configuration is missing; or it is invalid, and one volume or the count was requested.
+        Failure: the status cannot be determined.
     """
     if options.count:
         return _count(command, common.configuration(options.config))
@@ -58,7 +58,7 @@ def show(command: str, options: argparse.Namespace) -> int:
 
 
 def filesystem(options: argparse.Namespace) -> str:
-    """The UUID that -u names, or of the volume that -d does."""
+    """The UUID given with -u, or that of the volume given with -d."""
     return common.uuid(options.uuid) if options.uuid is not None else read_superblock(options.device).uuid
 
 
@@ -96,7 +96,7 @@ def _filesystem(config: Config, fs: str) -> watch.Picture:
 
 
 def _references(config: Config, fs: str) -> int | str:
-    """The references of a region as the classic tools count them; or why they cannot be read."""
+    """A volume's reference count, as ocfs2-tools counts it; or why it cannot be read."""
     try:
         return choose_refs(config).count(fs)
     except O2cbError as error:
@@ -126,7 +126,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
 
 
 def _count(command: str, config: Config) -> int:
-    """The number of live regions: the daemon's word, or the kernel's tree when it is silent, or not needed."""
+    """Print the number of volumes in use. Without an answer from the daemon, count them in the kernel."""
     classic = traits(config.kernel.driver).disk_heartbeat
     report = None if classic else common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, Ocfs2Report):

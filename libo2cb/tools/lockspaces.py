@@ -1,6 +1,6 @@
-"""Asks the kernel whose each lockspace is, and counts its locks.
+"""Asks the kernel who owns each lockspace, and counts its locks.
 
-The tool does this, and no daemon: a volume can have millions of locks, and reading them can wait in the kernel.
+The command does this instead of a daemon: a volume can have millions of locks, and reading them can block.
 """
 
 import os
@@ -20,26 +20,26 @@ from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, owner
 from libo2cb.status.schema import Group
 
 COUNTING: Final = 0.5
-"""Seconds for the locks of all lockspaces together."""
+"""The time limit for counting the locks of all lockspaces together, in seconds."""
 _CHUNK: Final = 1 << 16
 
 
 def with_uses(config: Config, facts: Facts) -> Facts:
-    """The facts, with what the kernel says of the lockspaces. What cannot be read is left out."""
+    """Add the kernel's view of the lockspaces to the facts. What cannot be read is left out."""
     if not facts.dlm:
         return facts
     return replace(facts, lockspaces=tuple(_of_sandbox(facts.groups) if in_sandbox(config) else uses(facts.groups)))
 
 
 def _of_sandbox(groups: Sequence[Group]) -> Iterator[LockspaceUse]:
-    """Its kernel has no locks, and hides no mount."""
+    """The sandbox's kernel has no locks and no hidden mounts."""
     for group in groups:
         program = group.here and not group.mount_points and group.state not in {"joining", "leaving"}
         yield LockspaceUse(group.fs, owner(group.fs, program=program), group.mount_points)
 
 
 def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNTING) -> Iterator[LockspaceUse]:
-    """What a real kernel says, whose /sys and /proc lie below root."""
+    """Read the lockspaces of a real kernel, whose /sys and /proc are below `root`."""
     gfs2 = dict(_gfs2(root))
     counts: dict[str, LockCount] = {}
     here = [group.fs for group in groups if group.here]

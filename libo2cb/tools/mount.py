@@ -1,20 +1,18 @@
-"""`mount.ocfs2`, as mount(8) calls it: join the volume's group, mount(2), say how it went.
+"""`mount.ocfs2`, the helper of mount(8): join the mount group, call mount(2), report the result to the daemon.
 
-    mount.ocfs2 DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]
-
-The configuration is named by --config or $OCFS2_CONTROLD_CONFIG, for mount(8) passes no options of ours. What the
-daemon says reaches the user on stderr. Exit codes, of mount(8)'s:
+mount(8) passes none of our options, so it can name the configuration only through $OCFS2_CONTROLD_CONFIG.
+Exit codes follow mount(8):
 
     0   mounted
-    1   wrong usage
-    8   ended by a signal; nothing is left behind
-    32  not mounted; the last line says why
+    1   usage error
+    8   interrupted by a signal; nothing is left behind
+    32  not mounted; the last line on stderr says why
 
-With the driver dlm the daemon's answer is an admission, and mount(2) itself joins: see mount_dlm.py.
+With the dlm driver the daemon only admits the mount, and mount(2) itself joins: see mount_dlm.py.
 
-Ctrl-C, SIGTERM and SIGHUP: before the daemon's answer the connection is closed, which withdraws the mount; between the
-answer and mount(2) the daemon is told that nothing will come; once mount(2) has worked the mount is finished, and the
-user told that it stands.
+The effect of SIGINT, SIGTERM and SIGHUP depends on the moment. Before the daemon answers, the connection is closed,
+which withdraws the request. Between the answer and mount(2), the daemon is told that the mount failed. After a
+successful mount(2) the mount is completed, and the user is told so.
 """
 
 import argparse
@@ -55,44 +53,44 @@ COMMAND: Final = "mount.ocfs2"
 USAGE: Final = f"usage: mount.ocfs2 DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]\n{helper.VERBOSE}"
 EXIT_INTERRUPTED: Final = 8
 PAUSE: Final = "OCFS2_MOUNT_PAUSE"
-"""Environment, with the sandbox driver only: "after-status" stops this process between the answer and the mount."""
+"""An environment variable for sandbox tests: "after-status" stops this process just before it mounts."""
 
 _HINTS: Final = {
     errno.ENODEV: "the kernel has no ocfs2: modprobe ocfs2",
     errno.EPERM: "only root can mount",
     errno.EBUSY: "the device or the directory is in use; see findmnt",
-    errno.EINVAL: "dmesg says what does not fit: an option, the cluster, or all slots are taken (tunefs.ocfs2 -N)",
+    errno.EINVAL: "see dmesg: an option or the cluster is wrong, or all slots are taken (tunefs.ocfs2 -N)",
     errno.EROFS: "the device is read-only: mount it with -r",
     errno.ESRCH: "the kernel's control device is not held by a daemon",
 }
 
 
 class Signals:
-    """SIGINT, SIGTERM and SIGHUP: raise Interrupted while that is safe, else remember it."""
+    """Catches SIGINT, SIGTERM and SIGHUP. Raises Interrupted where that is safe, and otherwise records the signal."""
 
     CAUGHT: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
     def __init__(self) -> None:
-        self._came: str | None = None
+        self._received: str | None = None
         self._raise = False
         for number in self.CAUGHT:
             signal.signal(number, self._caught)
 
     def came(self) -> str | None:
-        """Name of the last signal that came; None while none has."""
-        return self._came
+        """The name of the last signal received; None if there was none."""
+        return self._received
 
     def _caught(self, number: int, _frame: FrameType | None) -> None:
-        self._came = signal.Signals(number).name
+        self._received = signal.Signals(number).name
         if self._raise:
             raise Interrupted
 
     @contextmanager
     def interruptible(self) -> Iterator[None]:
-        """Within, a signal raises Interrupted, also one that came before."""
+        """Inside this block a signal raises Interrupted, even one received earlier."""
         self._raise = True
         try:
-            if self._came:
+            if self._received:
                 raise Interrupted
             yield
         finally:
@@ -107,14 +105,14 @@ def _parser() -> common.Arguments:
     parser.add_argument("--config")
     for flag, name in (("-f", "fake"), ("-r", "read_only"), ("-w", "read_write"), ("-v", "verbose")):
         parser.add_argument(flag, dest=name, action="store_true")
-    for ignored in ("-n", "-s"):  # no mtab is written here, and the filesystem judges its options
+    for ignored in ("-n", "-s"):  # no mtab is written here, and the filesystem checks its own options
         parser.add_argument(ignored, dest="ignored", action="store_true")
     parser.add_argument("-t", dest="fstype", choices=("ocfs2",))  # mount(8) may pass the type again
     parser.add_argument("-N", dest="namespace")
     return parser
 
 
-def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = _parser().parse_args(arguments)
     common.given(options.device, "DEVICE")
     common.given(options.directory, "DIRECTORY")
@@ -122,11 +120,11 @@ def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; its exit code."""
+    """Run the command and return its exit code."""
     return helper.main(
         COMMAND,
         USAGE,
-        _parsed,
+        _parse,
         lambda options: _run(options, Signals()),
         argv,
         interrupted=("interrupted; nothing is mounted and nothing is left behind", EXIT_INTERRUPTED),
@@ -139,12 +137,12 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
     if "nocluster" in how.data:
         read = f'debugfs.ocfs2 -R "rdump /. DIRECTORY" {shlex.quote(options.device)}'
         raise Failure(
-            "-o nocluster is not served: a mount here always joins the cluster, and most kernels do not have the"
+            "-o nocluster is not supported: a mount here always joins the cluster, and most kernels do not have the"
             f" option. To copy files out while no cluster runs:  {read}"
         )
     config = common.configuration(options.config)
     home = common.enter_home(config, COMMAND)
-    device = os.path.abspath(options.device)  # noqa: PTH100 (the name that the user knows, without resolving links)
+    device = os.path.abspath(options.device)  # noqa: PTH100 (keep the user's name; no symlink is resolved)
     directory = os.path.abspath(options.directory) if home else os.path.realpath(options.directory)  # noqa: PTH100
     if how.remount:
         if home is None and not options.fake:
@@ -155,9 +153,9 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
         common.check_driver(config, COMMAND)
         common.check_stack(volume, device, config)
         _refuse_uncovered(config, device)
-    _refuse_twice(config, device, directory)
+    _refuse_duplicate(config, device, directory)
     if home is None and not Path(directory).is_dir():
-        raise Failure(f"{directory} is no directory to mount on: mkdir it first")
+        raise Failure(f"{directory} is not a directory: create the mount point first")
     if options.fake:
         return 0
     dlm = traits(config.kernel.driver).lockspaces and not volume.local
@@ -179,7 +177,7 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
 
 
 def with_stack(how: MountOptions, volume: Superblock) -> MountOptions:
-    """The options with which the kernel checks that volume and running stack fit, as Debian's helper says them."""
+    """Add the option that makes the kernel verify the volume's cluster stack, as Debian's helper does."""
     return MountOptions(how.flags, (*how.data, "heartbeat=none" if volume.local else f"cluster_stack={volume.stack}"))
 
 
@@ -191,12 +189,8 @@ def _refuse_uncovered(config: Config, device: str) -> None:
             raise Failure(why)
 
 
-def _refuse_twice(config: Config, device: str, directory: str) -> None:
-    """Refuse a second mount of one volume on one directory before anybody is asked.
-
-    Raises:
-        Failure: it is mounted there.
-    """
+def _refuse_duplicate(config: Config, device: str, directory: str) -> None:
+    """Raise Failure if the volume is already mounted on this directory."""
     identity = identify(device)
     for mount in common.mount_table(config).mounts():
         if mount.device == identity and mount.mount_point == directory:
@@ -206,7 +200,7 @@ def _refuse_twice(config: Config, device: str, directory: str) -> None:
 def _mount(
     config: Config, volume: Superblock, places: tuple[str, str], attach: Callable[[], None], signals: Signals
 ) -> None:
-    """Join, attach, tell the daemon. See the module's text for what a signal does where."""
+    """Join, mount, and report the result. The module's docstring describes the effect of signals."""
     device, directory = places
     name = volume.label or volume.uuid[:8]
     waiting = WaitDisplay(
@@ -224,10 +218,10 @@ def _mount(
                 waiting=waiting.tick,
             )
     except DaemonRefused as refusal:
-        said = _refusal(name, directory, refusal, waiting, volume.uuid)
+        message = _refusal(name, directory, refusal, waiting, volume.uuid)
         if volume.cluster != common.cluster_here(config) != "":
-            said = f"{said}; {common.relabel(volume, device, config)}"
-        raise Failure(said) from refusal
+            message = f"{message}; {common.relabel(volume, device, config)}"
+        raise Failure(message) from refusal
     except O2cbError as error:
         raise Failure(f"{name} was not mounted: {unserved(config, common.OCFS2, error)}") from error
     finally:
@@ -236,23 +230,25 @@ def _mount(
         if in_sandbox(config) and os.environ.get(PAUSE) == "after-status":
             os.kill(os.getpid(), signal.SIGSTOP)
         if signals.came():
-            _tell(join, errno.EINTR)
+            _report_result(join, errno.EINTR)
             raise Interrupted
         if warning := join.said.partition("; ")[2]:  # "OK; fencing is manual: ..."
             common.say(COMMAND, warning)
         try:
             attach()
         except O2cbError as error:
-            _tell(join, error.errno if isinstance(error, KernelRefusal) else errno.EIO)
+            _report_result(join, error.errno if isinstance(error, KernelRefusal) else errno.EIO)
             raise
-        if trouble := _tell(join, 0):
-            common.say(COMMAND, f"{name} is mounted on {directory}, and the daemon will find that by itself: {trouble}")
+        if trouble := _report_result(join, 0):
+            common.say(
+                COMMAND, f"{name} is mounted on {directory}, and the daemon will notice that by itself: {trouble}"
+            )
     if signals.came():
         common.say(COMMAND, f"{signals.came()} came too late: {name} is mounted on {directory}; umount undoes it")
 
 
-def _tell(join: GroupJoin, code: int) -> str:
-    """MRESULT. What the kernel did counts, whatever the answer; the sentence of what went wrong, or ""."""
+def _report_result(join: GroupJoin, code: int) -> str:
+    """Send MRESULT. A failure here does not undo the mount, so its message is returned; "" on success."""
     try:
         join.complete(code)
     except O2cbError as error:
@@ -261,7 +257,7 @@ def _tell(join: GroupJoin, code: int) -> str:
 
 
 def _refusal(name: str, directory: str, refusal: DaemonRefused, waiting: WaitDisplay, fs: str) -> str:
-    """What happened, in the daemon's words, and what to do, where status knew it."""
+    """The message for a refused mount: the daemon's reason, and the remedy if status had one."""
     sentence = f"{name} was not mounted on {directory}: {refusal.said} ({errno_words(refusal.status)})"
     report = waiting.last.ocfs2 if waiting.last else None
     waits: tuple[Wait | Admission, ...] = (*report.waits, *report.admissions) if report else ()
@@ -276,15 +272,15 @@ def kernel_mount(device: str, directory: str, how: MountOptions) -> None:
         KernelRefusal: with the kernel's errno.
     """
     libc = ctypes.CDLL(None, use_errno=True)
-    # NULL is "no options"; an empty text is options without a heartbeat mode, which the kernel refuses with EINVAL.
+    # NULL is "no options"; an empty string is a list without a heartbeat mode, which the kernel refuses with EINVAL.
     data = os.fsencode(",".join(how.data)) or None
     with told(Scope.OCFS2, "mount", device, directory, "ocfs2", how.flags, ",".join(how.data)):
         if libc.mount(os.fsencode(device), os.fsencode(directory), b"ocfs2", ctypes.c_ulong(how.flags), data) == 0:
             return
         code = ctypes.get_errno()
         do = _HINTS.get(code, "see dmesg")
-        if code == errno.EINVAL and (word := mount_options.strange(how)):
-            do = f"ocfs2 has no option {clean(word)}: take it out, or see dmesg"
+        if code == errno.EINVAL and (word := mount_options.unknown_option(how)):
+            do = f"ocfs2 has no option {clean(word)}: remove it, or see dmesg"
         raise KernelRefusal("mount", f"{clean(device)} on {clean(directory)}", code, do=do)
 
 

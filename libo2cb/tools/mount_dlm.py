@@ -1,7 +1,7 @@
-"""What mount.ocfs2 does around mount(2) with the driver dlm: the kernel's label before it, the reason after a failure.
+"""What mount.ocfs2 adds with the dlm driver: select the cluster stack before mount(2), explain a failure after it.
 
-mount(2) joins the volume's lockspace, and gives nothing but an errno. Why it failed is known to ocfs2_controld if that
-refused the join, and else stands in the kernel's log.
+mount(2) joins the volume's lockspace and returns only an errno. The reason is known to ocfs2_controld if it refused
+the join; otherwise it is in the kernel's log.
 """
 
 import errno
@@ -25,14 +25,14 @@ from protocol.frozen import frozen
 
 @frozen
 class FailedMount:
-    """A mount(2) that has failed.
+    """A failed call of mount(2).
 
     Attributes:
         device: its path.
-        volume: what it says of itself.
-        errno: of the call.
-        seconds: since the call began.
-        complaints: what OCFS2 has logged of this call.
+        volume: its superblock.
+        errno: the call's error.
+        seconds: time since the call began.
+        complaints: the errors that OCFS2 logged for this call.
     """
 
     device: str
@@ -43,10 +43,10 @@ class FailedMount:
 
 
 def set_label(config: Config, device: str, volume: Superblock) -> None:
-    """Have the kernel serve the volume's label, as Debian's mount.ocfs2 does.
+    """Select the volume's cluster stack in the kernel, as Debian's mount.ocfs2 does.
 
     Raises:
-        KernelRefusal: it serves another one, and cannot change.
+        KernelRefusal: another stack is in use.
     """
     nodes = DlmNodes(common.dlm_fs(config))
     try:
@@ -60,7 +60,8 @@ def set_label(config: Config, device: str, volume: Superblock) -> None:
         served = nodes.stack()
         points = ", ".join(point for _, point in common.mounted(config)) or "another volume"
         why = (
-            f'it is labelled "{volume.stack}", and the kernel serves one label at a time: now "{served}", for {points}'
+            f'its cluster stack is "{volume.stack}",'
+            f' and the kernel uses one stack at a time: now "{served}", for {points}'
         )
         do = "unmount that first"
         if served in common.labels(config):
@@ -70,10 +71,10 @@ def set_label(config: Config, device: str, volume: Superblock) -> None:
 
 
 def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], None]) -> None:
-    """Make the mount(2).
+    """Call mount(2).
 
     Raises:
-        KernelRefusal: with the reason, where one is found.
+        KernelRefusal: with the reason, if one can be found.
     """
     _await_local_node(config)
     set_label(config, device, volume)  # another mount may have changed it while this one waited for admission
@@ -91,7 +92,7 @@ def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], 
 
 
 def _await_local_node(config: Config) -> None:
-    """ocfs2_controld may admit a mount a moment before an o2cb_controld that has just started has made this node."""
+    """ocfs2_controld may admit a mount just before a newly started o2cb_controld has configured this node."""
     nodes, until = DlmNodes(common.dlm_fs(config)), time.monotonic() + config.timeouts.join
     while not any(node.local for node in nodes.nodes()) and time.monotonic() < until:
         report = common.ask_for(O2cbReport, config)
@@ -101,7 +102,7 @@ def _await_local_node(config: Config) -> None:
 
 
 def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
-    """Why a mount(2) has failed, and what to do; each empty where nothing is known. Pure."""
+    """Why mount(2) failed, and what to do; each is empty if unknown. Pure."""
     volume, report = failed.volume, facts.ocfs2
     for refused in report.refused_joins if report else ():
         if (refused.lockspace, refused.errno) == (volume.uuid, failed.errno) and refused.ago <= failed.seconds:
@@ -114,7 +115,7 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
         errno.ENOTCONN: _no_local_node(facts),
         errno.EEXIST: (
             f"its lockspace is taken on this node: by {tools}, or by a copy with the same UUID",
-            "mount again when ocfs2_hb_ctl -I shows it no more",
+            "mount again when ocfs2_hb_ctl -I no longer shows it",
         ),
         errno.EPROTO: (
             f"another node has its lockspace with another protocol, as {tools} do",
@@ -135,7 +136,7 @@ def _no_local_node(facts: Facts) -> tuple[str, str]:
 
 
 def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:
-    """The kernel's word decides. Where it cannot be read, the members are counted."""
+    """Detect that all journal slots are taken: from the kernel's log, or else by counting the members."""
     slots, group = failed.volume.slots, facts.group(failed.volume.uuid)
     local = facts.ocfs2.local if facts.ocfs2 else None
     others = [member.name for member in (group.members if group else ()) if member.number != local]
@@ -151,14 +152,14 @@ def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:
 
 
 def complaints_of(pid: int, log: Sequence[str]) -> list[str]:
-    """OCFS2's errors in the calls of one process, without those that only hand an errno upwards."""
+    """OCFS2's error messages for one process, without those that only pass an errno up the stack."""
     line = re.compile(rf"\(.*,{pid},\d+\):\w+:\d+ ERROR: (?!status = )(.*)")
     return [found[1].strip() for text in log if (found := line.match(text))]
 
 
 @contextmanager
 def _complaints(config: Config) -> Iterator[Callable[[], list[str]]]:
-    """What reads OCFS2's errors of this process from now on. A log that cannot be read holds up no mount."""
+    """Yield a function that returns OCFS2's errors for this process from now on; none if the log is unreadable."""
     log = None
     with suppress(OSError):
         log = common.dlm_fs(config).open_log()

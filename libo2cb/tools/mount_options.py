@@ -1,4 +1,4 @@
-"""What `-o` says, split into what mount(2) takes as flags, as data, and what is for other programs only."""
+"""Splits `-o` into the flags of mount(2), its data, and the options meant for other programs."""
 
 import re
 from typing import Final
@@ -42,10 +42,10 @@ _CLEAR: Final = {
 }
 _OWNERS: Final = 2 | 4  # owner and group imply nosuid and nodev; see mount(8)
 _USERS: Final = _OWNERS | 8  # user and users imply noexec too
-_NOBODYS: Final = frozenset({"", "defaults", "auto", "noauto", "_netdev", "nofail", "nouser", "nousers"})
-_PREFIXES: Final = ("x-", "X-", "comment=", "uhelper=", "helper=", "loop=", "offset=", "sizelimit=")
-_OURS: Final = ("cluster_stack=", "heartbeat=")
-_OF_OCFS2: Final = re.compile(
+_IGNORED: Final = frozenset({"", "defaults", "auto", "noauto", "_netdev", "nofail", "nouser", "nousers"})
+_IGNORED_PREFIXES: Final = ("x-", "X-", "comment=", "uhelper=", "helper=", "loop=", "offset=", "sizelimit=")
+_SET_BY_HELPER: Final = ("cluster_stack=", "heartbeat=")
+_OCFS2_OPTION: Final = re.compile(
     r"errors=(?:panic|remount-ro|continue)|data=(?:ordered|writeback)|coherency=(?:full|buffered)|(?:no)?intr"
     r"|(?:no)?user_xattr|(?:no)?acl|inode64|localflocks|(?:usr|grp)quota|journal_async_commit|cluster_stack=.{4}"
     r"|heartbeat=(?:none|local|global)|(?:fs|def|root)?context=.*"
@@ -77,10 +77,10 @@ class MountOptions:
 
 
 def parse(texts: list[str], *, read_only: bool = False, read_write: bool = False) -> MountOptions:
-    """Read the arguments of all `-o`, with -r and -w, which come last.
+    """Parse the arguments of every `-o`, followed by -r and -w.
 
-    What only other programs read (fstab's words) is left out; so are cluster_stack= and heartbeat=, which this helper
-    sets itself. A later word wins over an earlier one. What is unknown goes to the filesystem, which refuses it.
+    Options that only fstab's readers use are dropped, and so are cluster_stack= and heartbeat=, which this helper sets
+    itself. A later option overrides an earlier one. Unknown options go to the filesystem, which rejects them.
     """
     flags = 0
     data: list[str] = []
@@ -92,14 +92,14 @@ def parse(texts: list[str], *, read_only: bool = False, read_write: bool = False
             flags &= ~_CLEAR[word]
         elif word in {"user", "users", "owner", "group"} or word.startswith("user="):
             flags |= _USERS if word not in {"owner", "group"} else _OWNERS
-        elif word not in _NOBODYS and not word.startswith((*_PREFIXES, *_OURS)) and word != "loop":
+        elif word not in _IGNORED and not word.startswith((*_IGNORED_PREFIXES, *_SET_BY_HELPER)) and word != "loop":
             data.append(word)
     return MountOptions(flags, tuple(data))
 
 
-def strange(how: MountOptions) -> str:
-    """The first option that ocfs2 does not have, as far as is known here; empty when there is none."""
-    return next((word for word in how.data if not _OF_OCFS2.fullmatch(word)), "")
+def unknown_option(how: MountOptions) -> str:
+    """The first option that OCFS2 is not known to have; empty if there is none."""
+    return next((word for word in how.data if not _OCFS2_OPTION.fullmatch(word)), "")
 
 
 def _split(text: str) -> list[str]:

@@ -1,7 +1,7 @@
-"""A configuration file with a mistake in it, as status goes on with it.
+"""Lets status work with an invalid configuration file.
 
-A daemon reads its file once, at start. The daemons of A run, and a filesystem is stopped, when somebody writes `prot`
-for `port`: status still finds them, and says that none of them could start anew.
+A daemon reads the file only at startup, so a later typo does not affect it. Status must still find the running
+daemons, and warn that they could not be restarted.
 """
 
 from pydantic import ValidationError
@@ -11,7 +11,7 @@ from libo2cb.config.reading import parse_toml, read_text
 
 
 def without_mistakes(error: ConfigError) -> Config | None:
-    """The configuration that is left without the keys that are wrong; None where too little is left, or no TOML."""
+    """The configuration without its invalid keys; None if too little is left, or if it is not valid TOML."""
     if not all(problem.key for problem in error.problems):
         return None  # the file as a whole is wrong
     try:
@@ -21,7 +21,7 @@ def without_mistakes(error: ConfigError) -> Config | None:
     for problem in error.problems:
         table, _, key = problem.key.partition(".")
         if table == "fencing":
-            data[table] = {"kind": "manual"}  # its keys need each other, and no daemon is found by them
+            data[table] = {"kind": "manual"}  # its keys depend on each other, and status does not need them
         elif not key:
             data.pop(table, None)
         elif isinstance(data.get(table), dict):

@@ -1,4 +1,4 @@
-"""Why a daemon gives no answer, and what to do: by what it has left behind."""
+"""Explains why a daemon does not answer, from its pid file and the record of its last exit."""
 
 from libo2cb.choose import choose_setup
 from libo2cb.client.report import START_IT, Unanswered
@@ -10,13 +10,13 @@ from libo2cb.status.human import moment
 
 
 def explain(config: Config, silence: Unanswered) -> Silent:
-    """What is known of a daemon that did not answer."""
+    """The cause and the remedy for a daemon that did not answer."""
     daemon, why = silence.daemon, silence.why
     if silence.do != START_IT:
         return Silent(daemon, why, silence.do)
     start = f"start it: {choose_setup(config).start(daemon)}"
     if ended := _ended(config, daemon):
-        return Silent(daemon, f"it {ended}", f"what the reason names, then {start}")
+        return Silent(daemon, f"it {ended}", f"fix that cause, then {start}")
     if last_end.read(config.sockets.run, daemon) is not None:
         return Silent(daemon, f"it was killed, or has crashed ({why})", start)
     if starting := pidfile.read(config.sockets.run / f"{daemon}.pid"):
@@ -25,12 +25,12 @@ def explain(config: Config, silence: Unanswered) -> Silent:
 
 
 def unserved(config: Config, daemon: str, error: O2cbError) -> str:
-    """What a client says whose request failed: of a daemon that is not there also why it has ended."""
+    """The message for a failed request. If the daemon is not running, it includes why it exited."""
     ended = _ended(config, daemon) if isinstance(error, ServiceUnavailable) else ""
     return f"{error}, which {ended}" if ended else str(error)
 
 
 def _ended(config: Config, daemon: str) -> str:
-    """When and why the last run ended; empty when it was not by an error."""
+    """When and why the daemon last exited; empty unless it exited with an error."""
     end = last_end.read(config.sockets.run, daemon)
     return f"ended at {moment(end.at, whole_seconds=True)}: {end.cause}" if end is not None and end.cause else ""

@@ -1,17 +1,13 @@
-"""`umount.ocfs2`, as umount(8) calls it: umount(2), then a word to the daemon.
+"""`umount.ocfs2`, the helper of umount(8): call umount(2), then notify the daemon.
 
-    umount.ocfs2 DIRECTORY|DEVICE [-flnrv] [--config FILE]
+For a volume's last mount, a real kernel itself runs `ocfs2_hb_ctl -K -u UUID` inside umount(2). But hb_ctl_path may be
+/bin/true, so this helper sends UNMOUNT again once the volume has left the mount table. It is not an error if the daemon
+knows already (ENOENT) or does not answer: it also notices an unmount by itself.
 
-On a real kernel umount(2) itself runs `ocfs2_hb_ctl -K -u UUID` and waits for it, once for the last mount of a volume;
-that is the UNMOUNT that counts. This helper says UNMOUNT again after umount(2) has worked and the mount table shows the
-volume no more, because kernels differ (hb_ctl_path may be /bin/true). It is no error when the daemon has heard of it
-(ENOENT), or does not answer: it finds the end of a mount by itself. With other mounts of the volume left, nothing is
-said.
+The sandbox has no kernel to make that call. There this helper removes the mount from the table, holds the device as
+umount(2) would, sends UNMOUNT, and releases the device.
 
-In the sandbox there is no kernel that calls: this helper takes the mount out of the table and holds the device, as
-umount(2) does while its helper runs, then says UNMOUNT, and lets the device go.
-
-Exit codes, of mount(8)'s: 0 unmounted; 1 wrong usage; 32 not unmounted, the line on stderr says why.
+Exit codes follow mount(8): 0 unmounted, 1 usage error, 32 not unmounted.
 """
 
 import argparse
@@ -43,7 +39,7 @@ USAGE: Final = f"usage: umount.ocfs2 DIRECTORY|DEVICE [-flnrv] [--config FILE]\n
 MNT_FORCE: Final = 1
 MNT_DETACH: Final = 2
 _HINTS: Final = {
-    errno.EBUSY: "something uses it; see `fuser -vm` of the directory",
+    errno.EBUSY: "it is in use; see `fuser -vm` of the directory",
     errno.EPERM: "only root can unmount",
     errno.EINVAL: "it is not a mount point; see findmnt",
 }
@@ -60,16 +56,16 @@ def _parser() -> common.Arguments:
     return parser
 
 
-def _parsed(arguments: Sequence[str]) -> argparse.Namespace:
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = _parser().parse_args(arguments)
     common.given(options.place, "DIRECTORY|DEVICE")
     return options
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; its exit code."""
-    interrupted = "interrupted; what is unmounted the daemon finds by itself, see findmnt"
-    return helper.main(COMMAND, USAGE, _parsed, _run, argv, interrupted=(interrupted, helper.EXIT_FAILED))
+    """Run the command and return its exit code."""
+    interrupted = "interrupted; findmnt shows whether it is still mounted"
+    return helper.main(COMMAND, USAGE, _parse, _run, argv, interrupted=(interrupted, helper.EXIT_FAILED))
 
 
 def _run(options: argparse.Namespace) -> int:
@@ -103,7 +99,7 @@ def _find(mounts: list[Mount], place: str) -> Mount:
         if of_device:
             places = ", ".join(mount.mount_point for mount in of_device)
             raise Failure(f"{place} is mounted at several places: name one of {places}")
-    raise Failure(f"{place} is no OCFS2 mount of this node")
+    raise Failure(f"{place} is not an OCFS2 mount on this node")
 
 
 def _sandbox_umount(config: Config, table: SandboxMounts, mount: Mount) -> None:
@@ -115,7 +111,7 @@ def _sandbox_umount(config: Config, table: SandboxMounts, mount: Mount) -> None:
         entry = table.leave(mount.mount_point, hold=True)
     try:
         if all(other.device != mount.device for other in table.mounts()):
-            _tell(config, entry.uuid)
+            _notify_daemon(config, entry.uuid)
     finally:
         # Somebody else may hold it as well; then ours ends with this process, and theirs stays.
         holds = [hold for hold in table.holds() if hold.identity == entry.identity]
@@ -125,7 +121,7 @@ def _sandbox_umount(config: Config, table: SandboxMounts, mount: Mount) -> None:
 
 def _kernel_umount(config: Config, mount: Mount, options: argparse.Namespace) -> None:
     uuid = None
-    with suppress(SuperblockError):  # a device that died can be unmounted all the same
+    with suppress(SuperblockError):  # a device that died can still be unmounted
         uuid = read_superblock(mount.source).uuid
     flags = MNT_FORCE * options.force | MNT_DETACH * options.lazy
     libc = ctypes.CDLL(None, use_errno=True)
@@ -138,20 +134,20 @@ def _kernel_umount(config: Config, mount: Mount, options: argparse.Namespace) ->
             return
         raise KernelRefusal("umount", clean(mount.mount_point), code, do=_HINTS.get(code, "see dmesg"))
     if uuid is not None and all(other.device != mount.device for other in common.mount_table(config).mounts()):
-        _tell(config, uuid)
+        _notify_daemon(config, uuid)
 
 
-def _tell(config: Config, uuid: str) -> None:
-    """UNMOUNT. The mount is gone whatever the answer, and the daemon sees that by itself."""
+def _notify_daemon(config: Config, uuid: str) -> None:
+    """Send UNMOUNT. Errors are only printed: the mount is gone, and the daemon will notice that."""
     if traits(config.kernel.driver).disk_heartbeat:
-        return  # no daemon keeps its mounts
+        return  # no daemon tracks these mounts
     try:
         group_leave(uuid, MOUNT_SERVICE, socket_name=config.sockets.clients, trusted_uids=server_uids(config))
     except DaemonRefused as refusal:
         if refusal.status != errno.ENOENT:
             common.say(COMMAND, f"it is unmounted, but ocfs2_controld says: {refusal.said}")
     except O2cbError as error:
-        common.say(COMMAND, f"it is unmounted, and ocfs2_controld will find that by itself: {error}")
+        common.say(COMMAND, f"it is unmounted, and ocfs2_controld will notice that by itself: {error}")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What a mount shows while it waits: a block that is redrawn on a terminal, a line each ten seconds elsewhere."""
+"""Shows what a mount is waiting for: redrawn in place on a terminal, otherwise one line every ten seconds."""
 
 import os
 import shutil
@@ -21,12 +21,12 @@ class WaitDisplay:
 
     Args:
         command: the program's name.
-        title: "vm-images in cluster prod".
-        fs: UUID.
-        ask: gives the facts; called each time something is shown.
-        stream: where to; stderr unless a test says otherwise.
-        redraw: whether the stream is a terminal that understands cursor movements; None: look.
-        width: the terminal's width; asked at each drawing, for it may be resized.
+        title: such as "vm-images in cluster prod".
+        fs: the volume's UUID.
+        ask: returns the current facts; called for each update.
+        stream: the output; stderr by default.
+        redraw: whether the stream supports cursor movement; None detects it.
+        width: returns the terminal's width; called for each update, because the terminal may be resized.
     """
 
     def __init__(
@@ -52,10 +52,10 @@ class WaitDisplay:
         self._next = 0.0
         self._begun = False
         self.last: Facts | None = None
-        """The facts that were shown last; they say what to do when the wait ends badly."""
+        """The facts shown last. They supply the advice if the wait fails."""
 
     def tick(self, elapsed: float) -> None:
-        """Show the wait after so many seconds. Never fails: a stream that is gone hides it only."""
+        """Update the display after `elapsed` seconds. Write errors are ignored."""
         if not self._redraw and elapsed < self._next:
             return
         self._next = elapsed + INTERVAL
@@ -72,7 +72,7 @@ class WaitDisplay:
         self._write(text)
 
     def done(self) -> None:
-        """Erase the block, so that the last line says how it ended."""
+        """Erase the display, so that the command's last line is its result."""
         self._write(self._erase())
         self._drawn = 0
 

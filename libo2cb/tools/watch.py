@@ -1,4 +1,4 @@
-"""A status that is drawn again and again, until Ctrl-C: `ocfs2_hb_ctl -I --watch`."""
+"""`ocfs2_ctl status --watch`: redraws the status until Ctrl-C."""
 
 import argparse
 import importlib.util
@@ -15,44 +15,36 @@ from libo2cb.status import screens
 from libo2cb.tools import common
 
 SECONDS: Final = 2.0
-"""Between two pictures, unless said otherwise."""
-LEAST: Final = 0.1
-MOST: Final = 3600.0
+"""The default interval."""
+MIN_SECONDS: Final = 0.1
+MAX_SECONDS: Final = 3600.0
 
 Picture = tuple[list[str], int]
-"""Lines, and the exit code that `-I` would have with them."""
+"""The lines of one screen, and the exit code that goes with them."""
 
 
 def seconds(text: str) -> float:
-    """The argument of --watch.
-
-    Raises:
-        ArgumentTypeError: it is no number of seconds that makes sense.
-    """
+    """Parse the argument of --watch, or raise ArgumentTypeError."""
     try:
         value = float(text)
     except ValueError:
         value = 0.0
-    if not LEAST <= value <= MOST:
-        raise argparse.ArgumentTypeError(f'"{text}" is no pause: a number of seconds from {LEAST:g} to {MOST:g}')
+    if not MIN_SECONDS <= value <= MAX_SECONDS:
+        raise argparse.ArgumentTypeError(f'"{text}" is not a number of seconds from {MIN_SECONDS:g} to {MAX_SECONDS:g}')
     return value
 
 
 def watch(command: str, picture: Callable[[], Picture], every: float, stream: TextIO | None = None) -> int:
-    """Draw pictures until SIGINT.
+    """Show the status repeatedly until SIGINT, and return the last one's exit code.
 
-    On a terminal that can do it each takes the place of the last one, and follows the terminal's size; that needs the
-    package rich, and without it, or elsewhere, or with -v, they follow each other, each under the time at which it was
-    made.
+    On a capable terminal, with the package rich, each screen replaces the previous one. Otherwise, and with -v, the
+    screens are printed one after another, each under a timestamp.
 
     Args:
-        command: the program's name, for the word about rich.
-        picture: makes one; may take its time.
-        every: seconds between two.
-        stream: where to; stdout unless given.
-
-    Returns:
-        The exit code of the last picture.
+        command: the program's name, for the hint about rich.
+        picture: produces one screen; it may be slow.
+        every: seconds between two screens.
+        stream: the output; stdout by default.
     """
     stream = sys.stdout if stream is None else stream
     terminal = screens.moves_cursor(os.environ, terminal=stream.isatty()) and not verbose(Scope.O2CB)
@@ -63,12 +55,12 @@ def watch(command: str, picture: Callable[[], Picture], every: float, stream: Te
         common.say(
             command,
             "--watch draws in place with the Python package rich (pip install 'ocfs2-controld[watch]', or Debian's"
-            " python3-rich); without it each picture follows the last",
+            " python3-rich); without it the output scrolls",
         )
-    return _one_after_the_other(picture, every, stream, colour=colour)
+    return _scrolling(picture, every, stream, colour=colour)
 
 
-def _one_after_the_other(picture: Callable[[], Picture], every: float, stream: TextIO, *, colour: bool) -> int:
+def _scrolling(picture: Callable[[], Picture], every: float, stream: TextIO, *, colour: bool) -> int:
     code = 0
     try:
         while True:
@@ -82,7 +74,7 @@ def _one_after_the_other(picture: Callable[[], Picture], every: float, stream: T
 
 
 def _in_place(picture: Callable[[], Picture], every: float, stream: TextIO, *, colour: bool) -> int:
-    """With rich, on the alternate screen; the last picture stays on the ordinary one."""
+    """Draw on the alternate screen with rich. The last status stays on the normal screen."""
     from rich.console import Console  # noqa: PLC0415 (only here: rich is an extra)
     from rich.live import Live  # noqa: PLC0415 (the same)
     from rich.text import Text  # noqa: PLC0415 (the same)
@@ -92,7 +84,7 @@ def _in_place(picture: Callable[[], Picture], every: float, stream: TextIO, *, c
 
     console = Console(file=stream, highlight=False)
     lines, code = picture()
-    # A change of the terminal's size is waited for as the time is: so it is redrawn at once, and never in between.
+    # SIGWINCH is blocked and waited for, so a resize redraws at once but never interrupts a redraw.
     resized = {signal.SIGWINCH}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, resized)
     try:

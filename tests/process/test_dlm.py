@@ -106,7 +106,7 @@ def test_labels_slots_and_whose_a_lockspace_is(up: Up) -> None:
     suse, ours = lab.volume("suse", stack="pcmk", slots=1), lab.volume("ours")
     n1.mount(suse, "/suse")
     said = ends(n1.begin_mount(ours, "/ours"), 32)
-    assert 'labelled "cman", and the kernel serves one label at a time: now "pcmk", for /suse' in said
+    assert 'stack is "cman", and the kernel uses one stack at a time: now "pcmk", for /suse' in said
     said = ends(n2.begin_mount(suse, "/suse"), 32)
     assert "no journal slot is free: it has 1 slot, and is mounted on n1" in said
     assert f"tunefs.ocfs2 -N 2 {suse.path}" in said

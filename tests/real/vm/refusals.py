@@ -71,7 +71,7 @@ def other_label(stage: Stage) -> None:
     """Volume 1 has the label that volume 0 has not."""
     cluster = stage.cluster
     cluster.format(1, "cman" if cluster.rig.label == "pcmk" else "pcmk")
-    _fails(cluster.mount(2, 1, ours=True), "one label at a time")
+    _fails(cluster.mount(2, 1, ours=True), "one stack at a time")
 
 
 def refused_mounts(stage: Stage) -> None:

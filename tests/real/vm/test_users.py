@@ -187,7 +187,7 @@ def test_the_tools_beside_a_live_mount(cluster, label):
     hold = "import fcntl, os; f = open('/mnt/0/db', 'w'); fcntl.lockf(f, fcntl.LOCK_EX, 10, 5)"
     listed = typed(cluster, 2, f"""{sys.executable} -S -c "{hold}; os.system('dlm_tool plocks {fs}')" """)
     assert "WR 5-14 nodeid 2 pid" in listed
-    assert "is no logical volume" in typed(cluster, 2, f"{GROW} /mnt/0", fails=True)
+    assert "is not a logical volume" in typed(cluster, 2, f"{GROW} /mnt/0", fails=True)
     cluster.umount(2).worked()
     for node in (2, 1):
         typed(cluster, node, "tunefs.ocfs2 -Q '%V\\n' /dev/vda")

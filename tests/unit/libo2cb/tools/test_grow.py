@@ -11,7 +11,7 @@ from libo2cb.tools import grow
         ("dlm", [], "MOUNTPOINT"),
         ("dlm", ["-L", "", "."], "--size: must not be empty"),
         ("dlm", ["-L", "+1G", "-l", "+1", "."], "not allowed with"),
-        ("dlm", ["."], "is no mounted OCFS2 or GFS2 filesystem"),
+        ("dlm", ["."], "is not a mounted OCFS2 or GFS2 filesystem"),
         ("dlm", ["no-vg/no-lv"], "no-vg/no-lv: ENOENT"),
         ("classic", ["."], 'need "dlm"'),
     ],

@@ -129,7 +129,7 @@ def test_wrong_usage_ends_with_1_as_the_original(arguments: str, capsys: pytest.
 
 def test_priority_is_refused_with_its_reason(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(node, "-P", "-d", "/dev/x", "-n", "0") == 1
-    assert "no heartbeat thread" in capsys.readouterr().err
+    assert "no disk heartbeat thread" in capsys.readouterr().err
 
 
 def test_a_region_started_by_hand_is_mounted_and_never_mounts(node: Node) -> None:
@@ -156,7 +156,7 @@ def test_a_uuid_finds_the_device_that_the_daemon_knows(node: Node, capsys: pytes
     assert run(node, "-S", "-u", UUID, "svc") == 0
     assert client.Mount("ocfs2", UUID, "demo", image(node), "svc") in node.seen
     assert run(node, "-S", "-u", samples.BK, "svc") == 1
-    assert f"no device here holds a volume with UUID {samples.BK}" in capsys.readouterr().err
+    assert f"no device on this node has the UUID {samples.BK}" in capsys.readouterr().err
 
 
 def test_the_kernels_call_at_umount_needs_no_service(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
@@ -172,7 +172,7 @@ def test_the_kernels_call_at_umount_needs_no_service(node: Node, capsys: pytest.
 @pytest.mark.parametrize("text", ["short", UUID[:-1] + "g", UUID + "0"])
 def test_what_is_no_uuid_is_said_so(node: Node, text: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(node, "-K", "-u", text) == 1
-    assert "is no UUID" in capsys.readouterr().err
+    assert "is not a UUID" in capsys.readouterr().err
 
 
 def test_a_fence_is_acknowledged_by_a_program_only_if_it_is_sure(
@@ -190,7 +190,7 @@ def test_a_fence_is_acknowledged_by_a_program_only_if_it_is_sure(
 def test_who_is_not_lost_cannot_be_acknowledged(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.dead()).start()
     assert run(node, "--fenced", "n2", "--yes-i-am-sure") == 1
-    assert "n2 is not lost" in capsys.readouterr().err
+    assert "n2 does not await fencing" in capsys.readouterr().err
     assert node.words() == []
 
 
@@ -232,7 +232,7 @@ def test_on_a_terminal_a_fence_is_asked_twice(node: Node, typed: str, sent: bool
     with os.fdopen(theirs) as terminal, os.fdopen(ours):
         done = subprocess.run(arguments, stdin=terminal, capture_output=True, text=True, timeout=DEADLINE, check=False)
     assert (done.returncode == 0) is sent
-    assert "will then destroy vm-images" in done.stderr
+    assert "will corrupt vm-images" in done.stderr
     assert node.words() == (["FENCED"] if sent else [])
 
 
@@ -301,7 +301,7 @@ def test_with_the_classic_driver_nothing_is_asked_of_the_daemon_that_does_not_ru
     assert said("-I", "--count") == (0, "1\n")
     code, text = said("--fenced", "n2")
     assert code == 1
-    assert "nobody waits for a fence" in text
+    assert "needs no acknowledgement" in text
     code, text = said("--replace")
     assert code == 1
     assert "o2cb_controld does not answer" in text

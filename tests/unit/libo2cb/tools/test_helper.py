@@ -47,10 +47,10 @@ def shell(node: Node, redirections: str, tool: str, *arguments: str) -> "subproc
         ("hb_ctl", ("--fenced", ""), "the NODE is empty"),
         ("hb_ctl", ("--node-up", "", "-d", "/dev/x"), "the NODE is empty"),
         ("hb_ctl", ("--fenced", "n3", "--yes"), "unrecognized arguments: --yes"),
-        ("hb_ctl", ("--fenced", "n3", "-d", "/dev/x"), "of no one filesystem"),
-        ("hb_ctl", ("-I", "--yes-i-am-sure"), "--yes-i-am-sure belongs to --fenced"),
-        ("hb_ctl", ("-I", "-n", "3"), "-n belongs to -P"),
-        ("hb_ctl", ("-I", "--watch", "0"), '"0" is no pause: a number of seconds from 0.1 to 3600'),
+        ("hb_ctl", ("--fenced", "n3", "-d", "/dev/x"), "does not take -d or -u"),
+        ("hb_ctl", ("-I", "--yes-i-am-sure"), "--yes-i-am-sure requires --fenced"),
+        ("hb_ctl", ("-I", "-n", "3"), "-n requires -P"),
+        ("hb_ctl", ("-I", "--watch", "0"), '"0" is not a number of seconds from 0.1 to 3600'),
         ("mount", ("", "/srv/vm"), "the DEVICE is empty"),
         ("mount", ("/dev/x", ""), "the DIRECTORY is empty"),
         ("mount", ("/dev/x", "/srv/vm", "-t", "xfs"), "argument -t: invalid choice: 'xfs'"),
@@ -104,7 +104,7 @@ def test_an_answer_that_cannot_be_written_is_said(node: Node, tool: str, argumen
     node.tells(samples.healthy()).start()
     ran = shell(node, ">/dev/full", tool, *arguments.split())
     assert ran.returncode == (32 if tool == "mount" else 1)
-    assert "the answer cannot be written to stdout: ENOSPC (No space left on device)" in ran.stderr
+    assert "cannot write to stdout: ENOSPC (No space left on device)" in ran.stderr
     assert len(ran.stderr.splitlines()) == 1, ran.stderr
 
 
@@ -122,7 +122,7 @@ def test_a_home_that_is_not_ours_is_a_sentence(node: Node, tool: str, arguments:
     (node.home / "power.lock").mkdir()  # for root, too, nothing to be written
     ran = shell(node, "", tool, *arguments)
     assert ran.returncode == code
-    assert f"the sandbox home {node.home} cannot be entered: EISDIR (Is a directory)" in ran.stderr
+    assert f"cannot enter the sandbox {node.home}: EISDIR (Is a directory)" in ran.stderr
     assert len(ran.stderr.splitlines()) == 1
 
 

@@ -183,8 +183,8 @@ def test_wrong_usage_of_mount(node: Node, arguments: list[str]) -> None:
     ("tool", "arguments", "words"),
     [
         ("mount", ("-o", "ro,nocluster"), 'debugfs.ocfs2 -R "rdump /. DIRECTORY" '),
-        ("mount", ("-N", "/proc/1/ns/mnt"), "another mount namespace"),
-        ("umount", ("-N", "/proc/1/ns/mnt"), "another mount namespace"),
+        ("mount", ("-N", "/proc/1/ns/mnt"), "other mount namespaces"),
+        ("umount", ("-N", "/proc/1/ns/mnt"), "other mount namespaces"),
     ],
 )
 def test_what_is_not_served_is_refused_by_name_and_nobody_is_asked(
@@ -343,7 +343,7 @@ def test_a_daemon_that_does_not_take_the_result_changes_nothing_about_the_mount(
     node.start()
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 0
-    assert "demo is mounted on /srv/demo, and the daemon will find that by itself" in said
+    assert "demo is mounted on /srv/demo, and the daemon will notice that by itself" in said
     assert len(node.mounts.mounts()) == 1
 
 
@@ -503,7 +503,7 @@ def test_while_another_mount_is_left_the_daemon_is_not_told(node: Node, capsys: 
 def test_an_unmount_works_without_the_daemon(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.mounts.enter(image(node), "/srv/demo", UUID)
     assert unmount(node, "/srv/demo") == 0
-    assert "ocfs2_controld will find that by itself" in capsys.readouterr().err
+    assert "ocfs2_controld will notice that by itself" in capsys.readouterr().err
     assert node.mounts.mounts() == []
 
 
@@ -517,5 +517,5 @@ def test_what_the_daemon_has_heard_from_the_kernel_is_no_error(node: Node, capsy
 
 def test_what_is_not_mounted_is_said_so(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     assert unmount(node, "/srv/demo") == 32
-    assert "/srv/demo is no OCFS2 mount of this node" in capsys.readouterr().err
+    assert "/srv/demo is not an OCFS2 mount on this node" in capsys.readouterr().err
     assert umount.main([]) == 1
