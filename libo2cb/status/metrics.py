@@ -6,7 +6,7 @@ What a silent daemon would have reported is left out instead of being set to 0, 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, get_args
+from typing import Any, Final, get_args
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -21,11 +21,11 @@ PREFIX: Final = "ocfs2_"
 _LOCKSPACE: Final = "lockspace volume"
 _GROUP_STATES: Final = get_args(Group.model_fields["state"].annotation)
 
-Samples = Mapping[tuple[str, ...], float | None] | float | None
-"""Values by their labels, or the one value of a metric without labels. None leaves a sample out."""
+Samples = Mapping[Any, float | None] | float | None
+"""Values by their tuple of labels, or the one value of a metric without labels. None leaves a sample out."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)  # the registry hashes it
 class StatusCollector(Collector):
     """The metrics of facts that were gathered at `now`, in seconds since the epoch."""
 
@@ -39,7 +39,12 @@ class StatusCollector(Collector):
         if facts.o2cb or facts.ocfs2:
             metrics += _cluster(facts)
         if facts.ocfs2:
-            metrics += [*_fencing(facts.ocfs2), *_lockspaces(facts), *_lockspace_totals(facts, facts.ocfs2)]
+            metrics += [
+                *_fencing(facts.ocfs2),
+                *_lockspaces(facts),
+                _kernel_problems(facts.ocfs2),
+                *_lockspace_totals(facts, facts.ocfs2),
+            ]
         return [metric for metric in metrics if metric.samples]
 
 
@@ -88,6 +93,11 @@ def _fencing(report: Ocfs2Report) -> Iterator[Metric]:
     if counters := report.counters:
         yield _metric("fence_attempts_total", "Fences started by this node.", counters.fence_attempts)
         yield _metric("fence_failures_total", "Fences started by this node that failed.", counters.fence_failures)
+
+
+def _kernel_problems(report: Ocfs2Report) -> Metric:
+    problems = Counter((problem.node, problem.kind) for problem in report.kernel_problems)
+    return _metric("kernel_problems", "Problems of a node's kernel or disks that block I/O.", problems, "node kind")
 
 
 def _labels(facts: Facts, fs: str) -> tuple[str, ...]:

@@ -17,6 +17,7 @@ from typing import Final, Literal, TypeVar
 
 from pydantic import ConfigDict, Field, ValidationError
 
+from libo2cb.status.schema_counters import Counters
 from libo2cb.status.schema_dlm import Admission, CutLink, ForgottenCondition, JoinBar, PosixLocks, RefusedJoin
 from libo2cb.status.schema_groups import (
     Change,
@@ -311,6 +312,7 @@ class Ocfs2Report(_Report):
         admissions: with the driver dlm, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: of each lockspace that has any.
+        counters: running totals; None from a daemon of release 0.1.
         failed_plugins: the plugins that have failed.
         quorum_device: None if there is none, or its state is not known.
         kernel_problems: what blocks I/O on this node, found here or on a node that shares a lockspace with it.
@@ -332,6 +334,7 @@ class Ocfs2Report(_Report):
     admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()
+    counters: Counters | None = None
     failed_plugins: tuple[FailedPlugin, ...] = ()
     quorum_device: QuorumDevice | None = None
     kernel_problems: tuple[KernelProblem, ...] = ()

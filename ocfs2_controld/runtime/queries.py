@@ -15,6 +15,7 @@ from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.stream import Violation
 from libo2cb.events import Event, Log
 from libo2cb.status import schema
+from libo2cb.status.counters import Tally
 from libo2cb.status.process import DaemonRun
 from ocfs2_controld.core.cluster import Present
 from ocfs2_controld.core.state import State
@@ -146,6 +147,7 @@ class Questions:
         self._now = now
         self._signals: Counter[str] = Counter()
         self._sightings = Sightings()
+        self._tally = Tally()
         origin = logger.origin
         self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
 
@@ -155,6 +157,7 @@ class Questions:
 
     def heard(self, entry: Log) -> None:
         """The mind has said a line for the log."""
+        self._tally.count(entry, self._now())
         if entry.event is Event.SIGNAL_REFUSED:
             self._signals[str(dict(entry.fields).get("signal"))] += 1
 
@@ -184,4 +187,6 @@ class Questions:
             barred=self._sightings.barred,
             notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
         )
-        return self.extend_report(build(self._state(), self._now(), facts))
+        now = self._now()
+        report = build(self._state(), now, facts).model_copy(update={"counters": self._tally.counters(now)})
+        return self.extend_report(report)

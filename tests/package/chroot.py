@@ -78,7 +78,7 @@ def fresh(suite: str, packages: tuple[str, ...] = ()) -> Iterator[Chroot]:
 def wheels(suite: str) -> Path:
     """What pip needs for a build. It is fetched here, where pip knows the way."""
     pins = SOURCE / "constraints.txt"
-    names = ("hatchling", "argparse-manpage", "shtab", "cffi", "psutil", "pydantic", "structlog")
+    names = ("hatchling", "argparse-manpage", "shtab", "cffi", "prometheus-client", "psutil", "pydantic", "structlog")
 
     def make(new: Path) -> None:
         # That one is published as source alone.

@@ -12,7 +12,7 @@ from tests.real.vm.machine import SOURCE
 
 DEBIAN = SOURCE / "debian"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
-PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/dev/$path")
+PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
 
 
 class Node:

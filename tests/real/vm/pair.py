@@ -22,9 +22,10 @@ _BOTH: Final = (
     *(name for name in debian.PACKAGES if name != "dlm-controld"),
     *("lvm2-lockd", "libdlmcontrol3", "corosync-qdevice", "corosync-qnetd"),
 )
+_LIBRARIES: Final = ("cffi-backend", "prometheus-client", "psutil", "pydantic", "structlog")
 PACKAGES: Final = {
     "bookworm": _BOTH,
-    "trixie": (*_BOTH, "python3-cffi-backend", "python3-psutil", "python3-pydantic", "python3-structlog"),
+    "trixie": (*_BOTH, *(f"python3-{name}" for name in _LIBRARIES)),
 }
 DISK: Final = "/dev/disk/by-id/wwn-0x5000"
 DISK_BYTES: Final = 2100 << 20

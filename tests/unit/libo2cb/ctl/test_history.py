@@ -124,6 +124,7 @@ def test_the_text_has_a_row_per_node(tmp_path, capsys):
     assert main(["history", str(tmp_path / "log")]) == 0
     heading, *lines = capsys.readouterr().out.splitlines()
     assert heading.endswith("  n3 failed and was fenced")
+    assert "\n".join(lines) in (RECORDED.parents[2] / "docs" / "commands.md").read_text()
     assert lines == [
         "  19.5 s in total; affected: vm",
         "  n1 ran the fence (2 attempts)",

@@ -15,6 +15,7 @@ from libo2cb.status.facts import Facts, Silent
 from libo2cb.status.metrics import StatusCollector
 from libo2cb.status.schema import FenceTest, PosixLocks
 from libo2cb.status.schema_counters import Counters, LockspaceCounters
+from libo2cb.status.schema_health import KernelProblem
 from tests.unit import samples
 from tests.unit.tool_daemons import node
 
@@ -45,7 +46,9 @@ def with_recoveries(facts, count):
 def everything():
     """Facts from which every metric has a sample."""
     locks = (PosixLocks(lockspace=samples.VM, held=4, waiting=1),)
-    return changed(with_recoveries(with_tests(samples.dead(), False, True), 2), driver="dlm", posix_locks=locks)
+    problems = (KernelProblem(kind="disk_failed", node="n2", seconds=9, what="", why=""),)
+    facts = with_recoveries(with_tests(samples.dead(), False, True), 2)
+    return changed(facts, driver="dlm", posix_locks=locks, kernel_problems=problems)
 
 
 def exposition(facts, now=0.0):
@@ -81,6 +84,7 @@ def test_the_metrics_of_a_volume_that_waits_for_a_fence(node, capsys):
         ("recoveries_total", VM, [2]),
         ("recovery_seconds_total", VM, [7]),
         ("last_recovery_seconds", VM, [3]),
+        ("kernel_problems", {"node": "n2", "kind": "disk_failed"}, [1]),
         ("fence_pending", {}, [1]),
         ("fence_attempts_total", {}, [3]),
         ("fence_failures_total", {}, [2]),

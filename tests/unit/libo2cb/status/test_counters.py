@@ -1,7 +1,7 @@
 """The running totals of the report."""
 
 from libo2cb.events import Event, log
-from ocfs2_controld.status.counters import Tally
+from libo2cb.status.counters import Tally
 
 
 def tally_of(*events):
