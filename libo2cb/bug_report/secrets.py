@@ -7,17 +7,16 @@ then also removed from all other files, in case a program has echoed it into a l
 
 import json
 import re
-import tomllib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from libo2cb.config import Config
+from libo2cb.config import Config, ConfigError
 from libo2cb.config.fencing import option_name
-from libo2cb.config.reading import MAX_FILE_BYTES
-from libo2cb.config.text import decode, plain
+from libo2cb.config.reading import MAX_FILE_BYTES, parse_toml
+from libo2cb.config.text import decode
 from libo2cb.config.values import SECRET
 from libo2cb.status.human import clean
 
@@ -68,8 +67,8 @@ class Censor:
         except (OSError, ValueError) as error:
             return json.dumps({"error": f"cannot read {path}: {getattr(error, 'strerror', None) or 'not text'}"})
         try:
-            tables = tomllib.loads(plain(text))
-        except (ValueError, RecursionError):
+            tables = parse_toml(text, path)
+        except ConfigError:
             self._learn_from_broken(text)
             return json.dumps({"error": f"{path} is not valid TOML, so it is left out; see check.txt"})
         return json.dumps({name: self._table(name, table) for name, table in tables.items()}, indent=2, default=str)
