@@ -72,6 +72,8 @@ def translate(conf: DlmConf, names: Mapping[int, str]) -> str:
 def _setting(setting: Setting, tables: dict[str, dict[str, object]]) -> str:
     """Enter a setting's equivalent into the tables, and say what became of it."""
     name, value = setting.name, setting.value.lower()
+    if (name, value) == ("protocol", "detect"):
+        return "not needed: the DLM always uses TCP, also where corosync has several links"
     if name in _KEYS:
         table, key = _KEYS[name]
         tables.setdefault(table, {})[key] = int(value) if re.fullmatch(r"[0-9]{1,9}", value) else value
