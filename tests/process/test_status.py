@@ -5,6 +5,8 @@ import signal
 
 import pytest
 
+from libo2cb.history import logs
+from libo2cb.history.incidents import EVENTS, incidents
 from libo2cb.sandbox.homes import NodeSettings
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, dump, parse
 from tests.process.conftest import Up
@@ -53,6 +55,13 @@ def test_healthy_then_stopped_then_silent(up: Up) -> None:
     n1.group(vm, members=["n1"], links=[1])
     lab.rest()
     assert n1.status() == 0
+    [totals] = n1.ocfs2().counters.lockspaces
+    assert totals.recoveries == 1
+    assert 0 < totals.last_recovery_seconds < totals.stopped_seconds, "n2's mount stopped it too"
+    incident = incidents(logs.read([n1.home.log], EVENTS))[-1]
+    assert (incident.summary, incident.ended) == ("n2 failed and was fenced", True)
+    assert incident.notes == ("an operator confirmed on n1 that n2 was off",)
+    assert [phase.step for phase in incident.lanes[0].phases] == ["stop", "fence", "node removal", "lock recovery"]
 
     for daemon in DAEMONS:
         n1.kill(daemon)

@@ -117,6 +117,11 @@ def test_every_example_is_accepted(name):
         assert parser.parse_args(words).module.startswith("libo2cb.ctl."), example
 
 
+def test_the_manual_lists_every_subcommand():
+    manual = (ROOT / "docs" / "commands.md").read_text()
+    assert [name for name in LEAVES if f"`{name}" not in manual] == []
+
+
 def test_version_names_the_release_and_the_protocols(capsys):
     release = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     assert main(["--version"]) == 0
