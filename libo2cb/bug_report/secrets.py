@@ -14,7 +14,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from libo2cb.config import Config, ConfigError
-from libo2cb.config.fencing import option_name
+from libo2cb.config.fencing import FenceDevice, option_name
 from libo2cb.config.reading import MAX_FILE_BYTES, parse_toml
 from libo2cb.config.text import decode
 from libo2cb.config.values import SECRET
@@ -29,7 +29,7 @@ MIN_SUBSTRING: Final = 8
 _PUBLIC_OPTIONS: Final = re.compile(
     r"ip|ipaddr|ipport|plug|port|devices?|lanplus|method|cipher|privlvl|aptpl|ssl\w*|delay|\w+_(timeout|wait)"
 )
-_PUBLIC_DEVICE_KEYS: Final = frozenset({"node", "agent", "secrets", "level", "unfence"})
+_PUBLIC_DEVICE_KEYS: Final = frozenset(FenceDevice.model_fields) - {"options"}
 _LOG_WORDS: Final = frozenset({"node", "name", "time", "event", "fence", "status", "true", "false", "null", "corosync"})
 """Common in fence scripts, and masking them would make the logs unreadable."""
 _NAMED_SECRET: Final = re.compile(
