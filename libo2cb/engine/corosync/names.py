@@ -1,7 +1,10 @@
 """What each node is called. Pure.
 
-By `name:` of its entry in the nodelist; without it, this node by its host name, and another by the host name in its
-ring0_addr and so on; else by its address. What two nodes would be called, neither is: both go by their addresses.
+By `name:` of its entry in the nodelist; without it, by the host name in its ring0_addr and so on; else by its address.
+If two nodes would get the same name, both go by their addresses.
+
+The name comes from the nodelist alone, so it is the same on every machine. If a node called itself by its own host
+name, two nodes could each read fencing.survivor as naming the other, or itself.
 
 No name is ever made up, for somebody acts on it:
 
@@ -26,14 +29,14 @@ def call(
         host: this node's host name.
         found: where the nodes stand, by number.
     """
-    wished = {e.number: e.name or (host if e.number == local else "") or e.host for e in entries}
+    wished = {e.number: e.name or e.host for e in entries}
     addresses = {e.number: _address(e, found[e.number]) for e in entries}
     wished = {number: name or addresses[number] for number, name in wished.items()}
     twice = _twice(wished)
     names = {number: addresses[number] if name.casefold() in twice else name for number, name in wished.items()}
     still = _twice(names)
     names = {number: f"nodeid {number}" if name.casefold() in still else name for number, name in names.items()}
-    notes = [note for e in entries for note in _notes(e, names[e.number], addresses[e.number], local, host)]
+    notes = [note for e in entries for note in _notes(e, names[e.number], local, host)]
     for folded, count in sorted(twice.items()):
         name = next(name for name in wished.values() if name.casefold() == folded)
         notes.append(f"{count} nodes are called {name}: give each its own name; until then they go by their addresses")
@@ -51,7 +54,7 @@ def _twice(names: Mapping[int, str]) -> dict[str, int]:
     return {name: count for name, count in Counter(n.casefold() for n in names.values()).items() if count > 1}
 
 
-def _notes(entry: Entry, name: str, address: str, local: int, host: str) -> Iterator[str]:
+def _notes(entry: Entry, name: str, local: int, host: str) -> Iterator[str]:
     write = "write name: in its node section on all nodes"
     own = entry.number == local and bool(host)
     if entry.name:
@@ -60,16 +63,13 @@ def _notes(entry: Entry, name: str, address: str, local: int, host: str) -> Iter
                 f"this node is called {entry.name} in corosync.conf, and its host name is {host}: tools that go by the "
                 "host name will not find it; make the two equal"
             )
-    elif own and not _alike(entry.host, host):
-        yield (
-            f"node {entry.number} has no name in corosync.conf and is called {name} after its host name; other nodes "
-            f"call it {entry.host or address}: {write}"
-        )
-    elif not own and not entry.host:
+    elif not entry.host:
         yield (
             f"node {entry.number} has no name in corosync.conf and is called {name} after its address, towards other "
             f"programs too: {write}"
         )
+    elif own and not _alike(entry.host, host):
+        yield f"node {entry.number} has no name in corosync.conf and is called {name}, not {host}: {write}"
 
 
 def _alike(name: str, host: str) -> bool:

@@ -98,17 +98,21 @@ def test_a_node_without_a_name_is_called_by_its_host_name_or_its_address_and_nev
     assert [n.name for n in found.nodes] == ["node1", "node3", "node22"]
     assert found.notes == (), "all nodes call them so"
     nodes, notes = read(cluster(entry(0, 1, "", "10.0.0.1"), entry(1, 2, "", "10.0.0.2")), host="db1")
-    assert [n.name for n in nodes] == ["db1", "10.0.0.2"]
-    assert (
-        "node 1 has no name in corosync.conf and is called db1 after its host name; other nodes call it 10.0" in notes
-    )
+    assert [n.name for n in nodes] == ["10.0.0.1", "10.0.0.2"]
     assert (
         "node 2 has no name in corosync.conf and is called 10.0.0.2 after its address, towards other programs" in notes
     )
     _, notes = read(cluster(entry(0, 1, "", "ring_a"), N2), host="db1", ring_a="10.0.0.1")
-    assert "other nodes call it ring_a: write name:" in notes
+    assert "is called ring_a, not db1: write name:" in notes
     nodes, _ = read(cluster(N1, entry(1, 2)))
     assert nodes[1].name == "nodeid 2", "which is the name of no machine"
+
+
+@pytest.mark.parametrize("addresses", [("n1.shop.test", "n2.shop.test"), ("ring1", "N2"), ("10.0.0.1", "10.0.0.2")])
+def test_a_node_has_the_same_name_on_every_machine(addresses: tuple[str, str]) -> None:
+    keys = cluster(*(entry(i, i + 1, "", address) for i, address in enumerate(addresses)))
+    for local in (1, 2):
+        assert tuple(n.name for n in nodelist.read(keys, local, f"n{local}", {}).nodes) == addresses
 
 
 def test_no_two_nodes_are_called_alike() -> None:
@@ -119,7 +123,6 @@ def test_no_two_nodes_are_called_alike() -> None:
 
     assert named(N1, entry(1, 2, "b", "10.0.0.2"), entry(2, 3, "b", "10.0.0.3")) == ["n1", "10.0.0.2", "10.0.0.3"]
     assert named(N1, entry(1, 2, "", "Db2"), entry(2, 3, "db2", "10.0.0.3")) == ["n1", "10.0.0.2", "10.0.0.3"]
-    assert named(entry(0, 1, "", "10.0.0.1"), entry(1, 2, "a", "10.0.0.2")) == ["10.0.0.1", "10.0.0.2"]
     assert named(N1, entry(1, 2, "b", "10.0.0.2"), entry(2, 3, "b", "10.0.0.2")) == ["n1", "nodeid 2", "nodeid 3"]
 
 
