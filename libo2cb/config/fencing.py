@@ -74,14 +74,18 @@ class FenceDevice(ConfigTable):
             raise AtKey("options", f"with {loud[0]} the agent may write its secrets to a log: remove it")
         return self
 
+    @property
+    def is_sbd(self) -> bool:
+        """Whether the agent is fence_sbd, by its name. The daemon must know before it has run any agent."""
+        return "fence_sbd" in self.agent.rpartition("/")[2]
+
 
 class Fencing(ConfigTable):
     """Table [fencing].
 
     Attributes:
-        kind: "manual" (an operator says `ocfs2_hb_ctl --fenced NODE`), "agents", "command", or "none", which loses data
-            as soon as a node that is believed dead still writes. Unless given: manual with corosync, command in the
-            sandbox.
+        kind: "manual" (an operator runs `ocfs2_ctl fence ack NODE`), "agents", "pacemaker", "command", or "none", which
+            loses data if a node that is believed dead still writes. Default: manual, and command in the sandbox.
         command: program and arguments, run without a shell.
         device: the fence agents of all nodes, in order.
         timeout: seconds until a call of the command, or of an agent, counts as failed.
@@ -92,7 +96,7 @@ class Fencing(ConfigTable):
         test_every: seconds from one test of the devices to the next.
     """
 
-    kind: Annotated[Literal["none", "manual", "command", "agents"], Word] = "manual"
+    kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker"], Word] = "manual"
     command: Annotated[tuple[Argument, ...], Field(strict=False)] = ()
     device: Annotated[tuple[FenceDevice, ...], Field(strict=False)] = ()
     timeout: Seconds = 60.0
@@ -131,8 +135,13 @@ class Fencing(ConfigTable):
 
     @property
     def way(self) -> Literal["none", "manual", "command"]:
-        """The kind as the daemons' minds and status know it: to them agents are a command."""
-        return "command" if self.kind == "agents" else self.kind
+        """The kind as the state machines and status know it: to them every automatic method is a command."""
+        return "none" if self.kind == "none" else "manual" if self.kind == "manual" else "command"
+
+    @property
+    def testable(self) -> bool:
+        """Whether the method can be tested without fencing a node."""
+        return self.kind in {"agents", "pacemaker"}
 
     @property
     def head_start(self) -> float:

@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 
 from libo2cb.config.syntax import diagnosis
 from libo2cb.config.text import Key, lines_of
-from libo2cb.config.values import SECRET, AtKey
+from libo2cb.config.values import PASSWORD_LIKE, AtKey
 from libo2cb.wording import shown
 from protocol.frozen import frozen
 
@@ -156,4 +156,4 @@ def syntax_problem(message: str, text: str) -> Problem:
 
 def _masked(sentence: str) -> str:
     """Without a password that it quotes from the file, and what follows it: errors go to the log."""
-    return re.sub(rf"""(?i)\b((?:{SECRET.pattern})["']?\s*[=:]).*""", r"\1 ...", sentence)
+    return re.sub(rf"""(?i)\b((?:{PASSWORD_LIKE.pattern})["']?\s*[=:]).*""", r"\1 ...", sentence)

@@ -27,6 +27,8 @@ SUBCOMMANDS: Final = {
     "status": "show whether I/O can proceed; if not, why, and what to do",
     "check": "check that this node can mount, and can recover from a failure",
     "fence": "set up, test and run fencing",
+    "fence setup": "set up a fencing method",
+    "fence setup sbd": "fence by sbd, with a small shared disk and a watchdog",
     "fence test": "test the fence devices without fencing a node",
     "fence now": "fence a node at once, even a healthy one",
     "fence ack": "confirm that a failed node is powered off",

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final, Self
 
+from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, Fencing
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.running import FenceResult
@@ -43,6 +44,7 @@ class FenceContext:
         members: the names of the nodes in the current membership.
         run_dir: for files that last until this node reboots.
         state_dir: for files that outlast a reboot.
+        simulated: this is a node of a sandbox, which shares its machine with the others.
     """
 
     local: str = ""
@@ -50,18 +52,20 @@ class FenceContext:
     members: frozenset[str] = frozenset()
     run_dir: Path | None = None
     state_dir: Path | None = None
+    simulated: bool = False
 
     @classmethod
     def of(cls, config: Config, local: int, nodes: Iterable[ConfiguredNode], members: Collection[int]) -> Self:
         """The context for a configuration and a membership, given by nodeids."""
         nodes = tuple(nodes)
-        simulated = config.kernel.root is not None  # the nodes of a sandbox share one /var
+        simulated = in_sandbox(config)
         return cls(
             next((node.name for node in nodes if node.number == local), ""),
             nodes,
             frozenset(node.name for node in nodes if node.number in members),
             config.sockets.run,
             config.sockets.run if simulated else STATE_DIR,
+            simulated,
         )
 
 

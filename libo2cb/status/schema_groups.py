@@ -35,6 +35,7 @@ class Fencing(Part):
         sentence: the same in words, with what is unsafe about it.
         agents: whether fence agents do it; kind is "command" then.
         tests: of their devices.
+        pacemaker: whether Pacemaker does it; kind is "command" then.
     """
 
     kind: Literal["none", "manual", "command"]
@@ -42,6 +43,7 @@ class Fencing(Part):
     sentence: Text
     agents: bool = False
     tests: tuple[FenceTest, ...] = ()
+    pacemaker: bool = False
 
 
 class Member(Part):

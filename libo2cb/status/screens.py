@@ -209,6 +209,8 @@ def _summary(facts: Facts) -> str:
 def _fencing(report: Ocfs2Report) -> str:
     if report.fencing.agents:
         return "agents"
+    if report.fencing.pacemaker:
+        return "Pacemaker"
     if report.fencing.kind == "none":
         return "none (UNSAFE: a lost node may still write)"
     return report.fencing.kind if report.fencing.alone else f"{report.fencing.kind} (a lost node waits for an operator)"

@@ -77,7 +77,7 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
         yield fine("fencing", "with disk heartbeat a node that is cut off resets itself")
     else:
         yield from fencing.of_kind(config.fencing)
-        yield from fence_devices.device_lines(config, known) if config.fencing.kind == "agents" else ()
+        yield from fence_devices.device_lines(config, known) if config.fencing.testable else ()
         yield from fencing.of_cut(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from _of_volumes(config, engine)
 

@@ -13,7 +13,7 @@ from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.secret_file import DeviceTrouble, lines_with_comment
-from libo2cb.fence.trial import SOCKET, FenceTester
+from libo2cb.fence.trial import SOCKET
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
 from libo2cb.tools.check_output import print_lines
@@ -38,18 +38,20 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
     names, context = config.fencing.named_nodes, FenceContext()
     if cluster is not None:
         engine, members = cluster
-        names = [n.name for n in engine.nodes if n.number != engine.local or not config.fencing.devices_of(n.name)]
-        only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
         context = FenceContext.of(config, engine.local, engine.nodes, members.members)
-    tester = FenceTester(config.fencing, context)
+        # This node's devices are tested by the others, but a missing one is reported here too.
+        lacks = config.fencing.kind == "agents" and not config.fencing.devices_of(context.local)
+        names = [n.name for n in engine.nodes if n.name != context.local or lacks]
+        only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
+    method = method_for(config.fencing, context)
     tests: list[FenceTest] = []
     for name in [only] if only else dict.fromkeys(names):
-        found = tester.test(name, runs=name in context.members)
+        found = method.test(name)
         tests += found
         yield from map(of_test, found)
     yield from comment_notes(config.fencing)
     if not tests:
-        yield note("fencing", "there is no other node to fence")
+        yield note("fencing", "there is no other node to fence" if cluster else "the nodes' names need corosync")
     if _daemon_differs(config, tests):
         with suppress(OSError), socket.socket(socket.AF_UNIX) as daemon:
             daemon.settimeout(config.fencing.timeout)
@@ -106,5 +108,7 @@ def unfence(config: Config) -> int:
 
 
 def _needs_agents(config: Config) -> None:
-    if config.fencing.kind != "agents":
-        raise Failure(f'fencing.kind is "{config.fencing.kind}", and only "agents" has devices that can be asked')
+    if not config.fencing.testable:
+        raise Failure(
+            f'fencing.kind is "{config.fencing.kind}", and only "agents" and "pacemaker" have devices that can be asked'
+        )

@@ -72,8 +72,11 @@ class FenceMonitor(Plugin):
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """The report with the last tests."""
         tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
-        sentence = "a lost node is switched off by fence agents"
-        fencing = Fencing(kind="command", alone=True, sentence=sentence, agents=True, tests=tests)
+        agents = self.context.config.fencing.kind == "agents"
+        sentence = "a lost node is switched off by fence agents" if agents else "a lost node is fenced by Pacemaker"
+        fencing = Fencing(
+            kind="command", alone=True, sentence=sentence, agents=agents, tests=tests, pacemaker=not agents
+        )
         return report.model_copy(update={"fencing": fencing})
 
     def _asked(self, _: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:

@@ -27,8 +27,16 @@ def _serves_dlm_tool(config: Config) -> bool:
     return _real_dlm(config) if wanted is None else wanted and traits(config.kernel.driver).lockspaces
 
 
-def _has_fence_agents(config: Config) -> bool:
-    return config.fencing.kind == "agents"
+def _tests_fencing(config: Config) -> bool:
+    return config.fencing.testable
+
+
+def _fences_by_sbd(config: Config) -> bool:
+    return any(device.is_sbd for device in config.fencing.device)
+
+
+def _fences_by_pacemaker(config: Config) -> bool:
+    return config.fencing.kind == "pacemaker"
 
 
 PLUGINS: Final = (
@@ -42,12 +50,14 @@ PLUGINS: Final = (
         "a dlm_controld on another node would go unnoticed",
         blocks_joins=True,
     ),
-    PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _has_fence_agents, "fence devices are not tested"),
     PluginSpec(
         "quorum_device",
         "plugins.quorum_device:QuorumDeviceWatch",
         _on_corosync,
         "status does not show whether the quorum device votes",
     ),
+    PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _tests_fencing, "fence devices are not tested"),
+    PluginSpec("sbd", "fence.readiness:ReadinessWatch", _fences_by_sbd, "sbd is not watched", blocks_joins=True),
+    PluginSpec("pacemaker", "fence.pacemaker_history:HistoryWatch", _fences_by_pacemaker, "a node may be fenced twice"),
     PluginSpec("peer_check", "plugins.peer_check:PeerCheck", has_witness, "the cluster check gets no answer from here"),
 )

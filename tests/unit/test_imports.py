@@ -41,6 +41,8 @@ SHELLS = {
     "ocfs2_controld.core.plugin",
     "ocfs2_controld.runtime.plugin_host",
     "ocfs2_controld.fence.monitor",
+    "ocfs2_controld.fence.pacemaker_history",
+    "ocfs2_controld.fence.readiness",
     "ocfs2_controld.plugins.grow.lvm",
     "ocfs2_controld.plugins.grow.plugin",
     "ocfs2_controld.plugins.reservations.exchange",

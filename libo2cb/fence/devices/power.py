@@ -8,6 +8,7 @@ from libo2cb.fence.evidence import Evidence, Trust
 from libo2cb.fence.proof import Proof
 from libo2cb.fence.secret_file import DeviceTrouble
 
+_ALREADY_OFF = "Success: Already OFF"
 _SWITCHED_OFF = "Success: Powered OFF"
 """What ClusterLabs' library prints when it has found the node on, switched it off and waited."""
 
@@ -42,19 +43,26 @@ class PowerDevice(Device):
             return Proof.OFF
         trusted = self.evidence.read() is Trust.SEEN_ON
         was_on = not trusted and self._is_on()
-        switched = _SWITCHED_OFF in agent.call("off")
-        if not (trusted or was_on or switched):
+        begun = time.monotonic()
+        output = agent.call("off")
+        ordered = _SWITCHED_OFF in output or (was_on and _ALREADY_OFF not in output)
+        if not (trusted or was_on or ordered):
             raise self._unproven()
-        if not (switched or was_on):
-            # An earlier call, perhaps of another node, may have been cut short while the power was still falling.
-            time.sleep(self.settle_seconds())
+        self.wait_until_down(ordered=ordered, output=output, seconds=time.monotonic() - begun)
         if (status := agent.status()) != "off":
             raise agent.contradicted("off", status)
         return Proof.OFF
 
-    def settle_seconds(self) -> float:
-        """How long after the order the node may still be running."""
-        return self.agent.timing.power_wait
+    def wait_until_down(self, *, ordered: bool, output: str, seconds: float) -> None:  # noqa: ARG002 (for sbd)
+        """Wait for what the agent has not: an earlier call, perhaps of another node, may have been cut short.
+
+        Args:
+            ordered: this call has found the node on, and switched it off.
+            output: of the call.
+            seconds: its duration.
+        """
+        power_wait = self.agent.timing.power_wait
+        time.sleep(max(0.0, power_wait - seconds) if ordered else power_wait)
 
     def _is_on(self) -> bool:
         """Recorded before we act, so that the retry of an interrupted call can believe "already off"."""

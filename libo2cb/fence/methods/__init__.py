@@ -7,12 +7,14 @@ from libo2cb.config import Fencing
 from libo2cb.fence.method import FenceContext, FenceMethod
 from libo2cb.fence.methods.agents import AgentsMethod
 from libo2cb.fence.methods.command import CommandMethod
+from libo2cb.fence.methods.pacemaker import PacemakerMethod
 
 METHODS: Final[Mapping[str, type[FenceMethod]]] = {
     "none": FenceMethod,
     "manual": FenceMethod,
     "command": CommandMethod,
     "agents": AgentsMethod,
+    "pacemaker": PacemakerMethod,
 }
 
 

@@ -41,6 +41,7 @@ PROGRAMS: Final = {
     "umount.ocfs2": "libo2cb.tools.umount",
     "ocfs2_hb_ctl": "libo2cb.tools.hb_ctl",
     "ocfs2_grow": "libo2cb.tools.grow",
+    "ocfs2_ctl": "libo2cb.ctl.__main__",
 }
 CHOSEN: Final = (
     *(f"libo2cb.engine.corosync.{name}" for name in ("membership", "channel")),

@@ -50,3 +50,14 @@ def test_a_command_has_no_delay_unless_it_is_asked_for():
     command = HEAD + 'kind = "command"\ncommand = ["x"]\n'
     texts = (AGENTS, command, command + 'survivor = "n2"', command + "delay = 3", HEAD + "delay = 3")
     assert [parse(text).fencing.head_start for text in texts] == [20, 0, 20, 3, 0]
+
+
+def test_one_table_serves_all_nodes_unless_a_node_has_its_own():
+    shared = '[[fencing.device]]\nagent = "fence_sbd"\nlevel = 2\n'
+    table = parse(f'{HEAD}kind = "agents"\n{shared}{DEVICE}{shared}node = "n3"\noptions.plug = "x"').fencing
+    found = [[(d.node, d.agent, d.options) for d in table.devices_of(node)] for node in ("n1", "n2", "n3")]
+    assert found == [
+        [("n1", "fence_apc", ()), ("n1", "fence_sbd", ())],
+        [("n2", "fence_sbd", ())],
+        [("n3", "fence_sbd", (("plug", "x"),))],
+    ]

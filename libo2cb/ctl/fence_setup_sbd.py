@@ -1,0 +1,96 @@
+"""Set up fencing by sbd, with a small shared disk and a watchdog.
+
+Prepares the disk if it is blank, writes /etc/default/sbd and a unit for sbd,
+starts sbd, and adds one device table for all nodes to controld.toml. It shows
+its changes and asks first, and never overwrites a disk that holds data.
+Run it on every node, one after the other, while corosync runs.
+"""
+
+import argparse
+import asyncio
+import os
+import shlex
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from libo2cb.check.cluster import ask_engine
+from libo2cb.check.line import CheckLine
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config, find_config
+from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.fence import pacemaker
+from libo2cb.fence.sbd import PROGRAM
+from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.setup import changes, sbd
+from libo2cb.status.human import clean
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
+
+EXAMPLES: Final = """\
+ocfs2_ctl fence setup sbd /dev/sdc
+ocfs2_ctl fence setup sbd --watchdog /dev/watchdog1 /dev/mapper/sbd"""
+_SECONDS: Final = range(5, 121)
+"""The start of sbd waits twice this long, and must end within the time limit of a setup command."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument(
+        "devices", metavar="DEVICE", nargs="+", type=nonempty, help="one to three shared disks of 4 MiB"
+    )
+    parser.add_argument("--watchdog", metavar="DEVICE", default="", help="default: /dev/watchdog, or else softdog")
+    parser.add_argument(
+        "--watchdog-timeout",
+        metavar="SECONDS",
+        type=int,
+        help="a node that cannot read the disk for this long resets "
+        f"(default: {sbd.WATCHDOG_SECONDS}, with multipath {sbd.MULTIPATH_WATCHDOG_SECONDS})",
+    )
+    changes.add_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Plan, ask, and change."""
+    config = common.configuration(options.config)
+    seconds = options.watchdog_timeout
+    if seconds is not None and seconds not in _SECONDS:
+        raise Failure(f"--watchdog-timeout is {_SECONDS[0]} to {_SECONDS[-1]} seconds")
+    _check_node(config)
+    disks = [sbd.stable_path(device) for device in options.devices]
+    for disk in disks:
+        if Path(disk).parent == sbd.DEV:
+            common.answer(clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.\n"))
+    path = find_config(options.config)
+    plan = sbd.plan(path, config.fencing, _node_name(config), disks, watchdog=options.watchdog, seconds=seconds)
+    if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
+        common.answer(
+            f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(disks)}\n"
+            f"Then on every node:    {COMMAND} replace; {COMMAND} check\n"
+            f"To prove it:           {COMMAND} fence now NODE, and power NODE on again"
+        )
+    return 0
+
+
+def _check_node(config: Config) -> None:
+    if config.kernel.driver == "classic":
+        raise Failure("kernel.driver is classic, which fences by its own disk heartbeat")
+    if in_sandbox(config):
+        raise Failure("a node of a sandbox has no watchdog, and sbd would reset the machine that runs it")
+    if os.geteuid() != 0:
+        raise Failure("only root can set up sbd")
+    if not (Path(PROGRAM).exists() and Path(PROGRAM).with_name("fence_sbd").exists()):
+        raise Failure("sbd or fence_sbd is missing: apt-get install sbd fence-agents")
+    with suppress(DeviceTrouble):  # Pacemaker does not run
+        if pacemaker.fence_setup(config.fencing.timeout).enabled:
+            raise Failure('Pacemaker fences this cluster: give sbd to Pacemaker, and set fencing.kind = "pacemaker"')
+
+
+def _node_name(config: Config) -> str:
+    asked = asyncio.run(ask_engine(config))
+    if isinstance(asked, CheckLine):
+        raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")
+    for node in asked[0].nodes:
+        if node.number == asked[0].local:
+            return node.name
+    raise Failure("this node is not in the nodelist of corosync.conf: add it first")

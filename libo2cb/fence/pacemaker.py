@@ -1,0 +1,106 @@
+"""Pacemaker's fencer and configuration, through stonith_admin and cibadmin. Each call blocks."""
+
+import os
+import re
+import shutil
+from typing import Final, NamedTuple
+from xml.etree import ElementTree as ET
+
+from libo2cb.fence.running import execute
+from libo2cb.fence.secret_file import DeviceTrouble
+
+MAX_OUTPUT_BYTES: Final = 16 * 1024 * 1024
+_STORAGE_AGENTS: Final = frozenset({"fence_scsi", "fence_mpath"})
+
+
+class History(NamedTuple):
+    """The fencer's history of one node.
+
+    Attributes:
+        fences: a text that identifies each successful off or reboot.
+        pending: an action is under way.
+    """
+
+    fences: frozenset[str] = frozenset()
+    pending: bool = False
+
+
+class FenceSetup(NamedTuple):
+    """What Pacemaker's configuration says about fencing.
+
+    Attributes:
+        enabled: stonith-enabled.
+        storage_devices: the ids of devices that cut a node off from the storage.
+        delayed: a device has pcmk_delay_base, pcmk_delay_max or delay.
+    """
+
+    enabled: bool
+    storage_devices: tuple[str, ...]
+    delayed: bool
+
+
+def history(timeout: float) -> dict[str, History]:
+    """By node name, in lower case."""
+    found: dict[str, History] = {}
+    for event in _stonith_admin("--history", "*", "--verbose", timeout=timeout).iter("fence_event"):
+        name = event.get("target", "").casefold()
+        fences, pending = found.get(name, History())
+        if event.get("status") == "success" and event.get("action") in {"off", "reboot"}:
+            fences |= {" ".join(event.get(key, "") for key in ("completed", "action", "origin", "client"))}
+        found[name] = History(fences, pending or event.get("status") == "pending")
+    return found
+
+
+def devices_for(node: str, timeout: float) -> list[str]:
+    """The devices that can fence a node."""
+    answer = _stonith_admin(f"--list={node}", timeout=timeout)
+    return [item.text or "" for item in answer.iter("item")]
+
+
+def reboot(node: str, device_timeout: float) -> None:
+    """Have Pacemaker fence a node, and wait for the result.
+
+    Pacemaker adds up the time-outs and delays of all devices itself, so our own limit only guards against a hang.
+    """
+    options = (f"--reboot={node}", f"--timeout={device_timeout:.0f}", "--tag=ocfs2_controld")
+    _stonith_admin(*options, timeout=10 * device_timeout)
+
+
+def fence_setup(timeout: float) -> FenceSetup:
+    """Read the configuration."""
+    cib = _xml("cibadmin", "--query", "--scope=configuration", timeout=timeout)
+    enabled = cib.find("crm_config//nvpair[@name='stonith-enabled']")
+    storage, delayed = [], False
+    for device in cib.iterfind(".//primitive[@class='stonith']"):
+        values = {pair.get("name", ""): pair.get("value", "") for pair in device.iter("nvpair")}
+        if device.get("type") in _STORAGE_AGENTS or values.get("provides") == "unfencing":
+            storage.append(device.get("id", ""))
+        delayed |= any(
+            re.search("[1-9]", values.get(key, "")) for key in ("pcmk_delay_base", "pcmk_delay_max", "delay")
+        )
+    off = enabled is not None and enabled.get("value", "").lower() in {"false", "no", "n", "off", "0"}
+    return FenceSetup(not off, tuple(storage), delayed)
+
+
+def _stonith_admin(*options: str, timeout: float) -> ET.Element:
+    return _xml("stonith_admin", *options, "--output-as=xml", timeout=timeout)
+
+
+def _xml(name: str, *options: str, timeout: float) -> ET.Element:
+    program = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
+    if program is None:
+        raise DeviceTrouble(f"there is no program {name} on this node", "apt-get install pacemaker pacemaker-cli-utils")
+    # The times in the history are compared as text, so they must not depend on the time zone.
+    environment = {**os.environ, "TZ": "UTC", "LC_ALL": "C"}
+    result = execute(name, (program, *options), timeout, environment=environment, kept=MAX_OUTPUT_BYTES)
+    found = re.search(r"<(pacemaker-result|configuration)\b.*</\1>", result.output, re.DOTALL)
+    try:
+        root = ET.fromstring(found[0] if found else "")  # noqa: S314 (the output of root's own program)
+    except ET.ParseError:
+        root = None
+    if result.ok and root is not None:
+        return root
+    why = result.text
+    if root is not None and (status := root.find("status")) is not None:
+        why = " ".join(" ".join(status.itertext()).split()) or status.get("message", why)
+    raise DeviceTrouble(f"{name} {options[0]}: {why}", "see that Pacemaker runs and has a fence device: crm_mon -1")

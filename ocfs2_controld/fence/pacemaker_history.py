@@ -1,0 +1,41 @@
+"""Reads Pacemaker's fence history while nodes are alive; libo2cb.fence.methods.pacemaker says why."""
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from libo2cb.daemon.threads import in_thread
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.methods.pacemaker import PacemakerMethod
+from ocfs2_controld.core.plugin import Plugin, PluginContext
+from ocfs2_controld.core.state import State
+
+INTERVAL_SECONDS: Final = 5.0
+
+
+class HistoryWatch(Plugin):
+    """Repeats PacemakerMethod.observe."""
+
+    def __init__(self, context: PluginContext) -> None:
+        super().__init__(context)
+        self._state: State | None = None
+
+    async def start(self) -> None:
+        """Start reading."""
+        self.context.spawn(self._watch())
+
+    def update(self, state: State) -> None:
+        """Keep the state for the next reading."""
+        self._state = state
+
+    async def _watch(self) -> None:
+        config = self.context.config
+        method = PacemakerMethod(config.fencing, FenceContext(run_dir=config.sockets.run))
+        while True:
+            await asyncio.sleep(INTERVAL_SECONDS)
+            if (state := self._state) is not None and state.complete:
+                alive = state.engine.members & state.present.keys()
+                boots = {n.name: state.present[n.number].life.boot for n in state.engine.nodes if n.number in alive}
+                with suppress(OSError):  # without a baseline, a fence is requested
+                    await in_thread(partial(method.observe, boots), "pacemaker history")

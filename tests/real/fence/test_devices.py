@@ -1,0 +1,234 @@
+"""What the answers of each kind of device prove. The agents are Debian's; the hardware behind them is a script."""
+
+import os
+import stat
+
+import pytest
+
+from libo2cb.check.fencing import of_cut, of_kind
+from libo2cb.check.line import Grade
+from libo2cb.engine.port import ConfiguredNode, EngineUp
+from libo2cb.fence import sbd
+from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.devices import device_for
+from libo2cb.fence.method import FenceContext, Target
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.secret_file import DeviceTrouble
+from tests.real.fence.agents import agent, device, plug, script
+from tests.real.fence.test_agents import fencing, secrets
+
+pytestmark = pytest.mark.slow
+
+NODES = (ConfiguredNode(1, "n1", "10.0.0.1"), ConfiguredNode(2, "n2", "10.0.0.2"))
+
+
+@pytest.fixture(scope="module")
+def agents(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("agents")
+    names = ("dummy", "ipmilan", "apc_snmp", "sbd")
+    return {name: agent(f"fence_{name}", directory) for name in names}
+
+
+def context(directory, members=("n1", "n2")):
+    return FenceContext("n1", NODES, frozenset(members), directory, directory)
+
+
+def fence(directory, *tables):
+    """Each call has new objects, as after a restart."""
+    return method_for(fencing(*tables), context(directory, ["n1"])).fence(Target("n2"))
+
+
+def trial(directory, *tables):
+    (found,) = method_for(fencing(*tables), context(directory)).test("n2")
+    return found
+
+
+def test_already_off_counts_only_from_a_device_that_was_right_about_the_node(agents, tmp_path):
+    file = plug(tmp_path / "plug", "off")
+    table = device("n2", agents["dummy"], status_file=file)
+    assert "never seen to report it on: make sure that n2 is off, then: ocfs2_ctl fence ack n2" in (
+        fence(tmp_path, table).summary
+    )
+    plug(file, "on")
+    assert trial(tmp_path, table).ok
+    plug(file, "off")
+    assert fence(tmp_path, table).ok
+    assert not fence(tmp_path, device("n2", agents["dummy"], status_file=file, plug=7)).ok, "other options"
+
+    assert not trial(tmp_path, table).ok
+    plug(file, "on")
+    assert "a power failure of n2 needs fence ack" in trial(tmp_path, table).text
+    plug(file, "off")
+    assert "also said so while the node ran" in fence(tmp_path, table).summary
+
+
+def test_a_call_outlasts_the_agents_waits_and_a_retry_waits_too(agents, tmp_path):
+    table = device("n2", agents["dummy"], status_file=plug(tmp_path / "plug"), delay=1, power_wait=1)
+    limit = FenceAgent(fencing(table).device[0], 60).timing.limit
+    assert limit("off", 60) == 62
+    assert limit("off", 1) > 22, "power_timeout is 20 by default"
+    table = device("n2", agents["dummy"], status_file=tmp_path / "plug", power_wait=2)
+    assert trial(tmp_path, table).ok
+    plug(tmp_path / "plug", "off")  # by a call that was cut short
+    again = fence(tmp_path, table)
+    assert again.ok
+    assert again.seconds >= 2
+
+
+@pytest.mark.parametrize("text", ["sleep 600", "kill -9 $$", "echo '<resource-agent'", "echo ImportError: x; exit 1"])
+def test_an_agent_whose_metadata_fails_does_not_pass_for_a_plain_program(tmp_path, text):
+    program = script(tmp_path / "own", f"grep -q action=metadata || exit 0\n{text}")
+    assert "own metadata: " in fence(tmp_path, "timeout = 0.5\n", device("n2", program)).summary
+
+
+def test_a_program_that_ignores_the_action_is_never_tested_and_can_fence(tmp_path):
+    table = device("n2", script(tmp_path / "cut", f"grep -q ^node=2 && touch {tmp_path}/off"))
+    table = table.replace("{  }", "{ node = 2 }")
+    assert "cannot be tested" in trial(tmp_path, table).text
+    assert not (tmp_path / "off").exists()
+    assert fence(tmp_path, table).ok
+    assert (tmp_path / "off").exists()
+
+
+def test_a_plain_program_is_still_heard_when_its_status_says_on(tmp_path):
+    program = script(tmp_path / "own", "grep -qE '^action=(off|status)$'")
+    assert "status says that n2 is on" in fence(tmp_path, device("n2", program)).summary
+
+
+def test_the_output_of_a_plain_program_is_for_the_log_alone(tmp_path):
+    result = fence(tmp_path, device("n2", script(tmp_path / "own", "echo hush; exit 1")))
+    assert "hush" in result.output
+    assert "hush" not in result.summary
+
+
+@pytest.mark.parametrize(
+    ("name", "ours", "theirs", "shared"),
+    [
+        ("ipmilan", {"ip": "bmc"}, {"ipaddr": "BMC", "username": "u", "delay": 3, "lanplus": 1, "ipport": 623}, True),
+        ("ipmilan", {"ip": "bmc", "plug": 1}, {"port_as_ip": 1, "plug": "bmc"}, True),
+        ("ipmilan", {"ip": "bmc"}, {"ip": "bmc", "ipport": 6230}, False),
+        ("ipmilan", {"ip": "bmc", "target": "0x82"}, {"ip": "bmc", "target": "0x84"}, False),
+        ("apc_snmp", {"ip": "pdu", "plug": "1,2"}, {"ip": "pdu", "port": "02", "snmp_version": 3}, True),
+        ("apc_snmp", {"ip": "pdu", "plug": 1}, {"ip": "pdu2", "plug": 1}, False),
+        ("apc_snmp", {"ip": "pdu"}, {"ip": "pdu"}, False),
+    ],
+)
+def test_two_nodes_that_share_a_controller_or_a_plug_are_found(agents, name, ours, theirs, shared):
+    tables = fencing(device("n1", agents[name], **ours), device("n2", agents[name], **theirs)).device
+    one, other = (FenceAgent(table, 60).aim for table in tables)
+    assert one.overlaps(other) is shared
+
+
+def test_a_device_that_would_switch_this_node_is_not_used(agents, tmp_path):
+    tool = script(tmp_path / "tool", f"touch {tmp_path}/called")
+    table = device("*", agents["ipmilan"], ip="127.0.0.1", ipmitool_path=tool)
+    assert "the same thing for n2 as for n1" in trial(tmp_path, table).text
+    assert not fence(tmp_path, table).ok
+    assert not (tmp_path / "called").exists()
+
+
+def test_options_reach_the_agent_in_its_spelling_and_never_make_it_log_secrets(tmp_path):
+    names = "".join(f'<parameter name="{name}"/>' for name in ("resourceGroup", "tenantId", "verbose", "plug"))
+    text = f"cat >>{tmp_path}/input; echo '<resource-agent>{names}</resource-agent>'"
+    file = secrets(tmp_path, "TENANTID=t\nverbose=1\n")
+    table = device("n2", script(tmp_path / "own", text), file, resourceGroup="g")
+    assert trial(tmp_path, table).ok
+    assert "resourceGroup=g\ntenantId=t\nplug=n2\naction=status\n" in (tmp_path / "input").read_text()
+    assert ["verbose is ignored" in line.what for line in of_kind(fencing(table))] == [True]
+
+
+@pytest.mark.parametrize("name", ["community", "client_secret", "snmp_auth_passwd"])
+def test_a_password_that_a_release_accepted_in_options_is_a_warning_and_is_masked(tmp_path, name):
+    table = device("n2", script(tmp_path / "own", "cat; exit 1"), **{name: "hush"})
+    (line,) = of_kind(fencing(table))
+    assert (line.grade, name in line.what, "hush" in str(line)) == (Grade.NOTE, True, False)
+    assert f"{name}=***" in fence(tmp_path, table).output
+
+
+@pytest.mark.parametrize(
+    ("option", "ours"),
+    [("pcmk_host_map", "plug"), ("pcmk_delay_max", "fencing.delay"), ("pcmk_off_timeout", "fencing.timeout")],
+)
+def test_an_option_of_pacemaker_gets_the_name_of_ours(agents, tmp_path, option, ours):
+    assert ours in trial(tmp_path, device("n2", agents["dummy"], **{option: 1})).do
+
+
+@pytest.mark.parametrize(
+    ("keys", "of_n1", "of_n2", "grade", "said"),
+    [
+        ("", {}, {}, Grade.FINE, "n1 survives"),
+        ("", {}, {"delay": 15}, Grade.WRONG, "with the delay of 15 s"),
+        ("", {}, {"power_wait": 30}, Grade.WRONG, "set fencing.delay = 40"),
+        ("", {}, {"power_timeout": 90}, Grade.NOTE, "can need 95 s"),
+        ("", {"delay": 15}, {"delay": 15}, Grade.FINE, "waits 35 s"),
+        ('survivor = "n2"\n', {"delay": 15}, {}, Grade.WRONG, "too short for n2"),
+        ("delay = 0\n", {}, {}, Grade.WRONG, "each switches the other off"),
+        ("delay = 0\n", {}, {"delay": 15}, Grade.FINE, "n2 survives"),
+        ("delay = 0\n", {"delay": 15}, {"delay": 15}, Grade.WRONG, "too short"),
+    ],
+)
+def test_the_check_verifies_that_one_of_two_nodes_survives(agents, *, keys, of_n1, of_n2, grade, said):
+    table = fencing(keys, device("n1", agents["dummy"], **of_n1), device("n2", agents["dummy"], **of_n2))
+    (line,) = of_cut(table, EngineUp("demo", 1, NODES, two_node=True))
+    assert line.grade is grade
+    assert said in str(line)
+
+
+@pytest.fixture
+def sbd_table(agents, tmp_path):
+    """One table for all nodes. Its sbd has a msgwait of 2 s, and notes when it has delivered a message."""
+    plug(tmp_path / "n2", "clear")
+    text = f"""cd {tmp_path}
+        case $3 in
+        dump) echo "Timeout (watchdog) : 1"; echo "Timeout (msgwait)  : 2" ;;
+        list) echo "0 n1 clear"; echo "1 n2 $(cat n2)" ;;
+        message) echo $5 >$4; [ -e minority ] && exit 1; sleep 2; echo >>delivered ;;
+        esac"""
+    program = script(tmp_path / "sbd", text)
+    return device("*", agents["sbd"], devices=tmp_path / "disk", sbd_path=program, power_timeout=1)
+
+
+@pytest.fixture
+def sbd_disk(tmp_path):
+    """What fence_sbd takes for a block device. No device has the numbers 0:0."""
+    try:
+        os.mknod(tmp_path / "disk", stat.S_IFBLK | 0o600, 0)
+    except PermissionError:
+        pytest.skip("only root can make a device file")
+
+
+@pytest.mark.usefixtures("sbd_disk")
+def test_with_sbd_msgwait_passes_after_every_off(sbd_table, tmp_path):
+    (tmp_path / "minority").touch()
+    assert not fence(tmp_path, sbd_table).ok, "the agent reports success, as the slot that it reads says off"
+    (tmp_path / "minority").unlink()
+    assert fence(tmp_path, sbd_table).ok
+    assert (tmp_path / "delivered").read_text() == "\n", "although the slot said off"
+    plug(tmp_path / "n2", "clear")
+    assert fence(tmp_path, sbd_table).ok
+    assert (tmp_path / "delivered").read_text() == "\n\n", "once, and power_timeout did not cut it short"
+
+
+def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_table, tmp_path, monkeypatch):
+    monkeypatch.setattr(sbd, "PROC", tmp_path / "proc")
+    table = fencing(sbd_table)
+    ours = device_for(table.devices_of("n1")[0], table, context(tmp_path))
+
+    def process(pid, title):
+        (sbd.PROC / str(pid) / "fd").mkdir(parents=True, exist_ok=True)
+        (sbd.PROC / str(pid) / "comm").write_text("sbd\n")
+        (sbd.PROC / str(pid) / "cmdline").write_text(title)
+
+    def refused(said):
+        with pytest.raises(DeviceTrouble, match=said):
+            ours.check_ready()
+
+    process(7, "sbd: inquisitor")
+    process(8, "sbd: watcher: /dev/other - slot: 0")
+    refused("sbd is not watching")
+    process(8, f"sbd: watcher: {tmp_path}/disk - slot: 1 - uuid: 1")
+    refused("without a watchdog")
+    (sbd.PROC / "7" / "fd" / "4").symlink_to("/dev/watchdog")
+    refused("the slot of n2, not of n1")
+    process(8, f"sbd: watcher: {tmp_path}/disk - slot: 0 - uuid: 1")
+    ours.check_ready()
