@@ -2,6 +2,7 @@
 
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
+from tests.mutation.fencing import OF_FENCING
 
 DRIVER = "ocfs2_controld/drivers/links/driver.py"
 MOUNTS = "ocfs2_controld/drivers/links/mounts.py"
@@ -760,4 +761,5 @@ MUTATIONS: tuple[Mutation, ...] = (
         "        s.do(LeaveChannel(), Exit(1, cause))\n",
     ),
     *OF_DLM,
+    *OF_FENCING,
 )

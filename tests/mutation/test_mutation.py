@@ -21,7 +21,7 @@ from tests.mutation.catalog import ARGUED, MUTATIONS, Mutation
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.noticed import NOTICED
 
-LAWS = {*range(1, 22)}
+LAWS = {*range(1, 22), 23, 24}
 """What applies now and a mind can break."""
 
 

@@ -29,6 +29,7 @@ UNITS = (
     "ocfs2_controld/test_controller",
     "ocfs2_controld/group/test_channel",
     "ocfs2_controld/drivers/dlm/test_withdraw",
+    "ocfs2_controld/fence/test_coordinator",
     "test_ancestor_bugs",
 )
 """Unit tests of the minds that take a second or two each."""

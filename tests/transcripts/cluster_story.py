@@ -10,6 +10,7 @@ from ocfs2_controld.core.events import ClientOpened, ClientSaid, Peer, SignalCam
 from ocfs2_controld.core.settings import FencingKind
 from protocol.client import Fenced
 from protocol.handshake import Version
+from tests.cluster.reservations import blank
 from tests.cluster.world import O2CB, OCFS2, Choice, Client
 from tests.transcripts.cluster_told import DlmTold, ReservationsTold, Told, group, locks, tree
 from tests.transcripts.retelling import StoryError
@@ -70,6 +71,8 @@ class Story:
                 self.settings["restart"] = float(seconds)
             case ["fence", "delay", seconds]:
                 self.settings["fence_delay"] = float(seconds)
+            case ["luns", count]:
+                self.settings["san"] = blank(int(count))
             case ["reservations"]:
                 self.kind = ReservationsTold
             case ["mount", "seconds", seconds]:
@@ -100,6 +103,7 @@ class Story:
     def _do_cluster(self, words: list[str]) -> None:
         self.world_ = self.kind(int(words[0]), **self.options)
         self._apply_settings()
+        self.settings.pop("san", None)  # from here on it is the world's own
 
     def _do_running(self, words: list[str]) -> None:
         self._do_cluster(words[:1])

@@ -49,6 +49,7 @@ With `set driver dlm` all nodes have stock kernels. Then there are also:
 
 With `set reservations` in its place they also fence by SCSI reservations, and fence calls run by themselves:
 
+    set luns 2                         so many shared disks
     hold n1 agent | hold n1 poll       its fence calls get no further; its daemon does not read the disks
     timeout n1                         its fence call is cut short
     wipe | unfence n1                  the storage forgets all keys; an operator has n1 register again

@@ -1,0 +1,152 @@
+"""The edits against the rules of fencing: each removes one."""
+
+from tests.mutation.edit import Mutation
+
+COORDINATOR = "ocfs2_controld/fence/coordinator.py"
+REQUESTS = "ocfs2_controld/fence/requests.py"
+STORAGE = "ocfs2_controld/fence/storage.py"
+TIMING = "ocfs2_controld/fence/timing.py"
+RECONCILE = "ocfs2_controld/group/reconcile.py"
+RULES = "libo2cb/fence/scsi/rules.py"
+VOTES = "ocfs2_controld/core/votes.py"
+
+OF_FENCING: tuple[Mutation, ...] = (
+    Mutation(
+        "lowered-votes-replace-a-fence",
+        "law 11, rule minority",
+        RECONCILE,
+        "_unknown(absent) if any(s.minority for s in statements) else doubted",
+        "doubted",
+    ),
+    Mutation(
+        "a-first-joiner-waits-for-nobody",
+        "law 11, rule minority",
+        RECONCILE,
+        "        lost |= known.before_first_mount\n",
+        "        pass\n",
+    ),
+    Mutation(
+        "the-unseen-are-doubted-once",
+        "law 11, rule minority",
+        RECONCILE,
+        "unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)",
+        "unseen - set(before.unseen)",
+    ),
+    Mutation("lowered-votes-start-a-fence", "law 23", COORDINATOR, " and not votes.lowered(state)", ""),
+    Mutation("two-nodes-are-never-lowered", "law 23", VOTES, "engine.quorate and state.fencing.forced_quorum", "False"),
+    Mutation(
+        "only-dlm-acknowledges-joins",
+        "law 11, rule echo",
+        VOTES,
+        "state.fencing.older_peers.intersection(state.present)",
+        "frozenset(state.present)",
+    ),
+    Mutation("a-fenced-node-fences", "law 23", COORDINATOR, "state.fencing.fence_obstacle is None and not", "not"),
+    Mutation(
+        "a-fenced-node-keeps-its-mount",
+        "law 23",
+        "ocfs2_controld/group/stop.py",
+        '        reset_node(s, f"this node is fenced: {why}")',
+        "        pass",
+    ),
+    Mutation(
+        "a-node-joins-before-it-is-unfenced",
+        "law 23",
+        "ocfs2_controld/drivers/dlm/lockspaces.py",
+        " and state.fencing.join_obstacle is None",
+        "",
+    ),
+    Mutation(
+        "a-node-links-before-it-is-unfenced",
+        "law 23",
+        "ocfs2_controld/group/phases.py",
+        "state.fencing.join_obstacle is None and ",
+        "",
+    ),
+    Mutation(
+        "the-fence-of-a-fenced-node-counts",
+        "law 23",
+        COORDINATOR,
+        "proved = event.proof in (",
+        "proved = event.proof in (Proof.SELF_FENCED, ",
+    ),
+    Mutation(
+        "all-wait-for-a-node-that-cannot-fence", "law 3", COORDINATOR, "        s.say(CanFence(able))", "        pass"
+    ),
+    Mutation("older-peers-are-sent-can-fence", "law 13", COORDINATOR, "state.minor >= FENCING_MINOR and able", "able"),
+    Mutation(
+        "an-announcement-is-not-taken-back",
+        "law 23",
+        COORDINATOR,
+        "if heard and not _may_fence(state):",
+        "if False:",
+    ),
+    Mutation(
+        "a-keyless-node-dooms-the-survivor",
+        "law 23, rule keyless",
+        RECONCILE,
+        "if member.node not in keyless.get(life.node, ()):",
+        "if True:",
+    ),
+    Mutation(
+        "both-state-before-the-disk-decides",
+        "law 23, rule keyless",
+        STORAGE,
+        "if undecided else None",
+        "if False else None",
+    ),
+    Mutation("a-statement-is-delayed-for-ever", "law 24", STORAGE, "grace_seconds / 2", "grace_seconds * 99"),
+    Mutation(
+        "a-failed-call-is-stated-as-pending",
+        "law 23, rule keyless",
+        STORAGE,
+        "    return replace(table, begun=FrozenMap(begun))",
+        "    return table",
+    ),
+    Mutation(
+        "an-old-read-decides-a-new-fence",
+        "law 23, rule keyless",
+        STORAGE,
+        "keyless=keyless - {node})",
+        "keyless=keyless)",
+    ),
+    Mutation(
+        "a-fence-counts-without-a-reservation",
+        "law 23",
+        RULES,
+        "        if not each.reserved:\n            return Blocked(",
+        "        if False:\n            return Blocked(",
+    ),
+    Mutation(
+        "a-fence-counts-after-the-first-disk",
+        "law 23",
+        RULES,
+        "    for each in readings:\n        if extra :=",
+        "    for each in readings[:1]:\n        if extra :=",
+    ),
+    Mutation(
+        "a-restart-of-corosync-is-fenced", "law 24", TIMING, "(node,), s.state.settings.restart_seconds,", "(node,), 0,"
+    ),
+    Mutation("a-new-corosync-fences-its-peers", "law 24", TIMING, "(s, peers, seconds,", "(s, peers, 0,"),
+    Mutation("a-restarted-survivor-keeps-its-head-start", "law 23", TIMING, "seconds += 2 *", "seconds += 0 *"),
+    Mutation("a-hold-eats-the-head-start", "law 23", TIMING, "begins = max(begins, hold.until)", "pass"),
+    Mutation(
+        "a-new-daemon-forgets-the-hold-of-its-peer",
+        "law 23",
+        TIMING,
+        "begins = max(begins, engine.quorate_since + settings.restart_seconds)",
+        "pass",
+    ),
+    Mutation("a-hold-is-renewed", "law 3", TIMING, " if node not in s.state.fencing.holds]", "]"),
+    Mutation("a-hold-outlasts-the-return", "law 3", TIMING, " if node not in state.present})", "})"),
+    Mutation(
+        "the-last-to-return-is-fenced",
+        "law 24",
+        TIMING,
+        "Hold(s.now + seconds, HoldCause.QUORUM",
+        "Hold(s.now, HoldCause.QUORUM",
+    ),
+    Mutation("a-node-lost-before-gets-more-time", "law 3", TIMING, " if not _left_a_quorum(state, node))", ")"),
+    Mutation("fence-now-without-quorum", "law 6", REQUESTS, "    if not state.good:", "    if False:"),
+    Mutation("fence-now-leaves-a-member-in", "law 3", COORDINATOR, ", Evict(life.node, why))", ")"),
+)
