@@ -150,12 +150,14 @@ class Timeouts(ConfigTable):
         grace: how long a daemon may be away before its node is fenced.
         join_delay: how long a cluster that starts without knowing waits for nodes that it has not seen.
         join: with the driver dlm, how long a mount may wait inside the kernel, where it holds up all others.
+        restart: how long the fence of a node waits after its corosync, or ours, was stopped; 0 for not at all.
     """
 
     mount: Seconds = 300.0
     grace: Seconds = 30.0
     join_delay: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
     join: Seconds = 10.0
+    restart: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
 
 
 class Status(ConfigTable):

@@ -111,6 +111,8 @@ def _since(facts: Facts, group: Group) -> Iterator[tuple[str, str]]:
 
 def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple[str, str]]:
     """Why a lost life is not fenced yet, and what to do. A node that was not seen may be well, without the daemon."""
+    if lost.held:
+        return [("why", lost.held), ("do", lost.do or "nothing yet")]
     if facts.ocfs2 and not facts.ocfs2.engine.quorate:
         # Nothing starts, so nobody needs a fence yet.
         return [("why", "fencing waits for quorum")]
@@ -137,7 +139,7 @@ def of_unseen(facts: Facts) -> Iterator[Finding]:
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
         if not lost.fenced and lost.number not in told:
             lines = _lost_lines(facts, lost, unseen=True)
-            by_hand = any("--fenced" in text for _, text in lines)
+            by_hand = lost.do or any("--fenced" in text for _, text in lines)
             verdict = Verdict.ACTION if by_hand else Verdict.CHANGING
             head = f"{lost.name} may still write, since its ocfs2_controld does not answer: the first mounts wait"
             yield Finding(verdict, head, lines=tuple(lines), node=lost.number)

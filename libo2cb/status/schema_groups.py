@@ -75,6 +75,8 @@ class Lost(Part):
         attempts: tries so far.
         last_error: of the last try.
         next_try: seconds until the next try; None when none is due.
+        held: why the fence is held back; None when it is not.
+        do: what an operator does about that; None when waiting is enough.
     """
 
     name: Text
@@ -85,6 +87,8 @@ class Lost(Part):
     attempts: int = 0
     last_error: Text | None = None
     next_try: Seconds | None = None
+    held: Text | None = None
+    do: Text | None = None
 
 
 class Holder(Part):

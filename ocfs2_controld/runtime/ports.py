@@ -53,7 +53,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         naming_seconds=config.status.waiting,
         fence_retry_seconds=config.fencing.retry,
         fence_retry_most=config.fencing.retry_max,
-        restart_seconds=config.timeouts.grace,
+        restart_seconds=config.timeouts.restart,
         join_delay_seconds=config.timeouts.join_delay,
         setup=choose_setup(config),
         join_seconds=config.timeouts.join,

@@ -35,6 +35,7 @@ from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.status import reasons, remedies
+from ocfs2_controld.status.fencing import held
 from ocfs2_controld.status.reasons import called, named, one_a_node, unfenced, who_fences
 from ocfs2_controld.status.waits import waits
 from protocol.group import Group as TableGroup
@@ -391,15 +392,19 @@ def _lost(state: State, life: Life, now: float, facts: Facts) -> Lost:
         failures, acts = facts.failures.get(life, 0), life in table.begun
         attempts = failures + acts
         error = f"the log of {state.engine.name(actor)} says why" if failures and not acts else None
+    fenced = table is not None and life in table.fenced
+    hold = None if fenced else held(state, life, now)
     return Lost(
         name=named(state, life),
         number=life.node,
         life=life_text(life),
-        fenced=table is not None and life in table.fenced,
+        fenced=fenced,
         by=state.engine.name(actor) if actor else None,
         attempts=attempts,
         last_error=error,
         next_try=due,
+        held=hold.why if hold else None,
+        do=(hold.do or None) if hold else None,
     )
 
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.process
 ALL = ["n1", "n2", "n3"]
 MANUAL = Settings(fencing="manual", grace=120.0)
 """Nobody is switched off by itself: whoever is lost may come back as it was, also on a slow machine."""
-COMMAND = Settings()
+COMMAND = Settings(restart=2.0)
 SOON = Settings(join_delay=1.0)
 Fault = Callable[[RealLab, str], object]
 

@@ -1,0 +1,71 @@
+"""What status shows while a fence is held back. It never asks for the power of a node that may be healthy."""
+
+import pytest
+
+from libo2cb.status.facts import Facts
+from libo2cb.status.screens import status
+from ocfs2_controld.core.events import FencingReadiness, SelfFenced
+from ocfs2_controld.core.settings import FencingKind
+from tests.cluster.dlm.world import DlmWorld
+from tests.unit.ocfs2_controld.status.test_report import report
+
+
+def running(size=3, mounted=(1, 2), **options):
+    world = DlmWorld(size, **options)
+    world.restart, world.manual_fences = 30.0, True
+    for number in world.nodes:
+        world.power_on(number)
+    for number in mounted:
+        world.settle()
+        world.client(number, "F")
+    world.settle()
+    return world
+
+
+def screen(world, number=1):
+    world.wait(6)
+    return " ".join(" ".join(status(Facts(ocfs2=report(world, number)))).split())
+
+
+@pytest.mark.parametrize("fencing", [FencingKind.COMMAND, FencingKind.MANUAL])
+@pytest.mark.parametrize("number", [1, 3])
+def test_a_stopped_corosync_is_waited_for(fencing, number):
+    world = running(fencing=fencing)
+    world.engine.stop_engine(2)
+    shown = screen(world, number)
+    assert "n2's corosync was stopped" in shown
+    assert "fenced in 24 s" in shown
+    assert "switch n2 off" not in shown
+    assert "fence ack" not in shown
+
+
+@pytest.mark.parametrize(("mounted", "verdict"), [((1, 2), "FROZEN"), ((), "ACTION")])
+def test_lowered_votes_name_both_ways_on(mounted, verdict):
+    world = running(2, mounted)
+    world.engine.cut([[1], [2]])
+    world.lower_votes(1)
+    shown = screen(world)
+    assert shown.startswith((verdict, "STOPPED") if mounted else verdict), shown
+    assert "ocfs2_ctl fence ack n2" in shown
+    assert "ocfs2_ctl fence now n2" in shown
+
+
+@pytest.mark.parametrize("fencing", [FencingKind.COMMAND, FencingKind.MANUAL])
+def test_a_fenced_node_says_so_and_leaves_the_survivor_alone(fencing):
+    world = running(2, (1,), two_node=True, fencing=fencing)
+    world.ocfs2(2, SelfFenced("its key is gone"))
+    world.engine.cut([[1], [2]])
+    shown = screen(world, 2)
+    assert "this node is fenced: its key is gone" in shown
+    assert "reboot this node" in shown
+    assert "switch n1 off" not in shown
+    assert "fence ack" not in shown
+    assert (2, 1) not in world.fences
+
+
+def test_a_method_that_is_not_ready_asks_for_action():
+    world = running()
+    world.ocfs2(1, FencingReadiness("scsi", "its key is missing", "run ocfs2_ctl fence unfence"))
+    shown = screen(world)
+    assert shown.startswith("ACTION"), shown
+    assert "run ocfs2_ctl fence unfence" in shown
