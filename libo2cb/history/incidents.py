@@ -175,9 +175,13 @@ def _of_failed_node(lane: Lane, start: float, fenced: float | None) -> Lane:
 
 
 def _summary(seen: list[Outage], lost: set[str], fenced: set[str], *, ended: bool) -> str:
-    parts = [f"{name} failed and was fenced" for name in sorted(fenced)]
+    requested = {name for outage in seen for name in outage.requested}
+    parts = [
+        f"{name} {'was fenced on request' if name in requested else 'failed and was fenced'}" for name in sorted(fenced)
+    ]
+    parts += [f"the requested fence of {name} did not complete" for name in sorted(requested - fenced)]
     outcome = "was unreachable and came back" if ended else "failed and was not fenced"
-    parts += [f"{name} {outcome}" for name in sorted(lost - fenced)]
+    parts += [f"{name} {outcome}" for name in sorted(lost - fenced - requested)]
     parts = parts or sorted({f"{outage.node} {outage.isolation}" for outage in seen if outage.isolation})
     return "; ".join(parts) or f"I/O was stopped: {seen[0].cause}"
 
@@ -212,4 +216,5 @@ def _kernel_problem(entry: Entry, end: float | None) -> Incident:
     phase = Phase(Step.WAITING, entry.time, end or entry.time)
     lane = Lane(entry.node, (phase,), ended=end is not None)
     lockspaces = (entry.get("fs"),) if entry.get("fs") else ()
-    return Incident(f"{entry.node}: {entry.get('cause')}", phase.start, phase.end, lane.ended, lockspaces, (lane,))
+    cause = entry.get("cause").partition("; do: ")[0]
+    return Incident(f"{entry.node}: {cause}", phase.start, phase.end, lane.ended, lockspaces, (lane,))

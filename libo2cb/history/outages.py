@@ -19,7 +19,9 @@ MAX_FOLLOW_UP: Final = 600.0
 """Seconds after an outage within which the kernel's lock recovery and journal replay still belong to it."""
 JOURNAL_REPLAYED: Final = "journal_replayed"
 
-_OPENING: Final = frozenset({Event.GROUP_STOPPED, Event.LIFE_LOST, Event.FENCE_BEGUN, Event.PUT_OUT})
+_OPENING: Final = frozenset(
+    {Event.GROUP_STOPPED, Event.LIFE_LOST, Event.FENCE_BEGUN, Event.FENCE_REQUESTED, Event.PUT_OUT}
+)
 EVENTS: Final = _OPENING | {
     *(Event.STARTING, Event.ADOPTED, Event.ENGINE_UP, Event.ENGINE_DOWN, Event.MEMBERS, Event.CONFIGURED, Event.AWAY),
     *(Event.CHANGE_COMPLETE, Event.LINKED, Event.FENCE_FAILED, Event.LIFE_FENCED, Event.ACKNOWLEDGED),
@@ -50,6 +52,7 @@ class Outage:
         lost: names of the nodes that had to be fenced.
         fenced: when each was fenced.
         acknowledged: those that an operator confirmed to be off.
+        requested: those that an operator asked this node to fence.
         attempts: how often this node started a fence.
         errors: why attempts failed, each reason once.
     """
@@ -70,6 +73,7 @@ class Outage:
     lost: set[str] = field(default_factory=set)
     fenced: dict[str, float] = field(default_factory=dict)
     acknowledged: set[str] = field(default_factory=set)
+    requested: set[str] = field(default_factory=set)
     attempts: int = 0
     errors: dict[str, None] = field(default_factory=dict)
 
@@ -124,7 +128,7 @@ class _Reader:
 
     def _date(self, outage: Outage) -> None:
         """The membership change may be logged just before the first stop, or just after it."""
-        if self._left is not None and abs(self._left - outage.noticed) <= MAX_REACTION:
+        if self._left is not None and not outage.attempts and abs(self._left - outage.noticed) <= MAX_REACTION:
             outage.noticed = min(outage.noticed, self._left)
             if self._token is not None and 0 <= self._left - self._token.time <= MAX_CONSENSUS:
                 outage.failed = self._token.time - self._token.seconds
@@ -154,7 +158,7 @@ class _Reader:
                 self._left = entry.time if entry.get("left") else self._left
             case Event.AWAY:
                 self._away.setdefault(_nodeid(entry), entry.time)
-            case Event.LIFE_FENCED:
+            case Event.LIFE_FENCED if not entry.get("life").endswith("/unknown"):  # that names no particular boot
                 self._fenced[entry.get("life")] = entry.time
 
     def _note_kernel(self, entry: Entry) -> None:
@@ -175,7 +179,7 @@ class _Reader:
     def _note_lockspace(self, outage: Outage, entry: Entry) -> bool:
         fs = entry.get("fs")
         if entry.event == Event.GROUP_STOPPED:
-            if outage.started is None and not outage.fenced:
+            if outage.started is None and not (outage.fenced or outage.attempts):
                 outage.stopped = entry.time
             outage.cause = outage.cause or entry.get("cause")
             outage.lockspaces.add(fs)
@@ -204,13 +208,18 @@ class _Reader:
                 outage.attempts += entry.event == Event.FENCE_BEGUN
                 if (away := self._away.pop(nodeid, None)) is not None:
                     outage.failed = away
-                # A node that reboots quickly proves its own fence, and the daemon then logs that first.
-                if life in self._fenced and entry.time - self._fenced[life] <= MAX_REACTION:
-                    outage.fenced.setdefault(name, self._fenced[life])
+                # The fence is logged first if an operator asked for it, or if the node has already rebooted.
+                if life in self._fenced and entry.event == Event.LIFE_LOST:
+                    outage.fenced.setdefault(name, max(self._fenced[life], outage.noticed))
                 else:
                     self._unfenced.add(nodeid)
+            case Event.FENCE_REQUESTED:
+                outage.requested.add(name)
+                self._unfenced.add(nodeid)
             case Event.FENCE_FAILED:
                 outage.errors[entry.get("cause")] = None
+                if name in outage.requested:  # it is not retried
+                    self._unfenced.discard(nodeid)
             case Event.ACKNOWLEDGED:
                 outage.acknowledged.add(name)
             case Event.LIFE_FENCED:

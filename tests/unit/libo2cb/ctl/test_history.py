@@ -227,6 +227,22 @@ def test_each_kind_of_incident(history, records, summary, ended, steps):
     assert (incident["summary"], incident["ended"], list(phases(incident))) == (summary, ended, steps)
 
 
+def test_a_fence_on_request(history):
+    asked = [
+        record(0, "linked", number=3, name="n3"),
+        *(record(0, it, life="3/a") for it in ("fence_requested", "fence_begun")),
+    ]
+    [incident] = history(records=[*asked, *loses_n3(7), *recovers(8)])
+    assert (incident["summary"], phases(incident)["fence"]) == ("n3 was fenced on request", 8)
+
+    # Cut off from the storage, the node stays in corosync until it resets itself.
+    fence, recovery = history(records=[*asked, recovers(1)[0], *loses_n3(20), *recovers(21)[1:]])
+    assert (fence["summary"], recovery["summary"]) == ("n3 was fenced on request", "n3 failed and was fenced")
+
+    failed, _ = history(records=[*asked, record(1, "fence_failed", life="3/a"), *loses_n3(900), *recovers(901)])
+    assert (failed["summary"], failed["seconds"]) == ("the requested fence of n3 did not complete", 1)
+
+
 def test_a_reboot_ends_an_incident(history):
     first, second = history(records=[*loses_n3(0), record(300, "starting", node=""), *loses_n3(900), *recovers(901)])
     assert (first["ended"], second["ended"], second["seconds"]) == (False, True, 1.15)
