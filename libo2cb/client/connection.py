@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Self
 
 from libo2cb.errors import ConfigurationError, IoError, PermissionDenied, ServiceUnavailable
-from libo2cb.kernel.processes import peer_credentials, program_name, socket_address
+from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, program_name
 from libo2cb.kernel.verbose import Scope, received, sent, verbosef
 from libo2cb.wording import errno_words, shortage, shown
 from protocol import client
@@ -68,7 +68,7 @@ class Connection:
         if "\0" in self.name or self.name in {"", "@"}:  # the kernel would cut a path at its NUL, and go elsewhere
             raise ConfigurationError(subject, says="is no name of a socket", why="it is empty or holds a NUL byte")
         try:
-            self._socket.connect(socket_address(self.name))
+            connect_to_daemon(self._socket, self.name)
         except OSError as error:
             verbosef(Scope.O2CB, "connect", self.name, result=error)
             if error.errno in {errnos.ECONNREFUSED, errnos.ENOENT, errnos.ENOTDIR}:

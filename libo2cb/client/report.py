@@ -4,6 +4,7 @@ Blocking, for programs that a person or the kernel runs. Every way in which a da
 Unanswered, which says what happened and what to do: status prints it instead of the report.
 """
 
+import errno
 import os
 import time
 from collections.abc import Iterator
@@ -94,6 +95,8 @@ def _asking(daemon: str, name: str, uids: frozenset[int], timeout: float) -> Ite
     except _EndlessError as error:
         raise Unanswered(daemon, "its report has no end", "look whose socket that is") from error
     except (client.ListError, ReportError) as error:
+        if isinstance(error, client.ListError) and error.code == errno.EPERM:
+            raise Unanswered(daemon, str(error), "run this as root") from error
         raise Unanswered(daemon, str(error), "see that tools and daemons are of one version") from error
 
 

@@ -34,6 +34,10 @@ PACE_SECONDS: Final = 0.002
 """For which a line may wait for others, to be written with them."""
 RING_BYTES: Final = 1 << 20
 """Of the log's last lines, kept in memory for DUMP."""
+MAX_VIOLATIONS: Final = 200
+"""Warnings about invalid requests that are logged in a row. Any user can cause them, and would flush the log."""
+VIOLATION_SECONDS: Final = 60.0
+"""Beyond that, one is logged in this time, with the count of the others."""
 _CUT: Final = b" [cut]\n"
 _ORDINARY_LINE: Final = 1024
 _BATCH_BYTES: Final = 64 << 10
@@ -253,6 +257,7 @@ class Logger:
         self._human = form == "human"
         self._writer = Writer(descriptor, limit)
         self._told = 0
+        self._violation_credit, self._violation_at, self._violations_skipped = float(MAX_VIOLATIONS), 0.0, 0
         self._second = (0, "")
         self._lock = threading.RLock()
         self._logger: structlog.BoundLogger = structlog.wrap_logger(
@@ -270,7 +275,8 @@ class Logger:
         """Log one event; never waits."""
         with self._lock:  # so that mono, the ring and the lines have one order, whichever thread writes
             self._tell_dropped()
-            self._emit(entry)
+            if entry.event is not Event.VIOLATION or entry.level != "warning" or self._admit_violation():
+                self._emit(entry)
         self._hear(entry)
 
     def flush(self, seconds: float = FLUSH_SECONDS) -> bool:
@@ -282,6 +288,18 @@ class Logger:
         with self._lock:
             self._tell_dropped()
         return self._writer.close(seconds)
+
+    def _admit_violation(self) -> bool:
+        now = time.monotonic()
+        credit = min(MAX_VIOLATIONS, self._violation_credit + (now - self._violation_at) / VIOLATION_SECONDS)
+        admitted = credit >= 1
+        self._violation_credit, self._violation_at = credit - admitted, now
+        if not admitted:
+            self._violations_skipped += 1
+        elif skipped := self._violations_skipped:
+            self._violations_skipped = 0
+            self._emit(log(Event.LOGS_DROPPED, level="warning", count=skipped, cause="too many invalid requests"))
+        return admitted
 
     def _tell_dropped(self) -> None:
         lost = self._writer.dropped - self._told

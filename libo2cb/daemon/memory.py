@@ -14,12 +14,16 @@ So the collector looks at young objects often, which work brings about and no cl
 most one a second. It is short, about a millisecond, since what was there at the start is left out of it. The table is
 made anew once at the start, and has a mapping of its own, so that each old one goes back to the kernel. And all
 threads share one arena; here they wait far more than they allocate.
+
+With 100,000 POSIX locks a full collection would stop the loop for a tenth of a second. So the survivors of a slow one
+are frozen, and are examined again only an hour later. Reference counting still frees them at once.
 """
 
 import asyncio
 import ctypes
 import gc
 import sys
+import time
 from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Final, TypeVar
@@ -28,6 +32,9 @@ YOUNG: Final = 200
 """Objects more than were freed, until the collector looks at them."""
 SECONDS: Final = 1.0
 """From the first look at young objects to the full collection, and so from one to the next at least."""
+SLOW: Final = 0.01
+"""Seconds of processor time from which on a full collection is not repeated for the same objects."""
+FROZEN_SECONDS: Final = 3600.0
 _FULL: Final = 2
 HOLES: Final = 50_000
 """Names that come and go at the start: the table of a program of this size is made anew after 44000 at the latest."""
@@ -65,12 +72,25 @@ async def level(work: Coroutine[Any, Any, R]) -> R:
         What the work returns.
     """
     loop = asyncio.get_running_loop()
-    due = False
+    due = thaw_due = False
 
     def tidy() -> None:
-        nonlocal due
+        nonlocal due, thaw_due
+        began = time.thread_time()
         gc.collect()
         due = False
+        if time.thread_time() - began > SLOW:
+            gc.freeze()
+            if not thaw_due:
+                thaw_due = True
+                loop.call_later(FROZEN_SECONDS, thaw)
+
+    def thaw() -> None:
+        nonlocal thaw_due
+        thaw_due = False
+        gc.unfreeze()
+        gc.collect()
+        gc.freeze()
 
     def plan() -> None:
         # Not at once, in the midst of what brings it about: that may be the death of a node, after an hour of rest.

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from libo2cb.daemon.stream import Limits, RecordStream, StreamEnd, Violation
 from libo2cb.kernel.locks import Descriptor
-from libo2cb.kernel.processes import peer_credentials, program_name, socket_address
+from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, program_name
 from libo2cb.wording import shortage
 
 _FIRST_PAUSE: Final = 0.01
@@ -147,7 +147,7 @@ class RecordClient:
         """A connected socket, and the server's pid and uid. Raises OSError."""
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         try:
-            sock.connect(socket_address(self.name))  # a Unix socket is connected at once, or not at all
+            connect_to_daemon(sock, self.name)  # a Unix socket is connected at once, or not at all
             pid, uid, _ = peer_credentials(sock)
         except OSError:
             sock.close()

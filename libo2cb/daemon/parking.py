@@ -1,11 +1,18 @@
-"""Descriptors that the service manager keeps while a daemon is restarted (sd_listen_fds(3)). For threads."""
+"""Descriptors that the service manager keeps while a daemon is restarted (sd_listen_fds(3)). Calls may block.
+
+Any user can bind a free abstract socket name, and a daemon that finds its name taken cannot start. So listening sockets
+are parked too. A client that connects between two runs then waits for the next one, unless it checks for that
+with `libo2cb.kernel.processes.connect_to_daemon`.
+"""
 
 import os
 import select
+import socket
 from collections.abc import Mapping
 from typing import Final
 
 from libo2cb.daemon.notify import notify
+from libo2cb.kernel.processes import socket_address
 
 _FIRST: Final = 3
 _MILLISECONDS: Final = 2000
@@ -27,6 +34,20 @@ def unpark(*names: str) -> None:
     closed.register(ours, select.POLLIN)
     closed.poll(_MILLISECONDS)
     os.close(ours)
+
+
+def inherited_listener(label: str, name: str) -> socket.socket | None:
+    """Return the socket that an earlier run has parked under a label, if the configuration still has its name."""
+    if (descriptor := handed_back().get(label)) is None:
+        return None
+    listener = socket.socket(fileno=descriptor)
+    listener.set_inheritable(False)
+    listener.setblocking(False)
+    if listener.getsockname() == socket_address(name):
+        return listener
+    listener.close()
+    unpark(label)
+    return None
 
 
 def handed_back(environ: Mapping[str, str] = os.environ) -> dict[str, int]:

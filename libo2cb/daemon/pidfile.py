@@ -1,8 +1,11 @@
-"""The pid file: held locked for a daemon's life, so that a second one sees the first.
+"""The pid file, and the lock that keeps a second daemon from starting.
 
-The lock is flock(2) on the file, and ends with the process however that ends. The file itself stays: were it unlinked,
-A could hold the lock of the old file while B locks a new one. Its content, "PID STARTTIME" and a newline with the start
-time in clock ticks since boot, is for people and for the error of the second daemon.
+The lock is flock(2) on NAME.pid.lock, which only root can open: whoever can read a file can also lock it, and would
+keep the daemon from starting. It ends with the process, however that ends. Neither file is ever unlinked, or A could
+hold the lock of the old file while B locks a new one.
+
+The pid file holds "PID STARTTIME" and a newline, with the start time in clock ticks since boot. It is only information,
+so a full file system does not stop the start. It is locked too, because older releases know no other lock.
 """
 
 import contextlib
@@ -14,6 +17,8 @@ from typing import Final, Self
 from libo2cb.kernel.processes import Process
 
 _MODE: Final = 0o644
+_LOCK_MODE: Final = 0o600
+_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 _DIRECTORY_MODE: Final = 0o755
 _MAX_CONTENT: Final = 64
 
@@ -40,8 +45,9 @@ class AlreadyRunning(PidFileError):
 class PidFile:
     """A pid file that is ours. Leaving the context, or `release`, empties it and lets it go."""
 
-    def __init__(self, path: Path, descriptor: int) -> None:
+    def __init__(self, path: Path, descriptor: int, lock: int | None = None) -> None:
         self.path = path
+        self._lock = lock
         self._descriptor: int | None = descriptor
 
     @classmethod
@@ -52,24 +58,22 @@ class PidFile:
             AlreadyRunning: another daemon holds it.
             PidFileError: it cannot be made.
         """
-        try:
-            path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, _MODE)
-        except OSError as error:
-            where = "its directory is sockets.run in controld.toml"
-            raise PidFileError(f"the pid file {path} cannot be made: {error.strerror}; {where}") from error
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            me = Process.current()
-            os.ftruncate(descriptor, 0)
-            os.pwrite(descriptor, f"{me.pid} {me.started}\n".encode("ascii"), 0)
-        except BlockingIOError as error:
-            os.close(descriptor)
-            raise AlreadyRunning(path, read(path)) from error
-        except OSError as error:
-            os.close(descriptor)
-            raise PidFileError(f"the pid file {path} cannot be written: {error.strerror}") from error
-        return cls(path, descriptor)
+        with contextlib.ExitStack() as undo:
+            try:
+                path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
+                undo.callback(os.close, lock := os.open(f"{path}.lock", _FLAGS, _LOCK_MODE))
+                undo.callback(os.close, descriptor := os.open(path, _FLAGS, _MODE))
+                # If only the pid file is locked, that is an older release's daemon if it names one, or else a stranger.
+                if not _try_lock(lock) or (not _try_lock(descriptor) and read(path)):
+                    raise AlreadyRunning(path, read(path))
+            except OSError as error:
+                where = "its directory is sockets.run in controld.toml"
+                raise PidFileError(f"the pid file {path} cannot be made: {error.strerror}; {where}") from error
+            undo.pop_all()
+        me = Process.current()
+        with contextlib.suppress(OSError):
+            os.ftruncate(descriptor, os.pwrite(descriptor, f"{me.pid} {me.started}\n".encode("ascii"), 0))
+        return cls(path, descriptor, lock)
 
     def release(self) -> None:
         """Empty the file and unlock it."""
@@ -78,6 +82,8 @@ class PidFile:
         with contextlib.suppress(OSError):
             os.ftruncate(self._descriptor, 0)
         os.close(self._descriptor)
+        if self._lock is not None:
+            os.close(self._lock)
         self._descriptor = None
 
     def __enter__(self) -> Self:
@@ -85,6 +91,14 @@ class PidFile:
 
     def __exit__(self, *_: object) -> None:
         self.release()
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
 
 
 def read(path: Path) -> Process | None:

@@ -1,7 +1,8 @@
 """The server of 256-byte records on a Unix stream socket: for clients, and for the ordering between the daemons.
 
-Nobody can hurt anybody else here: each uid has so many connections and so many unread bytes, root's are counted apart,
-and a part of the process's descriptors is kept for root. Who is one too many is told so, with STATUS 24, and closed.
+No user can starve another: each uid has a limit on connections and on unread bytes, and part of the process's
+descriptors is reserved for root. A connection beyond a limit gets STATUS 24 and is closed. Users other than root share
+a small part of the event loop's time (throttle.py).
 """
 
 import asyncio
@@ -12,16 +13,19 @@ import resource
 import socket
 import stat
 from collections import Counter
+from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 
+from libo2cb.daemon import parking
 from libo2cb.daemon.stream import Budget, Limits, RecordStream, StreamEnd, Violation
+from libo2cb.daemon.throttle import Throttle
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.kernel.processes import Process, holder_of, peer_credentials, socket_address
 from protocol.framing import RECORD, encode_sentence
 
 _BACKLOG: Final = 1024
-_ACCEPTS: Final = 64  # a wake-up
+_ACCEPTS: Final = 16  # per wake-up
 _ACCEPT_PAUSE: Final = 0.1
 _UID_BUDGET: Final = 4  # times what one connection may have waiting
 _SPARE_DESCRIPTORS: Final = 256  # for locks, logs, the engine, the mount table
@@ -68,8 +72,9 @@ class Connection:
         self.process, self.program = Process.named(self.pid)
         self.cause: StreamEnd | None = None
         self._server = server
+        gate = None if self.uid in server.privileged else partial(server.throttle.submit, self.uid)
         self._stream = RecordStream(
-            sock, self, server.limits, descriptors=server.descriptors, budget=server.budget_of(self.uid)
+            sock, self, server.limits, descriptors=server.descriptors, budget=server.budget_of(self.uid), gate=gate
         )
 
     @property
@@ -161,7 +166,10 @@ class RecordServer:
         """How often which rule was broken, since the start."""
         self.connections: dict[int, Connection] = {}
         """Those that are open, by id."""
-        self._privileged = frozenset({0, os.geteuid()})
+        self.privileged = frozenset({0, os.geteuid()})
+        self.throttle = Throttle()
+        """Runs the work for all other uids."""
+        self._not_opened: set[socket.socket] = set()
         self._per_uid: Counter[int] = Counter()
         self._budgets: dict[int, Budget] = {}
         self._next_id = 1
@@ -172,8 +180,10 @@ class RecordServer:
         self._reserve: int | None = None
         self._room_for_others = 0
 
-    def listen(self) -> None:
+    def listen(self, park_as: str = "") -> None:
         """Take the name and begin to serve.
+
+        With `park_as`, the service manager keeps an abstract name for us between two runs. See parking.py.
 
         A path that nobody listens on is left over from a daemon that was killed, and is taken over. Hold the pid file
         before you call this, so that two daemons cannot both find it left over.
@@ -183,7 +193,11 @@ class RecordServer:
             ListenError: the name cannot be used.
         """
         self._room_for_others = _make_room(self.max_per_uid)
-        self._listener = self._bind()
+        parks = park_as and self.name.startswith("@")
+        inherited = parking.inherited_listener(park_as, self.name) if park_as else None
+        self._listener = inherited or self._bind()
+        if parks and not inherited:
+            parking.park(park_as, self._listener.fileno())
         self._reserve = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
         self._listener.listen(_BACKLOG)
         self._accept_or_rest(wanted=True)
@@ -200,6 +214,9 @@ class RecordServer:
         if self._reserve is not None:
             os.close(self._reserve)
             self._reserve = None
+        self.throttle.close()
+        while self._not_opened:
+            self._not_opened.pop().close()
         for connection in list(self.connections.values()):
             connection.close()
 
@@ -286,11 +303,19 @@ class RecordServer:
         if self._per_uid[uid] >= self.max_per_uid:
             self._refuse(sock, f"uid {uid} has {self.max_per_uid} connections already; close some")
             return
-        others = sum(n for its, n in self._per_uid.items() if its not in self._privileged)
-        if uid not in self._privileged and others >= self._room_for_others:
+        others = sum(n for its, n in self._per_uid.items() if its not in self.privileged)
+        if uid not in self.privileged and others >= self._room_for_others:
             self._refuse(sock, f"{others} connections are open, and the rest is kept for root; try again later")
             return
         self._per_uid[uid] += 1
+        if uid in self.privileged:
+            self._open(sock, peer)
+        else:
+            self._not_opened.add(sock)
+            self.throttle.submit(uid, partial(self._open, sock, peer))
+
+    def _open(self, sock: socket.socket, peer: tuple[int, int, int]) -> None:
+        self._not_opened.discard(sock)
         connection = Connection(self, self._next_id, sock, peer)
         self._next_id += 1
         self.connections[connection.id] = connection

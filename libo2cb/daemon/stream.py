@@ -13,6 +13,7 @@ import asyncio
 import errno
 import socket
 from collections import deque
+from collections.abc import Callable
 from enum import StrEnum
 from typing import Final, Protocol
 
@@ -110,10 +111,18 @@ class RecordStream:
         limits: how much it may take.
         descriptors: whether records may come with descriptors.
         budget: a limit that it shares with others.
+        gate: runs each read, now or later, and returns whether it was now. See `Throttle.submit`.
     """
 
     def __init__(
-        self, sock: socket.socket, owner: Owner, limits: Limits, *, descriptors: bool, budget: Budget | None = None
+        self,
+        sock: socket.socket,
+        owner: Owner,
+        limits: Limits,
+        *,
+        descriptors: bool,
+        budget: Budget | None = None,
+        gate: Callable[[Callable[[], None]], bool] | None = None,
     ) -> None:
         sock.setblocking(False)
         self.undelivered = 0
@@ -125,6 +134,8 @@ class RecordStream:
         self._limits = limits
         self._wants_descriptors = descriptors
         self._budget = budget
+        self._gate = gate
+        self._at_gate = False
         self._decoder = Decoder()
         self._came: Descriptor | None = None  # with the record that is not complete yet
         self._out: deque[tuple[bytes, Descriptor | None]] = deque()  # each with whole records
@@ -226,9 +237,9 @@ class RecordStream:
 
     def _read_or_pause(self) -> None:
         """Read unless we are about to close, or the other end has enough answers to read first."""
-        wanted = not self._closed and not self._flushing and self.waiting <= self._limits.pause_bytes
+        wanted = not (self._closed or self._flushing or self._at_gate) and self.waiting <= self._limits.pause_bytes
         if wanted and not self._reading:
-            self._loop.add_reader(self._fd, self._readable)
+            self._loop.add_reader(self._fd, self._enter_gate if self._gate else self._readable)
         elif not wanted and self._reading:
             self._loop.remove_reader(self._fd)
         self._reading = wanted
@@ -253,6 +264,18 @@ class RecordStream:
     def _half_for_too_long(self) -> None:
         self._owner.violated(Violation.HALF_RECORD)
         self.close(StreamEnd.HALF_RECORD)
+
+    def _enter_gate(self) -> None:
+        if self._gate and not self._gate(self._pass_gate):
+            self._at_gate = True
+            self._read_or_pause()
+
+    def _pass_gate(self) -> None:
+        self._at_gate = False
+        if not self._closed and not self._flushing:
+            self._readable()
+        if not self._closed:
+            self._read_or_pause()
 
     def _readable(self) -> None:
         """Read one record, or what has come of it. What else waits stays in the socket for the next wake-up."""

@@ -141,6 +141,23 @@ def set_program_name(name: str) -> None:
         return
 
 
+def connect_to_daemon(sock: socket.socket, name: str) -> None:
+    """Connect to a Unix socket, and fail as if nobody listened when only the service manager holds it open.
+
+    Raises:
+        OSError: as connect(2) does.
+    """
+    sock.connect(socket_address(name))
+    pid, _, _ = peer_credentials(sock)  # of the last process that called listen(2)
+    if pid and name.startswith("@"):
+        try:
+            os.kill(pid, 0)
+        except ProcessLookupError:
+            raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED)) from None
+        except PermissionError:
+            pass
+
+
 def socket_address(name: str) -> bytes:
     """The bytes of a Unix socket's address: a leading "@" is an abstract name, anything else a path."""
     raw = os.fsencode(name)

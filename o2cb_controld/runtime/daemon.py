@@ -100,7 +100,7 @@ class Daemon(Shell[told.MindEvent, do.Action]):
     async def open(self) -> None:
         """Without its thread nothing can be done."""
         await self._worker.do(lambda: None)
-        self._peers.server.listen()
+        self._peers.server.listen(park_as="ordering-socket")
 
     async def begin(self) -> None:
         """Hear the engine."""

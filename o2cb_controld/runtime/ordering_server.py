@@ -94,13 +94,16 @@ class Peers:
         except BadMessage as error:
             self._violated(connection, errno.EINVAL, str(error))
             return
-        if isinstance(message, client.Report | client.Dump):
+        trusted = connection.uid in self._trusted
+        if isinstance(message, client.Report) or (trusted and isinstance(message, client.Dump)):
+            if not trusted:
+                self.server.throttle.charge(self._documents.last_cost)  # the answer is made later, in a task
             if not self._documents.ask(connection, message):
                 self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
                 why = f"{MOST_WAITING} of your questions wait already; send the next when one is answered"
                 self._violated(connection, errno.EBUSY, why)
                 connection.close_after_flush()
-        elif connection.uid not in self._trusted:
+        elif not trusted:
             why = f"{message.word} is root's to say, and you are uid {connection.uid}"
             self._violated(connection, errno.EPERM, why)
         elif len(self._mind.inbox) >= MOST_EVENTS:

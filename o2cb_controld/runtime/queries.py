@@ -69,6 +69,7 @@ class Documents:
 
     Attributes:
         server: the ordering socket's.
+        last_cost: seconds of processor time that the last REPORT took.
         cuts: those of the DLM's link, each with when it was first seen.
     """
 
@@ -78,6 +79,7 @@ class Documents:
         self, hands: Hands, logger: Logger, worker: Worker, state: Callable[[], State], now: Callable[[], float]
     ) -> None:
         self.cuts: Mapping[Cut, float] = {}
+        self.last_cost = 0.0
         self._hands = hands
         self._logger = logger
         self._worker = worker
@@ -142,6 +144,7 @@ class Documents:
 
     async def _answer(self, connection: Connection, asked: Asked) -> bool:
         """Answer one question; whether the connection still takes answers."""
+        began = time.process_time()
         if isinstance(asked, client.Report):
             await self._look_at(self._state().engine.cluster)
         try:
@@ -151,6 +154,9 @@ class Documents:
             context = {"message": f"{asked.word} could not be answered", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
             return False
+        finally:
+            if isinstance(asked, client.Report):
+                self.last_cost = time.process_time() - began
 
     def _send(self, connection: Connection, asked: Asked) -> bool:
         ring = isinstance(asked, client.Dump)

@@ -10,7 +10,7 @@ import contextlib
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from errno import EBUSY
+from errno import EBUSY, EPERM
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -172,7 +172,10 @@ class Clients:
                 if line.told:
                     return
                 line.requests.popleft()
-                connection.send(b"".join(self._answer(said)))
+                if isinstance(said, client.Dump) and connection.uid not in self._trusted:
+                    connection.send(client.status(EPERM, "Only root may read the log"))  # it may hold secrets
+                else:
+                    connection.send(b"".join(self._answer(said)))
             elif isinstance(said, client.Mount) and connection.uid in self._trusted:
                 line.looking = True
                 task = asyncio.get_running_loop().create_task(self._look(line, said))

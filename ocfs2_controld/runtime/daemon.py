@@ -91,7 +91,7 @@ class Daemon(Shell[told.Event, Deed]):
         await self._ports.driver.open(self.tell, self.stir)
         stands = await found(self._worker, self._ports.driver, self._ports.volumes)
         # The name before the engine: a second daemon must not get as far as the channel, as this node's other.
-        self._clients.server.listen()
+        self._clients.server.listen(park_as="client-socket")
         self._ports.volumes.watch(asyncio.get_running_loop(), self._mounts_stirred)
         if refused is not None:
             self.logger.write(log(Logged.LINKS_REFUSED, "error", errno=refused[0], cause=refused[1]))

@@ -1,4 +1,4 @@
-"""The two sockets of dlm_controld: one request a connection, its answer, and the end."""
+"""Serves the two sockets of dlm_controld. A connection carries one request and its answer."""
 
 import asyncio
 import contextlib
@@ -8,9 +8,13 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from errno import EADDRINUSE, ENOENT, EOPNOTSUPP, EPERM
+from functools import partial
 from typing import Final
 
 from libo2cb.config import Config
+from libo2cb.daemon import parking
+from libo2cb.daemon.threads import in_thread
+from libo2cb.daemon.throttle import Throttle
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.processes import peer_credentials, socket_address
@@ -25,14 +29,20 @@ from protocol import dlm_tool as wire
 from protocol.dlm_tool import ToolCommand, ToolRequest
 from protocol.framing import BadMessage, number, to_bytes
 
-MOST_CONNECTIONS: Final = 32
-"""Of root, and as many of all other users together."""
-MOST_OF_ONE: Final = 8
-"""Of one other user."""
-SECONDS: Final = 10
-"""For a client to ask and to read its answer."""
+MAX_CONNECTIONS: Final = 32
+"""For root, and as many again for all other users together."""
+MAX_PER_USER: Final = 8
+"""For one user other than root."""
+TIMEOUT: Final = 10
+"""Seconds for a client to send its request and read the answer."""
+CONNECTION_SECONDS: Final = 0.0005
+"""Roughly what a connection costs, apart from building the answer."""
 RETRY_SECONDS: Final = 5.0
-_CUT: Final = b"(more locks than dlm_tool has room for)\n"
+_ROOT_ONLY: Final[dict[int, bytes]] = {
+    ToolCommand.DUMP: b"only root may read the log\n",  # a fence command may have printed a secret
+    ToolCommand.PLOCKS: b"only root may list POSIX locks\n",  # an owner is a kernel address
+}
+_TRUNCATED: Final = b"(more locks than dlm_tool has room for)\n"
 
 
 class DlmToolServer(Plugin):
@@ -44,26 +54,37 @@ class DlmToolServer(Plugin):
         self._logger = context.logger
         self._trusted = {0, os.geteuid()}
         self._state: State
-        self._known = asyncio.Event()
+        self._has_state = asyncio.Event()
         self._times = NodeTimes()
         self._open: Counter[int] = Counter()
+        self._throttle = Throttle()
 
     async def start(self) -> None:
-        """Begin to listen."""
+        """Start listening."""
         for name in wire.SOCKETS:
             self.context.spawn(self._listen(name))
 
     def update(self, state: State) -> None:
-        """The mind has made a step."""
+        """Keep the state to answer from."""
         self._state = state
-        self._known.set()
-        self._times.look(state, int(time.monotonic()))
+        self._has_state.set()
+        self._times.update(state, int(time.monotonic()))
+
+    async def close(self) -> None:
+        """Without a lockspace dlm_controld may take over, and it needs these names."""
+        self._throttle.close()
+        if self._has_state.is_set() and not any(local.region for local in self._state.locals.values()):
+            await in_thread(partial(parking.unpark, *map(_label, wire.SOCKETS)), "unpark")
 
     async def _listen(self, name: str) -> None:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as listener:
-            await self._bind(listener, name)
+        inherited = parking.inherited_listener(_label(name), name)
+        with inherited or socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as listener:
+            if not inherited:
+                await self._bind(listener, name)
             listener.listen()
-            await self._known.wait()
+            if not inherited:
+                await in_thread(partial(parking.park, _label(name), listener.fileno()), "park")
+            await self._has_state.wait()
             while True:
                 try:
                     client, _ = await asyncio.get_running_loop().sock_accept(listener)
@@ -71,19 +92,19 @@ class DlmToolServer(Plugin):
                     await asyncio.sleep(0.1)
                 else:
                     self._admit(client)
-                    await asyncio.sleep(0)  # with clients in line, sock_accept lets nobody else have the loop
+                    await asyncio.sleep(0)  # sock_accept does not yield while clients are queued
 
     async def _bind(self, listener: socket.socket, name: str) -> None:
-        """Any user can take an abstract name. That must not keep this daemon from its lockspaces."""
-        told = False
+        """Retry until the name is free: any user can have taken it before the first start."""
+        logged = False
         while True:
             try:
                 listener.bind(socket_address(name))
             except OSError as error:
                 why = "another program has it (`ss -xlp` says which)" if error.errno == EADDRINUSE else error.strerror
-                if not told:
+                if not logged:
                     self._logger.write(log(Event.NOTE, "warning", cause=f"dlm_tool is not answered on {name}: {why}"))
-                told = True
+                logged = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
                 return
@@ -91,8 +112,8 @@ class DlmToolServer(Plugin):
     def _admit(self, client: socket.socket) -> None:
         pid, uid, _ = peer_credentials(client)
         trusted = uid in self._trusted
-        alike = sum(count for whose, count in self._open.items() if (whose in self._trusted) == trusted)
-        if alike >= MOST_CONNECTIONS or (not trusted and self._open[uid] >= MOST_OF_ONE):
+        same_class = sum(count for whose, count in self._open.items() if (whose in self._trusted) == trusted)
+        if same_class >= MAX_CONNECTIONS or (not trusted and self._open[uid] >= MAX_PER_USER):
             client.close()
             return
 
@@ -105,37 +126,48 @@ class DlmToolServer(Plugin):
 
     async def _serve(self, client: socket.socket, pid: int, uid: int) -> None:
         request = ToolRequest(0)
-        with contextlib.suppress(OSError, EOFError):  # it has gone, or its time is over
-            async with asyncio.timeout(SECONDS):
+        with contextlib.suppress(OSError, EOFError):  # the client has gone or timed out
+            async with asyncio.timeout(TIMEOUT):
+                if uid not in self._trusted:
+                    await self._throttle.wait_turn(uid, CONNECTION_SECONDS)
                 try:
                     request = wire.parse(await _read(client, wire.HEADER.size))
                     await _read(client, request.body)
-                    answer = await self._answer(request, uid)
+                    answer = await self._timed_answer(request, uid)
                 except BadMessage as error:
                     peer = f"dlm_tool (pid {pid}, uid {uid})"
                     self._logger.write(log(Event.VIOLATION, "warning", peer=peer, cause=str(error)))
                     answer = wire.refusal(request, error.code)
                 await asyncio.get_running_loop().sock_sendall(client, answer)
 
+    async def _timed_answer(self, request: ToolRequest, uid: int) -> bytes:
+        if uid in self._trusted:
+            return await self._answer(request, uid)
+        began = time.monotonic()
+        try:
+            return await self._answer(request, uid)
+        finally:
+            self._throttle.charge(time.monotonic() - began)
+
     async def _answer(self, request: ToolRequest, uid: int) -> bytes:
         match request.command:
+            case command if command in _ROOT_ONLY and uid not in self._trusted:
+                return wire.reply(request, -EPERM, _ROOT_ONLY[command])
             case ToolCommand.LOCKSPACES | ToolCommand.LOCKSPACE | ToolCommand.NODES | ToolCommand.NODE:
                 return listing.answer(self._state, request, lockspace_id)
             case ToolCommand.STATUS:
                 now = time.monotonic()
                 return self._times.records(self._state, int(now), int(time.time() - now))
             case ToolCommand.DUMP:
-                return wire.reply(request, 0, _last(self._logger.ring.text()))
+                return wire.reply(request, 0, _tail(self._logger.ring.text()))
             case ToolCommand.CONFIG:
                 return wire.reply(request, 0, _options(self._config))
-            case ToolCommand.PLOCKS if uid not in self._trusted:  # an owner is an address in the kernel
-                return wire.reply(request, -EPERM, b"only root may list POSIX locks\n")
-            case ToolCommand.PLOCKS if not listing.stands(self._state, request.name):
+            case ToolCommand.PLOCKS if not listing.exists(self._state, request.name):
                 return wire.reply(request, -ENOENT)
             case ToolCommand.PLOCKS:
                 plocks = self.context.plugin("plocks")
                 locks, silent = await plocks.list_locks(request.name) if isinstance(plocks, PlockPlugin) else ([], ())
-                return wire.reply(request, 0, _first(_lock_lines(locks, silent)))
+                return wire.reply(request, 0, _head(_lock_lines(locks, silent)))
             case ToolCommand.FENCE_ACK if uid not in self._trusted:
                 raise BadMessage("only root may say fence_ack", EPERM)
             case ToolCommand.FENCE_ACK:
@@ -144,6 +176,10 @@ class DlmToolServer(Plugin):
             case other:
                 served = "ls, status, dump, dump_config, plocks and fence_ack"
                 raise BadMessage(f"command {other} of dlm_controld is not served; {served} are", EOPNOTSUPP)
+
+
+def _label(name: str) -> str:
+    return name.lstrip("@")
 
 
 async def _read(client: socket.socket, size: int) -> bytes:
@@ -157,7 +193,7 @@ async def _read(client: socket.socket, size: int) -> bytes:
 
 
 def _lock_lines(locks: Iterable[ListedLock], silent: Iterable[int]) -> Iterator[str]:
-    """POSIX locks in the form of dlm_controld, after the nodes whose locks are missing."""
+    """Format locks as dlm_controld does, after a line for each node whose locks are missing."""
     for node in silent:
         yield f"(nodeid {node} does not answer: its locks are missing)"
     for lock in locks:
@@ -165,21 +201,21 @@ def _lock_lines(locks: Iterable[ListedLock], silent: Iterable[int]) -> Iterator[
         yield f"{what} nodeid {lock.node} pid {lock.pid} owner {lock.owner:x} rown 0{' WAITING' * lock.waiting}"
 
 
-def _last(text: bytes) -> bytes:
+def _tail(text: bytes) -> bytes:
     return text if len(text) <= wire.MOST_TEXT else text[-wire.MOST_TEXT :].partition(b"\n")[2]
 
 
-def _first(lines: Iterable[str]) -> bytes:
+def _head(lines: Iterable[str]) -> bytes:
     text = bytearray()
     for line in map(to_bytes, lines):
-        if len(text) + len(line) + len(_CUT) >= wire.MOST_TEXT:
-            return bytes(text) + _CUT
+        if len(text) + len(line) + len(_TRUNCATED) >= wire.MOST_TEXT:
+            return bytes(text) + _TRUNCATED
         text += line + b"\n"
     return bytes(text)
 
 
 def _options(config: Config) -> bytes:
-    """Those options of dlm_controld that have a meaning here."""
+    """Return the options of dlm_controld that have a meaning here."""
     fencing = int(config.fencing.kind != "none")
     return (
         f"protocol=tcp\nport={config.cluster.port}\nenable_plock=1\npost_join_delay={config.timeouts.join_delay:g}\n"

@@ -1,4 +1,4 @@
-"""`dlm_tool status`: quorum, and when each node came, went, failed and was fenced. Pure."""
+"""`dlm_tool status`: quorum, and when each node joined, left, failed and was fenced. No I/O."""
 
 from collections import defaultdict
 from dataclasses import dataclass
@@ -23,36 +23,36 @@ class _Times:
 
 
 class NodeTimes:
-    """What this run of the daemon has seen of the nodes. The mind keeps no history."""
+    """The history of the nodes since this daemon started. The controller keeps none."""
 
     def __init__(self) -> None:
         self._times: defaultdict[int, _Times] = defaultdict(_Times)
         self._seen: tuple[object, object] = (None, None)
-        self._here: set[int] = set()
+        self._present: set[int] = set()
         self._unfenced: tuple[Life, ...] = ()
 
-    def look(self, state: State, now: int) -> None:
-        """Take in a state."""
+    def update(self, state: State, now: int) -> None:
+        """Record the changes since the last state."""
         members, table = state.channel.members, state.table
         if members is not self._seen[0]:
-            before, self._here = self._here, {each.node for each in members}
-            for node in self._here - before:
+            before, self._present = self._present, {each.node for each in members}
+            for node in self._present - before:
                 self._times[node].added = now
-            for node in before - self._here:
+            for node in before - self._present:
                 self._times[node].removed = now
         if table is not self._seen[1] and table is not None:
-            owed, self._unfenced = set(self._unfenced), needs_fence(table)
-            for life in set(self._unfenced) - owed:
+            earlier, self._unfenced = set(self._unfenced), needs_fence(table)
+            for life in set(self._unfenced) - earlier:
                 self._times[life.node].failed = now
-            for life in owed.intersection(table.fenced):
+            for life in earlier.intersection(table.fenced):
                 self._times[life.node].fenced, self._times[life.node].fenced_by = now, state.actor
         self._seen = (members, table)
 
     def records(self, state: State, now: int, booted: int) -> bytes:
-        """The answer to STATUS. `booted` is the time of day at which `now` was 0."""
+        """Return the answer to STATUS. `booted` is the time of day at which `now` was 0."""
         engine, channel = state.engine, state.channel
         daemon = {
-            "member_count": len(self._here),
+            "member_count": len(self._present),
             "daemon_ringid": channel.ring.sequence if channel.ring else 0,
             "cluster_ringid": engine.ring.sequence if engine.ring else 0,
             "quorate": engine.up and engine.quorate,
@@ -61,8 +61,8 @@ class NodeTimes:
         }
         unseen = {life.node for life in state.table.unseen} if state.table is not None else set()
         unfenced = {life.node for life in self._unfenced}
-        # Where not all have room, those in trouble are shown.
-        nodes = sorted({*self._times, *unseen}, key=lambda node: (node not in unfenced, node in self._here, node))
+        # If not all nodes fit, those in trouble come first.
+        nodes = sorted({*self._times, *unseen}, key=lambda node: (node not in unfenced, node in self._present, node))
         records = [wire.status(StatusKind.DAEMON, engine.local, daemon)]
         for node in sorted(nodes[: wire.MOST_NODES]):
             fields = self._fields(state, node, booted)
@@ -73,18 +73,18 @@ class NodeTimes:
 
     def _fields(self, state: State, node: int, booted: int) -> dict[str, int | str]:
         times = self._times.get(node, _Times())
-        lives = [life for life in self._unfenced if life.node == node]
+        boots = [life for life in self._unfenced if life.node == node]
         reason = "procdown" if node in state.engine.members else "nodedown"
-        if all(life.unknown for life in lives):
-            reason = "startup" if lives else "none"
+        if all(life.unknown for life in boots):
+            reason = "startup" if boots else "none"
         return {
-            "member": node in self._here,
+            "member": node in self._present,
             "killed": node in state.evictions,
             "left_reason": reason,
-            "need_fencing": bool(lives),
-            "delay_fencing": any(x in state.fences and state.fences[x].phase is FencePhase.FAILED for x in lives),
-            "fence_result_wait": state.table is not None and any(life in state.table.begun for life in lives),
-            "fence_actor_last": state.actor if lives else times.fenced_by,
+            "need_fencing": bool(boots),
+            "delay_fencing": any(x in state.fences and state.fences[x].phase is FencePhase.FAILED for x in boots),
+            "fence_result_wait": state.table is not None and any(life in state.table.begun for life in boots),
+            "fence_actor_last": state.actor if boots else times.fenced_by,
             "fence_actor_done": times.fenced_by,
             "add_time": times.added,
             "rem_time": times.removed,

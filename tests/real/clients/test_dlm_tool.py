@@ -72,6 +72,7 @@ def test_anybody_may_look(lab):
     assert "members" not in lab.tool("ls other")
     assert re.match(r"cluster nodeid 1 quorate 1 ring seq (\d+) \1\n.*\nnode 1 M.*\nnode 2 M", lab.tool("status"))
     assert "group_started fs=lvm_global" in lab.tool("dump")
+    assert lab.tool("dump", NOBODY).strip() == "only root may read the log"
     assert "enable_fencing=1" in lab.tool("dump_config")
     assert lab.tool("plocks lvm_global") == ""
     assert "only root" in lab.tool("plocks lvm_global", NOBODY)

@@ -67,7 +67,7 @@ def test_only_root_changes_anything_and_anybody_may_ask(lab: ClientLab, node: Cl
     dump = node.run(*AS_NOBODY, "debugfs.ocfs2", "-R", "controld dump")
     assert dump.code == 0
     assert records_of(dump.deeds, "write") in ([], ["DUMP"])
-    assert " ocfs2_controld " in dump.said
+    assert " ocfs2_controld " not in dump.said, "the log may hold a fence command's output"
 
 
 def test_a_daemon_that_finds_its_name_taken_says_by_whom(lab: ClientLab, node: ClientNode) -> None:

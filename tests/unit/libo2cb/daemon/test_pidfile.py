@@ -1,5 +1,7 @@
 """The pid file: one daemon at a time, and the second knows the first."""
 
+import errno
+import fcntl
 import os
 import signal
 import subprocess
@@ -65,6 +67,33 @@ def test_a_killed_daemon_leaves_no_lock_and_its_name_is_not_believed(tmp_path: P
         with PidFile.take(path):
             assert read(path) == Process.current()
         assert path.stat().st_ino == inode, "a new inode would be a second lock"
+
+
+def test_whoever_can_only_read_the_pid_file_cannot_keep_the_daemon_from_starting(tmp_path):
+    path = tmp_path / "d.pid"
+    PidFile.take(path).release()
+    with path.open() as reader:
+        fcntl.flock(reader, fcntl.LOCK_EX)
+        with PidFile.take(path):
+            assert read(path) == Process.current()
+    assert {file.name for file in tmp_path.iterdir() if file.stat().st_mode & 0o077} == {"d.pid"}
+
+
+def test_the_daemon_of_an_older_release_is_seen_by_its_lock_on_the_pid_file(tmp_path):
+    path, me = tmp_path / "d.pid", Process.current()
+    path.write_text(f"{me.pid} {me.started}\n")
+    with path.open() as older, pytest.raises(AlreadyRunning):  # noqa: PT012 (the lock is part of the scene)
+        fcntl.flock(older, fcntl.LOCK_EX)
+        PidFile.take(path)
+
+
+def test_a_full_file_system_does_not_stop_the_start(tmp_path, monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(os, "pwrite", full)
+    with PidFile.take(tmp_path / "d.pid"), pytest.raises(AlreadyRunning):
+        PidFile.take(tmp_path / "d.pid")
 
 
 def test_a_child_that_is_started_does_not_keep_the_lock(tmp_path: Path) -> None:

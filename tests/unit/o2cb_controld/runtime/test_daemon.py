@@ -328,7 +328,7 @@ def test_only_the_trusted_are_believed_and_anyone_may_look(tmp_path: Path) -> No
             assert got.descriptor is None
         assert (await peer.report()).cluster == "prod"
         await peer.say(client.Dump())
-        assert isinstance((await peer.hear())[0], client.ItemCount)
+        assert (await peer.hear())[0].code == errno.EPERM
 
     assert play(tmp_path, scene, trusted=False) == -1
 

@@ -17,13 +17,13 @@ def test_no_more_lockspaces_than_were_asked_for():
 
 def test_no_more_than_64_nodes():
     state, times = state_of(*(ChannelMember(n, 1) for n in range(1, 129))), NodeTimes()
-    times.look(state, 1)
+    times.update(state, 1)
     assert times.records(state, 2, 0).count(b"member=1") == 64
 
 
 def test_texts_are_cut_between_lines():
     line = "x" * 999
-    locks, log = server._first(repeat(line)), server._last(f"{line}\n".encode() * 2000)
+    locks, log = server._head(repeat(line)), server._tail(f"{line}\n".encode() * 2000)
     assert 1_000_000 < len(log) <= len(locks) < 1 << 20
     assert locks.endswith(b"x\n(more locks than dlm_tool has room for)\n")
     assert set(log.decode().split()) == {line}
