@@ -16,7 +16,7 @@ from typing import Any
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.sandbox import power
 from protocol import client
-from tests.bench import corosync, failure, life, rounds, stock
+from tests.bench import corosync, failure, floods, life, plocks, rounds, stock
 from tests.process.node import until
 
 VOLUME = Path(power.__file__).with_name("volume.img")
@@ -69,6 +69,8 @@ def main() -> int:
     result["minds"] = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     result["failure_change"] = [failure.change(1000, 254, 8), failure.change(1000, 3, 3), failure.change(10, 254, 254)]
     result["failure_change_target_ms"] = 100
+    result["posix_locks"] = plocks.measure(plocks.SIZES[:2] if options.quick else plocks.SIZES)
+    result["recovery_under_flood"] = floods.measure(1 if options.quick else 5)
     result["corosync"] = corosync.measure(quick=options.quick)
     result["beside_dlm_controld"] = stock.measure(1 if options.quick else 10)
     print(json.dumps(result, indent=2))

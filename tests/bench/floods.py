@@ -129,7 +129,7 @@ def _recover(lab, volume):
     before = len(lab["n1"].lines(OCFS2, "group_started", fs=volume.uuid))
     began = time.monotonic_ns()
     lab.power_off("n3")
-    started = until("n1 has recovered", lambda: lab["n1"].lines(OCFS2, "group_started", fs=volume.uuid)[before:])
+    started = until("recovery", lambda: lab["n1"].lines(OCFS2, "group_started", fs=volume.uuid)[before:] or None)
     return (started[0]["mono"] - began) / 1e9
 
 
@@ -146,9 +146,8 @@ def measure(rounds):
         lab.sandbox.root.chmod(0o755)
         listener.bind(str(n1.home.root / "device"))
         listener.listen()
-        lab.keep(
-            power.start_daemon(n1.home, OCFS2, (sys.executable, "-m", __spec__.name, "daemon", str(n1.home.config)))
-        )
+        command = (sys.executable, "-m", "tests.bench.floods", "daemon", str(n1.home.config))
+        lab.keep(power.start_daemon(n1.home, OCFS2, command))
         for node in lab.nodes.values():
             for daemon in (O2CB,) if node is n1 else (O2CB, OCFS2):
                 node.start(daemon)

@@ -133,16 +133,18 @@ class DlmToolServer(Plugin):
                 try:
                     request = wire.parse(await _read(client, wire.HEADER.size))
                     await _read(client, request.body)
-                    answer = await self._timed_answer(request, uid)
+                    answer = await self._answer_user(request, uid)
                 except BadMessage as error:
                     peer = f"dlm_tool (pid {pid}, uid {uid})"
                     self._logger.write(log(Event.VIOLATION, "warning", peer=peer, cause=str(error)))
                     answer = wire.refusal(request, error.code)
                 await asyncio.get_running_loop().sock_sendall(client, answer)
 
-    async def _timed_answer(self, request: ToolRequest, uid: int) -> bytes:
+    async def _answer_user(self, request: ToolRequest, uid: int) -> bytes:
         if uid in self._trusted:
             return await self._answer(request, uid)
+        if request.command in _ROOT_ONLY:
+            return wire.reply(request, -EPERM, _ROOT_ONLY[request.command])
         began = time.monotonic()
         try:
             return await self._answer(request, uid)
@@ -151,8 +153,6 @@ class DlmToolServer(Plugin):
 
     async def _answer(self, request: ToolRequest, uid: int) -> bytes:
         match request.command:
-            case command if command in _ROOT_ONLY and uid not in self._trusted:
-                return wire.reply(request, -EPERM, _ROOT_ONLY[command])
             case ToolCommand.LOCKSPACES | ToolCommand.LOCKSPACE | ToolCommand.NODES | ToolCommand.NODE:
                 return listing.answer(self._state, request, lockspace_id)
             case ToolCommand.STATUS:
