@@ -3,7 +3,7 @@
 from libo2cb.check import words
 from libo2cb.daemon.cli import VERSION
 from libo2cb.status.schema import SCHEMA
-from protocol import dlm_tool, group, grow, handshake, plocks
+from protocol import dlm_tool, group, grow, handshake, plocks, reservations
 
 
 def protocols() -> dict[str, str]:
@@ -13,6 +13,7 @@ def protocols() -> dict[str, str]:
         "group": f"{group.MAJOR}.{group.MINOR}",
         "POSIX locks": f"{plocks.MAJOR}.{plocks.MINOR}",
         "grow": str(grow.VERSION),
+        "reservation keys": str(reservations.VERSION),
         "peer check": str(words.VERSION),
         "dlm_tool": f"{dlm_tool.VERSION >> 16}.{dlm_tool.VERSION & 0xFFFF}",
     }

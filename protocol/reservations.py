@@ -12,6 +12,8 @@ from protocol.framing import BadMessage
 from protocol.frozen import frozen
 
 CHANNEL: Final = "ocfs2_controld.keys"
+VERSION: Final = 1
+"""A version that this one could not read would need another group."""
 MAX_KEY: Final = 2**64 - 1
 
 

@@ -29,6 +29,7 @@ SUBCOMMANDS: Final = {
     "fence": "set up, test and run fencing",
     "fence setup": "set up a fencing method",
     "fence setup sbd": "fence by sbd, with a small shared disk and a watchdog",
+    "fence setup scsi": "fence by SCSI reservations on the shared disks",
     "fence test": "test the fence devices without fencing a node",
     "fence now": "fence a node at once, even a healthy one",
     "fence ack": "confirm that a failed node is powered off",

@@ -19,6 +19,7 @@ from libo2cb.engine.corosync.quorum_device import nodes_with_vote
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
+from libo2cb.fence.scsi import advice as scsi_advice
 from libo2cb.status.facts import Facts
 from libo2cb.tools import common, fence_devices
 from libo2cb.tools.check_output import print_lines
@@ -78,6 +79,7 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
     else:
         yield from fencing.of_kind(config.fencing)
         yield from fence_devices.device_lines(config, known) if config.fencing.testable else ()
+        yield from scsi_advice.check(config.fencing)
         yield from fencing.of_cut(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from _of_volumes(config, engine)
 

@@ -12,6 +12,7 @@ from libo2cb.config import Config, Fencing
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
+from libo2cb.fence.scsi.request import ask_to_register
 from libo2cb.fence.secret_file import DeviceTrouble, lines_with_comment
 from libo2cb.fence.trial import SOCKET
 from libo2cb.status.schema import FenceTest
@@ -92,6 +93,9 @@ def unfence(config: Config) -> int:
     if view.trouble:
         raise Failure(f"it cannot be seen whether a filesystem is live here: {view.trouble[0]}")
     if view.mounts or view.regions:
+        if _registered_by_daemon(config):
+            common.answer("this node is registered with the shared disks")
+            return 0
         raise Failure("a filesystem is live on this node, so nothing is switched on: if the node was fenced, reboot it")
     asked = asyncio.run(ask_engine(config))
     if isinstance(asked, CheckLine):
@@ -105,6 +109,14 @@ def unfence(config: Config) -> int:
     for line in done or [f"no device of {context.local or 'this node'} needs to be switched on"]:
         common.answer(line)
     return 0
+
+
+def _registered_by_daemon(config: Config) -> bool:
+    """Under a mount only ocfs2_controld can tell that a SCSI key was lost with the target and not by a fence."""
+    try:
+        return ask_to_register(config.sockets.run, config.fencing.timeout)
+    except DeviceTrouble as trouble:
+        raise Failure(f"{trouble}; {trouble.do}") from trouble
 
 
 def _needs_agents(config: Config) -> None:

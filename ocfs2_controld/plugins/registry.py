@@ -31,6 +31,10 @@ def _tests_fencing(config: Config) -> bool:
     return config.fencing.testable
 
 
+def _has_fence_agents(config: Config) -> bool:
+    return config.fencing.kind == "agents"
+
+
 def _fences_by_sbd(config: Config) -> bool:
     return any(device.is_sbd for device in config.fencing.device)
 
@@ -57,6 +61,10 @@ PLUGINS: Final = (
         "status does not show whether the quorum device votes",
     ),
     PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _tests_fencing, "fence devices are not tested"),
+    # After fence_monitor, to whose part of the report it adds.
+    PluginSpec(
+        "reservations", "plugins.reservations.plugin:Reservations", _has_fence_agents, "SCSI keys are not watched"
+    ),
     PluginSpec("sbd", "fence.readiness:ReadinessWatch", _fences_by_sbd, "sbd is not watched", blocks_joins=True),
     PluginSpec("pacemaker", "fence.pacemaker_history:HistoryWatch", _fences_by_pacemaker, "a node may be fenced twice"),
     PluginSpec("peer_check", "plugins.peer_check:PeerCheck", has_witness, "the cluster check gets no answer from here"),

@@ -7,12 +7,14 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Device
 from libo2cb.fence.devices.power import PowerDevice
 from libo2cb.fence.devices.program import PlainProgram
+from libo2cb.fence.devices.reservations import ReservationDevice
 from libo2cb.fence.devices.sbd import SbdDevice
 from libo2cb.fence.method import FenceContext
 
 KINDS: Final[tuple[type[Device], ...]] = (
     PlainProgram,
     SbdDevice,
+    ReservationDevice,
     PowerDevice,
 )
 """The first kind that handles an agent is used. PowerDevice handles all, so it comes last."""

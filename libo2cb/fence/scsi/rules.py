@@ -174,7 +174,8 @@ FenceStep: TypeAlias = Done | Preempt | Fenced | Blocked
 def observe(own: Registration, readings: Sequence[Reading]) -> Registration:
     """Note a lost key. The readings must have begun after `own` was registered."""
     gone = [each for each in readings if not each.error and each.disk in own.disks and own.key not in each.keys]
-    fenced = own.fenced or next((each.disk for each in gone if each.reserved), "")
+    # A key that went before the disk was reserved again was lost with the target, and not by a fence.
+    fenced = own.fenced or next((each.disk for each in gone if each.reserved and each.disk not in own.lost), "")
     return replace(own, lost=own.lost | {each.disk for each in gone}, fenced=fenced)
 
 
@@ -233,9 +234,11 @@ def unreadable(readings: Sequence[Reading]) -> Blocked | None:
     return None
 
 
-def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Blocked | None:
+def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> Fenced | Blocked | None:
     """Why not even an operator may have the key registered."""
     for each in missing:
+        if cluster.mounted and each.reserved and each.disk in own.lost:
+            return Fenced(f"another node has reserved {each.disk} without this node's key {own.key:#x}")
         # We may have been fenced before we kept a record, and our cache would overwrite what was recovered since.
         if cluster.mounted and each.reserved:
             return Blocked(f"{each.disk} is reserved, and this node has a mount but no key there", "reboot this node")
@@ -254,7 +257,7 @@ def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> 
 
 def _needs_operator(own: Registration, readings: Sequence[Reading], cluster: Cluster) -> Blocked | None:
     if lost := [each.disk for each in readings if each.disk in own.lost]:
-        why = f"{lost[0]} has lost this node's key and its reservation, as after a restart of the storage"
+        why = f"{lost[0]} has lost this node's key, as after a restart of the storage"
         return Blocked(why, f"run on every node: {UNFENCE}")
     # A has fenced B. B reboots behind the same broken link, has quorum by itself, and would now fence A.
     absent = _all_keys(readings) - {own.key} - {node.key for node in cluster.nodes if node.member}

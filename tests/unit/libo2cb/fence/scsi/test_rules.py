@@ -192,3 +192,10 @@ def test_a_fence_does_not_count_while_the_victim_can_reach_another_disk():
     assert "do not cover /srv" in fence(disks({1, 3}), cluster(n1={"uncovered": "/srv"}, n2=LOST)).why
     assert "the disk c" in fence(disks({1, 3}), cluster(n1=ours, n2=LOST | more)).why
     assert fence(disks({1, 3}), cluster(n1=more, n2=LOST | ours, n3={"uncovered": "/srv"})) == Done()
+
+
+def test_a_key_lost_with_the_target_is_no_fence_for_a_node_without_a_mount():
+    own = observe(OWN, disks((), reserved=False))
+    assert "fence unfence" in unfence(own, disks({2}), cluster()).do
+    assert unfence(own, disks({2}), cluster(), operator=True) == Register(("a", "b"))
+    assert isinstance(unfence(own, disks({2}), cluster(n1={"mounted": True}), operator=True), Fenced)

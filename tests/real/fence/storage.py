@@ -1,0 +1,98 @@
+"""Debian's fence_scsi and fence_mpath, of releases 12 and 13, on disks that are files of persist.py."""
+
+import fcntl
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.real.fence import persist
+from tests.real.fence.agents import PACKAGES, script
+from tests.real.vm import cache
+
+PYTHON_PACKAGES = PACKAGES[1:]
+_AGENT = """#!{python} -S
+import runpy, sys, syslog
+sys.path[:0] = ["{agents}/usr/share/fence", "{libraries}/usr/lib/python3/dist-packages"]
+syslog.syslog = lambda *_: None
+main = runpy.run_path("{agents}/usr/sbin/{name}")["main"]
+main.__globals__.update(is_block_device=lambda _: True, STORE_PATH="{home}/store")
+main()
+"""
+"""The agent takes a file for a block device, and keeps its own files apart from those of other nodes."""
+
+
+def storage_agents(release):
+    """The files of the agents. Those of Debian 13 run with the Python of 12."""
+    if release == 12:
+        return cache.unpacked(*PACKAGES)
+    packages = [cache.candidate(f"fence-agents-{name}", "trixie") for name in ("common", "scsi", "mpath")]
+    name = f"fence-agents-{cache.digest(each.entry for each in packages)}"
+    return cache.entry(name, lambda new: [cache.unpack(each, new) for each in packages])
+
+
+class Lun:
+    def __init__(self, path):
+        self.path = path
+        self.restart()
+
+    def restart(self):
+        """As a target that keeps no keys through a restart."""
+        self.set(**persist.empty())
+
+    def set(self, **fields):
+        with self.path.open("a+") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            file.seek(0)
+            state = json.loads(file.read() or "{}") | fields
+            file.truncate(0)
+            json.dump(state, file)
+
+    def __getitem__(self, field):
+        with self.path.open() as file:
+            fcntl.flock(file, fcntl.LOCK_SH)
+            return json.load(file)[field]
+
+    def writers(self, nodes):
+        """Those of these initiators that can write."""
+        return [node for node in nodes if self["holder"] is None or node in self["keys"]]
+
+    def before(self, initiator, action, shell):
+        """Run a line of shell just before this command arrives; the command fails if the line does."""
+        script(Path(f"{self.path}.{initiator}.{action}"), shell)
+
+
+class Storage:
+    """LUNs, and for each node an agent and a tool."""
+
+    def __init__(self, directory, agent="fence_scsi", release=13, luns=1):
+        try:
+            self._trees = {"agents": storage_agents(release), "libraries": cache.unpacked(*PACKAGES)}
+        except cache.Unavailable as why:
+            pytest.skip(str(why))
+        self.directory, self.agent = directory, agent
+        self.luns = [Lun(directory / f"lun{number}") for number in range(luns)]
+
+    def tool(self, initiator):
+        return f"{sys.executable} -S {persist.__file__} {'sg' if self.agent == 'fence_scsi' else 'mpath'} {initiator}"
+
+    def table(self, local, node="*", initiator=None, **options):
+        """A [[fencing.device]] of the file on the node `local`."""
+        home = self.directory / local
+        home.mkdir(exist_ok=True)
+        program = home / self.agent
+        if not program.exists():
+            program.write_text(_AGENT.format(python=sys.executable, name=self.agent, home=home, **self._trees))
+            program.chmod(0o755)
+        tool = self.tool(initiator or local)
+        own = {"mpathpersist_path": tool, "store_path": home}
+        if self.agent == "fence_scsi":
+            own = {"sg_persist_path": tool, "sg_turs_path": "/bin/true"}
+        options = {"devices": ",".join(str(lun.path) for lun in self.luns), **own, **options}
+        pairs = ", ".join(f"{name} = {json.dumps(value, default=str)}" for name, value in options.items())
+        return f'[[fencing.device]]\nnode = "{node}"\nagent = "{program}"\noptions = {{ {pairs} }}\n'
+
+    def writers(self, nodes):
+        """For each LUN, those of these nodes that can write to it."""
+        return [lun.writers(nodes) for lun in self.luns]

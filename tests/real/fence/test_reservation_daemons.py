@@ -1,0 +1,188 @@
+"""Real daemons on the sandbox, fenced by Debian's agents. Nobody unfences by hand unless a test says so."""
+
+import re
+from contextlib import contextmanager
+
+import pytest
+
+from libo2cb.fence.scsi import record
+from libo2cb.fence.scsi.keys import hashed
+from tests.process.lab import CLUSTER, OCFS2, Lab, NodeSettings, until
+from tests.real.fence.agents import script
+from tests.real.fence.storage import Storage
+
+pytestmark = pytest.mark.process
+
+
+def configure(node, tables):
+    text = re.sub(r"(?ms)^\[fencing\].*?(?=^\[[a-z]|\Z)", "", node.home.config.read_text())
+    node.home.config.write_text(f"{text}[fencing]\n{tables}")
+
+
+def reserve(storage, node, **options):
+    hashing = {"key_value": "hash"} if storage.agent == "fence_scsi" else {}
+    configure(node, f'kind = "agents"\ndelay = 0\nretry = 0.5\n{storage.table(node.name, **hashing | options)}')
+
+
+@contextmanager
+def cluster(storage, count, **options):
+    with Lab.up(count, NodeSettings(driver="dlm"), daemons=False) as lab:
+        for node in lab.nodes.values():
+            if storage:
+                reserve(storage, node, **options)
+            node.start("o2cb_controld")
+            node.start(OCFS2)
+        for node in lab.nodes.values():
+            node.ready()
+        yield lab
+
+
+def mounted(lab):
+    volume = lab.volume("vm")
+    for node in lab.nodes.values():
+        node.mount(volume, "/vm")
+    return volume
+
+
+def typed(node, *words, code=0, environ=None):
+    tool = node.tool("hb_ctl", *words, environ=environ)
+    assert tool.wait() == code, tool.said()
+    return tool.said()
+
+
+def until_action(node, text):
+    until(f"{node.name} says {text}", lambda: text in node.ocfs2().model_dump_json())
+    assert "ACTION" in typed(node, "-I", code=2)
+
+
+def restart(node):
+    node.kill(OCFS2)
+    node.start(OCFS2)
+    node.ready()
+
+
+@pytest.mark.parametrize(
+    ("agent", "release", "luns"),
+    [
+        ("fence_scsi", 13, 2),
+        pytest.param("fence_scsi", 12, 1, marks=pytest.mark.apart),
+        pytest.param("fence_mpath", 13, 1, marks=pytest.mark.apart),
+        pytest.param("fence_mpath", 12, 2, marks=pytest.mark.apart),
+    ],
+)
+def test_of_two_nodes_one_keeps_the_disks_and_the_other_resets_and_returns(tmp_path, agent, release, luns):
+    storage = Storage(tmp_path, agent, release, luns)
+    with cluster(storage, 2) as lab:
+        volume = mounted(lab)
+        assert all(lun["keys"] == {name: hashed(CLUSTER, name) for name in lab.nodes} for lun in storage.luns)
+        logs = [lun["log"] for lun in storage.luns]
+        restart(lab["n1"])
+        lab["n1"].group(volume, members=["n1", "n2"])
+        lab.hub("cut", groups=[["n1"], ["n2"]])
+        (winner,) = until("one node resets", lambda: len(on := list(filter(lab.is_on, lab.nodes))) < 2 and on)
+        lab[winner].group(volume, members=[winner], lost=[])
+        assert [lun["log"] for lun in storage.luns] == [[*log, f"{winner} preempt"] for log in logs]
+
+        (loser,) = lab.nodes.keys() - {winner}
+        lab.hub("heal")
+        lab.power_on(loser)
+        lab[loser].ready()
+        lab[loser].mount(volume, "/vm")
+        assert storage.writers(lab.nodes) == [["n1", "n2"]] * luns
+
+
+@pytest.mark.long
+def test_a_restarted_target_calls_for_the_operator_and_costs_no_node(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    with cluster(storage, 2) as lab:
+        n1, n2 = lab.nodes.values()
+        mounted(lab)
+        lun.restart()
+        restart(n1)
+        until_action(n1, "has lost this node's key")
+        assert "every node" in typed(n1, "--unfence", code=1, environ={"MAINPID": "1", "INVOCATION_ID": "1"})
+        assert lun["log"] == []
+        typed(n1, "--unfence")
+        until_action(n1, "has no key there: n2")
+        assert lun["holder"] is None
+        typed(n2, "--unfence")
+        until("the disk is reserved", lambda: lun["holder"])
+        assert storage.writers(lab.nodes) == [["n1", "n2"]]
+        assert all(map(lab.is_on, lab.nodes))
+
+
+@pytest.mark.long
+def test_a_fence_removes_the_right_key_after_positions_in_the_nodelist_have_shifted(tmp_path):
+    storage = Storage(tmp_path)
+
+    def nodelist(*names):
+        lines = (f"echo 'nodelist.node.{position}.name (str) = {name}'" for position, name in enumerate(names))
+        return script(tmp_path / "cmapctl", "\n".join(lines))
+
+    with cluster(storage, 3, key_value="id", corosync_cmap_path=nodelist("gone", "n1", "n2", "n3")) as lab:
+        volume = mounted(lab)
+        nodelist("n1", "n2", "n3")  # n3 now seems to have the key of n2, and n2 that of n1
+        restart(lab["n1"])
+        lab["n1"].group(volume, members=["n1", "n2", "n3"])
+        lab.hub("cut", groups=[["n1", "n2"], ["n3"]])
+        lab["n1"].group(volume, members=["n1", "n2"], lost=[])
+        assert storage.writers(lab.nodes) == [["n1", "n2"]]
+        until("n3 resets", lambda: not lab.is_on("n3"))
+
+        lab.hub("heal")
+        lab.power_on("n3")
+        lab["n3"].ready()
+        until_action(lab["n3"], "same key")
+        reserve(storage, lab["n3"])
+        restart(lab["n3"])
+        lab["n3"].mount(volume, "/vm")
+        assert storage.luns[0]["keys"]["n3"] == hashed(CLUSTER, "n3")
+
+
+@pytest.mark.apart
+def test_reservations_are_introduced_under_mounts_and_adopted_without_a_record(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    with cluster(None, 2) as lab:
+        n1, n2 = lab.nodes.values()
+        volume = mounted(lab)
+        reserve(storage, n1)
+        restart(n1)
+        until_action(n1, "has no key there: n2")
+        assert (list(lun["keys"]), lun["holder"]) == (["n1"], None)
+        reserve(storage, n2)
+        restart(n2)
+        until("the disk is reserved", lambda: lun["holder"])
+
+        log = lun["log"]
+        n1.kill(OCFS2)
+        for path in (n1.home.run / record.FILE, tmp_path / "n1" / "store.key"):
+            path.unlink()
+        n1.start(OCFS2)
+        n1.ready()
+        n1.group(volume, members=["n1", "n2"])
+        lab.power_off("n2")
+        n1.group(volume, members=["n1"], lost=[])
+        assert lun["log"] == [*log, "n1 preempt"]
+
+
+@pytest.mark.apart
+def test_a_disk_that_comes_late_is_waited_for_and_a_fenced_node_without_a_mount_only_says_so(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    away = lun.path.rename(tmp_path / "away")
+    with cluster(storage, 2) as lab:
+        n1, n2 = lab.nodes.values()
+        mount = n1.begin_mount(lab.volume("vm"), "/vm")
+        until_action(n1, "no such device")
+        assert not mount.ended()
+        away.rename(lun.path)
+        mount.worked()
+        until("n2 has registered", lambda: (known := record.load(n2.home.run)) and bool(known.own.disks))
+
+        lun.set(keys={"n1": lun["keys"]["n1"]}, holder="n1")
+        until_action(n2, "has removed this node's key")
+        restart(n2)
+        assert "reboot it" in typed(n2, "--unfence", code=1)
+        assert (storage.writers(lab.nodes), lab.is_on("n2")) == ([["n1"]], True)

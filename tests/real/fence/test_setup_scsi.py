@@ -1,0 +1,114 @@
+"""`ocfs2_ctl fence setup scsi` with Debian's agents, on a made-up sysfs. Guests run it on real disks."""
+
+import pytest
+
+from libo2cb.config import load
+from libo2cb.ctl.__main__ import main
+from libo2cb.engine.port import ConfiguredNode, EngineUp
+from libo2cb.fence.scsi.keys import hashed
+from libo2cb.fence.setup import scsi
+from libo2cb.tools.common import Failure
+from tests.real.fence.agents import script
+from tests.real.fence.storage import Lun, Storage
+from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
+
+
+class Machine(Sysfs):
+    """Has the agents in its PATH, and they name the stand-in as their tool."""
+
+    def __init__(self, root, monkeypatch):
+        super().__init__(root, monkeypatch)
+        self.programs = root / "bin"
+        self.programs.mkdir()
+        for agent, tool in (("fence_scsi", "/usr/bin/sg_persist"), ("fence_mpath", "/usr/sbin/mpathpersist")):
+            storage = Storage(root, agent)
+            storage.table("n1")
+            script(self.programs / agent, f"{root}/n1/{agent} | sed 's|{tool}|{storage.tool('n1')}|'")
+        script(self.programs / "multipathd", f"echo $* >{root}/multipathd")
+        self.volume_group()
+        monkeypatch.setenv("PATH", f"{self.programs}:/usr/bin:/bin")
+        monkeypatch.setattr(scsi, "BY_ID", self.by_id)
+        monkeypatch.setattr(scsi, "MULTIPATH_FILE", root / "multipath.conf")
+        self.config = root / "controld.toml"
+        self.config.write_text(
+            f'[engine]\nkind="sandbox"\nhub="{root}/hub"\nnode="n1"\n[kernel]\ndriver="dlm"\nroot="{root}/kernel"\n'
+            f'[sockets]\nordering="{root}/o"\nclients="{root}/c"\nrun="{root}"\n[fencing]\nkind = "manual"\n'
+        )
+
+    def volume_group(self, *disks):
+        script(
+            self.programs / "vgs",
+            "\n".join(["echo '  wz--n-:local:/dev/vda'", *(f"echo '  wz--ns:vg:{it}'" for it in disks)]),
+        )
+
+    def lun(self, name, wwn):
+        self.disk(name, wwn)
+        return Lun(self.dev / name)
+
+    def set_up(self, *words):
+        return main(["fence", "setup", "scsi", "--config", str(self.config), "--yes", *map(str, words)])
+
+    def plan(self, *devices, nodes=("n1", "n2")):
+        engine = EngineUp("demo", 1, tuple(ConfiguredNode(n, name, "") for n, name in enumerate(nodes, 1)))
+        return scsi.plan(load(self.config), self.config, list(map(str, devices)), engine)
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    return Machine(tmp_path, monkeypatch)
+
+
+def test_all_shared_disks_get_one_table_with_stable_names_in_one_order(machine, capsys):
+    luns = [machine.lun(name, wwn) for name, wwn in (("sda", "3"), ("sdb", "1"), ("sdc", "2"))]
+    assert machine.set_up(machine.partition("sda")) == 0
+    machine.volume_group(luns[2].path)
+    assert machine.set_up(luns[1].path) == 0
+    fencing = load(machine.config).fencing
+    (table,) = fencing.devices_of("any node")
+    names = [f"{machine.by_id}/wwn-0x{wwn}" for wwn in "123"]
+    assert dict(table.options) == {"devices": ",".join(names), "key_value": "hash", "aptpl": "1"}
+    assert (table.agent, fencing.head_start) == ("fence_scsi", 0)
+    assert f"fence setup scsi {' '.join(names)}" in capsys.readouterr().out
+    assert [lun["log"] for lun in luns] == [[], [], []]
+
+
+def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
+    path, _ = machine.disk("sda", "1"), machine.disk("sdb", "1")
+    machine.mapped("dm-0", "mpath-31", "sda", "sdb")
+    Lun(machine.dev / "dm-0")
+    assert machine.set_up(path) == 0
+    (table,) = load(machine.config).fencing.device
+    assert (table.agent, table.options) == ("fence_mpath", (("devices", f"{machine.by_id}/dm-uuid-mpath-31"),))
+    assert 'wwid "31"\n        reservation_key file' in scsi.MULTIPATH_FILE.read_text()
+    assert (tmp_path / "multipathd").read_text() == "reconfigure\n"
+    with pytest.raises(Failure, match="/dev/sdc is no multipath device"):
+        machine.plan(machine.lun("sdc", "2").path)
+
+
+def test_what_cannot_work_is_refused(machine):
+    good, old = machine.lun("sda", "1"), machine.lun("sdb", "2")
+    old.set(type5=False)
+    for device, why in (
+        (machine.dev / "missing", "there is no device"),
+        (machine.config, "not a block device"),
+        (machine.disk("vda"), "not a shared SCSI disk"),
+        (machine.disk("sdc", "3"), "does not support persistent reservations"),
+        (old.path, "lacks the type"),
+    ):
+        with pytest.raises(Failure, match=why):
+            machine.plan(good.path, device)
+    owners = {}
+    twins = next(
+        (other, f"n{n}")
+        for n in range(9999)
+        if (other := owners.setdefault(hashed("demo", f"n{n}"), f"n{n}")) != f"n{n}"
+    )
+    with pytest.raises(Failure, match="the same key"):
+        machine.plan(good.path, nodes=twins)
+
+    good.set(keys={"backup": 7, "n2": hashed("demo", "n2")})
+    assert "the keys 0x7 of another" in machine.plan(good.path).notes[-1]
+    table = '"agents"\n[[fencing.device]]\nnode = "n1"\nagent = "fence_scsi"\noptions = { key = "1" }'
+    machine.config.write_text(machine.config.read_text().replace('"manual"', table))
+    with pytest.raises(Failure, match="keys, which must stay"):
+        machine.plan(good.path)
