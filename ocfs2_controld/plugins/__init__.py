@@ -1,1 +1,1 @@
-"""Services that read the daemon's state and have descriptors of their own."""
+"""Services that run beside the controller. core/plugin.py has the interface, and registry.py the list."""

@@ -1,4 +1,4 @@
-"""Answers `ocfs2_hb_ctl --check` of any node: how the cluster looks from here, and whether knocks come through."""
+"""Answers the cluster check of any node: reports the local view, and probes the DLM's port with a SYN."""
 
 import asyncio
 from contextlib import ExitStack, closing, suppress
@@ -13,8 +13,8 @@ from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 
-MOST_CHECKS: Final = 256
-"""At a time: two from each node. Further ones get no answer, and say so."""
+MAX_CHECKS: Final = 256
+"""Concurrent checks: two from each node. Further ones get no answer, and report that."""
 
 
 class PeerCheck(Plugin):
@@ -25,50 +25,50 @@ class PeerCheck(Plugin):
         self._config = context.config
         self._channel = context.channel(words.CHANNEL)
         self._engine = Engine()
-        self._knows = asyncio.Event()
+        self._has_nodelist = asyncio.Event()
         self._checks: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
 
     async def start(self) -> None:
         """Join the check's channel."""
-        await self._channel.start(self.context.guard(self._hear))
+        await self._channel.start(self.context.guard(self._on_channel_event))
 
     def update(self, state: State) -> None:
-        """Keep the nodes."""
+        """Keep the nodelist."""
         if state.engine.up:
             self._engine = state.engine
-            self._knows.set()
+            self._has_nodelist.set()
 
     async def close(self) -> None:
-        """Leave it."""
+        """Leave the channel."""
         await self._channel.close()
 
-    def _hear(self, event: ChannelEvent) -> None:
-        if not isinstance(event, Delivered) or (said := CheckWord.decode(event.payload)) is None:
+    def _on_channel_event(self, event: ChannelEvent) -> None:
+        if not isinstance(event, Delivered) or (message := CheckWord.decode(event.payload)) is None:
             return
-        asker = said.asker
-        if said.word == "heard" and asker in self._checks:
+        asker = message.asker
+        if message.word == "heard" and asker in self._checks:
             self._checks[asker][1].set()
-        elif said.word == "look" and asker not in self._checks and len(self._checks) < MOST_CHECKS:
-            knocked = asyncio.Event()
-            task = self.context.spawn(self._serve(event.sender.node, asker, knocked))
+        elif message.word == "look" and asker not in self._checks and len(self._checks) < MAX_CHECKS:
+            peer_probed = asyncio.Event()
+            task = self.context.spawn(self._serve(event.sender.node, asker, peer_probed))
             task.add_done_callback(lambda _: self._checks.pop(asker))
-            self._checks[asker] = task, knocked
+            self._checks[asker] = task, peer_probed
 
-    async def _serve(self, node: int, asker: str, knocked: asyncio.Event) -> None:
+    async def _serve(self, node: int, asker: str, peer_probed: asyncio.Event) -> None:
         with suppress(TimeoutError, ValueError), ExitStack() as stack:  # ValueError: too long for the channel
             async with asyncio.timeout(3 * words.ANSWER_SECONDS):
-                await self._knows.wait()
-                engine, knocker, trouble = self._engine, None, ""
-                here, there = engine.node(engine.local), engine.node(node)
-                if here and there and here is not there:
+                await self._has_nodelist.wait()
+                engine, probe, problem = self._engine, None, ""
+                local, peer = engine.node(engine.local), engine.node(node)
+                if local and peer and local is not peer:
                     try:
-                        knocker = Knocker(here.address, there.address, self._config.cluster.port)
-                        stack.enter_context(closing(knocker))
+                        probe = Knocker(local.address, peer.address, self._config.cluster.port)
+                        stack.enter_context(closing(probe))
                     except OSError as error:
-                        trouble = os_words(error)
-                answered = knocker is not None and await knocker.knock()
+                        problem = os_words(error)
+                answered = probe is not None and await probe.knock()
                 settings = words.settings(self._config, engine.nodes, two_node=engine.two_node)
-                view = CheckWord("look!", asker, answered, trouble, words.nodelist(engine.nodes), settings)
+                view = CheckWord("look!", asker, answered, problem, words.nodelist(engine.nodes), settings)
                 self._channel.send(view.encode())
-                await knocked.wait()
-                self._channel.send(CheckWord("heard!", asker, knocker is not None and knocker.heard).encode())
+                await peer_probed.wait()
+                self._channel.send(CheckWord("heard!", asker, probe is not None and probe.heard).encode())

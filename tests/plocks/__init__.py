@@ -1,1 +1,1 @@
-"""POSIX locks: simulation and search over their mind."""
+"""POSIX locks: simulation and exhaustive search of the lock manager."""

@@ -1,14 +1,14 @@
-"""python -m tests.plocks --seeds FROM TO | --search [WORLD ...]."""
+"""python -m tests.plocks --seeds FROM TO | --search [SCENARIO ...]."""
 
 import argparse
 import time
 
-from tests.plocks.proofs import WORLDS, search, simulate
+from tests.plocks.proofs import SCENARIOS, search, simulate
 
 parser = argparse.ArgumentParser(prog="python -m tests.plocks", description="Simulation and search of POSIX locks.")
 way = parser.add_mutually_exclusive_group(required=True)
 way.add_argument("--seeds", nargs=2, type=int, metavar=("FROM", "TO"), help="simulate these histories")
-way.add_argument("--search", nargs="*", choices=WORLDS, metavar="WORLD", help="search these worlds, or all")
+way.add_argument("--search", nargs="*", choices=SCENARIOS, metavar="SCENARIO", help="search these scenarios, or all")
 options = parser.parse_args()
 if options.seeds:
     steps = 0
@@ -20,6 +20,6 @@ if options.seeds:
             raise
     print(f"{steps} steps, and nothing broke")
 else:
-    for name in options.search or WORLDS:
+    for name in options.search or SCENARIOS:
         began = time.process_time()
         print(f"{name}: {search(name)} states, {time.process_time() - began:.1f} s", flush=True)

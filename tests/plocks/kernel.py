@@ -1,4 +1,4 @@
-"""A kernel's side of /dev/dlm_plock, and what its processes believe that they hold, byte by byte."""
+"""A model of the kernel's side of /dev/dlm_plock. It tracks, byte by byte, what each process believes it holds."""
 
 import errno
 from dataclasses import dataclass, field
@@ -25,15 +25,15 @@ def record(kind, owner, start=0, end=0, number=0, *, fsid=FSID):
 
 @dataclass
 class Fcntl:
-    """A call that has not returned. `excused`: a lock of somebody else may have been in its way meanwhile."""
+    """A call that has not returned. `may_conflict`: another owner may have held a conflicting lock."""
 
     kind: str
     number: int
     cells: tuple
     raw: bytes
-    excused: bool = False
+    may_conflict: bool = False
     cancelled: bool = False
-    steady: set = field(default_factory=set)
+    certain_conflicts: set = field(default_factory=set)
 
     @property
     def exclusive(self):
@@ -41,16 +41,16 @@ class Fcntl:
 
 
 class PlockKernel:
-    """It matches answers to requests as Linux does, and objects where that hits the wrong one.
+    """Matches replies to requests as Linux does, and fails if a reply reaches the wrong process.
 
     Attributes:
         holds: (owner, file, byte) to whether it is for writing: from the return of a lock to the call that ends it.
-        fading: the same, of what a call that has not returned gives up.
+        releasing: the same, for what a call in progress is giving up.
     """
 
     def __init__(self):
         self.unread, self.read = [], []
-        self.calls, self.holds, self.fading = {}, {}, {}
+        self.calls, self.holds, self.releasing = {}, {}, {}
 
     def busy(self, owner):
         return owner in self.calls or any(r[12] == CANCEL and _owner(r) == owner for r in self.unread + self.read)
@@ -64,20 +64,20 @@ class PlockKernel:
         call = self.calls[owner] = Fcntl(kind, number, tuple(range(start, end + 1)), raw)
         for key in [(owner, number, cell) for cell in call.cells]:
             if key in self.holds and kind in "urR":
-                self.fading[key] = self.holds.pop(key)
+                self.releasing[key] = self.holds.pop(key)
                 if kind != "u":
                     self.holds[key] = False
         return call
 
     def kill_waiter(self, owner):
-        """As Linux 6.1 ends a wait."""
+        """End a wait as Linux 6.1 does."""
         call = self.calls[owner]
         (self.unread if call.raw in self.unread else self.read).remove(call.raw)
         self._returned(owner, done=False)
         self.call("c", owner, number=call.number)
 
     def interrupt(self, owner):
-        """As Linux 6.12 does."""
+        """End a wait as Linux 6.12 does."""
         call = self.calls[owner]
         call.cancelled = True
         self.unread.append(call.raw[:12] + bytes((CANCEL, call.exclusive, 0)) + call.raw[15:])
@@ -106,16 +106,16 @@ class PlockKernel:
         call = self.calls[owner]
         if result:
             assert result == {"g": 1, "r": -errno.EAGAIN, "w": -errno.EAGAIN}.get(call.kind), f"answered {result}"
-            assert call.excused, "refused, and nothing was in its way"
+            assert call.may_conflict, "refused, and nothing was in its way"
         elif call.kind == "g":
-            assert not call.steady, "F_GETLK has missed a lock"
+            assert not call.certain_conflicts, "F_GETLK has missed a lock"
         elif call.kind != "u":
             self.holds.update({(owner, number, cell): call.exclusive for cell in call.cells})
         self._returned(owner, done=not result)
 
     def _returned(self, owner, *, done):
         del self.calls[owner]
-        given_up = {key: self.fading.pop(key) for key in list(self.fading) if key[0] == owner}
+        given_up = {key: self.releasing.pop(key) for key in list(self.releasing) if key[0] == owner}
         if not done:
             self.holds.update(given_up)
 

@@ -1,4 +1,4 @@
-"""Simulation and search of POSIX locks; and that they notice when a rule is taken out of the manager."""
+"""Simulation and search of POSIX locks; and that they fail when a rule is removed from the lock manager."""
 
 import inspect
 import sys
@@ -14,8 +14,8 @@ from ocfs2_controld.plugins.plocks.wait_queue import WaitQueue
 from tests.plocks.proofs import SHORT, search, simulate
 
 BREAKS = {
-    "gifts that cross are wide": (LockedFile, "_give", "if self.queue.local else", "if False else"),
-    "an ask outlives a gift": (LockedFile, "_give", "in rivals:", "in ():"),
+    "GIVEs that cross are wide": (LockedFile, "_give", "if self.queue.local else", "if False else"),
+    "an ASK outlives a GIVE": (LockedFile, "_give", "in rivals:", "in ():"),
     "the giver keeps the right to read": (LockedFile, "_give", "reading=r.exclusive", "reading=False"),
     "a blocked waiter holds others up": (LockedFile, "_goes_first", " or ours.blocked_by", ""),
     "BUSY is kept back": (LockedFile, "_send_busy", "urgent=not can_wait or ", "urgent="),
@@ -36,7 +36,7 @@ BREAKS = {
     ),
 }
 RARE = {"rights outlive a leave": "a leave", "answers are written one by one": "a kill, two answers"}
-"""What chance hardly meets, and the world that shows it."""
+"""Faults that random histories rarely hit, and the scenario that shows each."""
 
 
 @pytest.mark.parametrize("name", SHORT)

@@ -1,7 +1,7 @@
-"""Nodes with the real manager of POSIX locks. `moves` says what can happen next, `do` lets it happen and judges.
+"""A model cluster with real lock managers. `moves` lists the possible events; `do` applies one and checks the locks.
 
-The channel is weaker than corosync's: it keeps the order between two nodes only, and a cut loses all that is under way.
-The group table is taken as right: each node hears of a fence or a leave at a time of its own, and of a join before the
+The channel is weaker than corosync's: it keeps the order between two nodes only, and a partition drops all in flight.
+The group table is assumed correct: each node learns of a fence or a leave at its own time, and of a join before the
 joiner's mount returns.
 """
 
@@ -17,14 +17,14 @@ from protocol.plocks import LockWord, Verb, decode, encode
 from tests.plocks.kernel import FSID, PlockKernel, drain
 
 KILL_POINTS = (0, 1, 2, 3)
-"""A daemon is killed in a step: before its note, after it, after its first write, after all but before it sends."""
+"""Where a daemon is killed in a step: before the journal, after it, after its first reply, or before it sends."""
 SERIALS = int.from_bytes(b"SN") << 40
 """Marks a number as a serial, for the search."""
-TROUBLE = ("kill", "die", "cut", "engine", "leave", "signal")
+FAULTS = ("kill", "die", "cut", "engine", "leave", "signal")
 
 
 class LockNode:
-    """A machine. `manager` is None while its daemon is away."""
+    """A machine. `manager` is None while its daemon is down."""
 
     def __init__(self):
         self.kernel = PlockKernel()
@@ -32,47 +32,47 @@ class LockNode:
         self.journal = []
         self.now = 0.0
         self.starts = 0
-        self.sees = ()
+        self.view = ()
         self.informed = False
         self.on = True
 
 
-class LockWorld:
+class LockCluster:
     """A cluster with one volume.
 
     Args:
         programs: for each node its processes, each a text like "W0-1 u0 g2@1 c": kind, bytes, and after @ the file.
         outside: nodes that mount later.
-        trouble: how often each of TROUBLE may happen.
+        faults: how often each of FAULTS may happen.
     """
 
-    def __init__(self, *programs, outside=(), **trouble):
+    def __init__(self, *programs, outside=(), **faults):
         self.nodes = {n: LockNode() for n in range(1, len(programs) + 1)}
         self.todo = {
             (n, owner): text.split() for n in self.nodes for owner, text in enumerate(programs[n - 1], start=1)
         }
         self.members = set(self.nodes) - set(outside)
-        self.wires = {pair: [] for pair in permutations(self.nodes, 2)}
-        self.apart = 0
-        self.trouble = Counter()
+        self.queues = {pair: [] for pair in permutations(self.nodes, 2)}
+        self.isolated = 0
+        self.faults = Counter()
         for n in self.nodes:
             self.do(("start", n))
         self.rest()
-        self.trouble.update(trouble)
+        self.faults.update(faults)
 
     def rest(self, but=("call", "join")):
-        """Let all happen that does by itself; how many messages were heard."""
+        """Apply events until none is due, and return the number of messages delivered."""
         heard = 0
         for _ in range(100_000):
             if (move := next((m for m in self.due() if m[0] not in but), None)) is None:
                 return heard
             heard += move[0] == "hear"
             self.do(move)
-        raise AssertionError("no rest")
+        raise AssertionError("it never settles")
 
     def due(self):
-        """What happens sooner or later."""
-        for (a, b), wire in self.wires.items():
+        """Return the events that must happen eventually."""
+        for (a, b), wire in self.queues.items():
             if wire:
                 yield "hear", b, a
         for n, node in self.nodes.items():
@@ -81,37 +81,37 @@ class LockWorld:
             elif node.manager is None:
                 yield "start", n
             else:
-                ways = {"read": node.kernel.unread, "look": not node.informed, "connect": not node.sees}
-                ways |= {"tick": node.manager.turns, "join": n not in self.members and self._calm()}
+                ways = {"read": node.kernel.unread, "look": not node.informed, "connect": not node.view}
+                ways |= {"tick": node.manager.turns, "join": n not in self.members and self._is_stable()}
                 yield from ((name, n) for name, possible in ways.items() if possible)
         for (n, owner), todo in self.todo.items():
             if todo and n in self.members and self.nodes[n].on and not self.nodes[n].kernel.busy(owner):
                 yield "call", n, owner
-        if self.apart:
-            yield "heal", self.apart
+        if self.isolated:
+            yield "heal", self.isolated
 
     def moves(self):
-        """All that can happen now."""
+        """Return all events that can happen now, faults included."""
         due = list(self.due())
         if not due:
-            self._judge_rest()
+            self._check_final_state()
         more = [("kill", m[1], p, m) for m in due if m[0] in ("read", "hear", "start") for p in KILL_POINTS]
-        for n, node in self.nodes.items() if self.trouble.total() else ():
+        for n, node in self.nodes.items() if self.faults.total() else ():
             kernel = node.kernel
             idle = not (kernel.calls or kernel.holds or kernel.read or any(not r[15] & CLOSE for r in kernel.unread))
-            ways = {"kill": node.manager, "die": node.on, "cut": not self.apart, "engine": node.sees}
+            ways = {"kill": node.manager, "die": node.on, "cut": not self.isolated, "engine": node.view}
             ways["leave"] = node.manager and n in self.members and idle
             more += [(name, n) for name, possible in ways.items() if possible]
             waiters = [owner for owner, call in kernel.calls.items() if call.kind in "RW" and not call.cancelled]
             more += [("signal", n, owner, fatal) for owner in waiters for fatal in (False, True)]
-        return due + [move for move in more if self.trouble[move[0]]]
+        return due + [move for move in more if self.faults[move[0]]]
 
     def do(self, move):
         name, n, *more = move
-        if name in TROUBLE:
-            self.trouble[name] = max(0, self.trouble[name] - 1)
+        if name in FAULTS:
+            self.faults[name] = max(0, self.faults[name] - 1)
         getattr(self, f"_{name}")(n, self.nodes[n], *more)
-        self._judge()
+        self._check()
 
     def compact(self, n):
         node = self.nodes[n]
@@ -126,12 +126,12 @@ class LockWorld:
         text, _, number = self.todo[n, owner].pop(0).partition("@")
         start, _, end = (text[1:] or "0").partition("-")
         if call := node.kernel.call(text[0], owner, int(start), int(end or start), int(number or 0)):
-            call.steady = _in_the_way(n, owner, call, self._held()) if call.kind == "g" else set()
+            call.certain_conflicts = _conflicts(n, owner, call, self._held()) if call.kind == "g" else set()
 
     def _signal(self, _n, node, owner, fatal):
         (node.kernel.kill_waiter if fatal else node.kernel.interrupt)(owner)
 
-    # A daemon's steps, as its shell makes them.
+    # A daemon's steps, as service.py makes them.
 
     def _read(self, n, node, point=None):
         raw = node.kernel.take()
@@ -144,10 +144,10 @@ class LockWorld:
         self._act(n, node, point)
 
     def _hear(self, n, node, sender, point=None):
-        what = self.wires[sender, n].pop(0)
+        what = self.queues[sender, n].pop(0)
         if isinstance(what, Reason):
             came = what in (Reason.JOIN, Reason.NODEUP)
-            node.sees = tuple(sorted({*node.sees, sender} if came else set(node.sees) - {sender}))
+            node.view = tuple(sorted({*node.view, sender} if came else set(node.view) - {sender}))
             change = ((ChannelMember(sender, 1), what),)
             drain(
                 node.manager.handle_members(
@@ -207,16 +207,16 @@ class LockWorld:
     # The cluster.
 
     def _reached(self, n):
-        here = [m for m, node in self.nodes.items() if node.sees and m != self.apart]
+        here = [m for m, node in self.nodes.items() if node.view and m != self.isolated]
         return [m for m in here if m != n] if n in here else []
 
     def _send(self, n, what):
         for m in self._reached(n):
-            self.wires[n, m].append(what)
+            self.queues[n, m].append(what)
 
     def _connect(self, n, node):
-        node.sees = (n,)
-        node.sees = tuple(sorted((n, *self._reached(n))))
+        node.view = (n,)
+        node.view = tuple(sorted((n, *self._reached(n))))
         self._send(n, Reason.JOIN)
         drain(
             node.manager.handle_members(
@@ -226,11 +226,11 @@ class LockWorld:
         self._act(n, node)
 
     def _engine(self, n, node, why=Reason.PROCDOWN):
-        """Corosync is stopped in good order: to the others that looks like the daemon's end."""
+        """Corosync stops cleanly: to the others that looks like the daemon's end."""
         self._send(n, why)
-        node.sees = ()
+        node.view = ()
         for m in self.nodes.keys() - {n}:
-            self.wires[m, n].clear()
+            self.queues[m, n].clear()
         if node.manager:
             node.manager.disconnected()
 
@@ -254,9 +254,9 @@ class LockWorld:
 
     _leave = _fence
 
-    def _calm(self):
+    def _is_stable(self):
         living = [node for n, node in self.nodes.items() if node.on or n in self.members]
-        return not self.apart and all(node.manager and node.informed for node in living)
+        return not self.isolated and all(node.manager and node.informed for node in living)
 
     def _join(self, n, _node):
         self.members.add(n)
@@ -266,51 +266,55 @@ class LockWorld:
     def _cut(self, n, _node):
         for m in self._reached(n):
             for pair in ((n, m), (m, n)):
-                self.wires[pair] = [*(x for x in self.wires[pair] if isinstance(x, Reason)), Reason.NODEDOWN]
-        self.apart = n
+                self.queues[pair] = [*(x for x in self.queues[pair] if isinstance(x, Reason)), Reason.NODEDOWN]
+        self.isolated = n
 
     def _heal(self, n, _node):
-        self.apart = 0
+        self.isolated = 0
         for m in self._reached(n):
             for pair in ((n, m), (m, n)):
-                self.wires[pair].append(Reason.NODEUP)
+                self.queues[pair].append(Reason.NODEUP)
 
-    # Judges: by what processes were told.
+    # Checks, based only on the replies that processes got.
 
     def _held(self):
         return [(n, *key, mode) for n, node in self.nodes.items() for key, mode in node.kernel.holds.items()]
 
-    def _judge(self):
+    def _check(self):
         held, modes = self._held(), {}
         for _, _, number, cell, mode in held:
             assert (number, cell) not in modes or not (mode or modes[number, cell]), "two owners of one write lock"
             modes[number, cell] = mode
         calls = [(n, owner, call) for n, node in self.nodes.items() for owner, call in node.kernel.calls.items()]
-        maybe = held + [(n, *key, mode) for n, node in self.nodes.items() for key, mode in node.kernel.fading.items()]
+        maybe = held + [
+            (n, *key, mode) for n, node in self.nodes.items() for key, mode in node.kernel.releasing.items()
+        ]
         maybe += [(n, o, c.number, cell, c.exclusive) for n, o, c in calls if c.kind in "rwRW" for cell in c.cells]
         for n, owner, call in calls:
             if call.kind in "rwg":
-                call.excused = call.excused or bool(_in_the_way(n, owner, call, maybe))
-                call.steady.intersection_update(held)
+                call.may_conflict = call.may_conflict or bool(_conflicts(n, owner, call, maybe))
+                call.certain_conflicts.intersection_update(held)
 
-    def _judge_rest(self):
-        held = [(n, *k, mode) for n, x in self.nodes.items() for k, mode in (x.kernel.holds | x.kernel.fading).items()]
-        booked = set()
+    def _check_final_state(self):
+        held = [
+            (n, *k, mode) for n, x in self.nodes.items() for k, mode in (x.kernel.holds | x.kernel.releasing).items()
+        ]
+        recorded = set()
         for n, node in self.nodes.items():
             assert all(raw[14] for raw in node.kernel.read), "a call that must not wait is never answered"
             for owner, call in node.kernel.calls.items():
-                assert _in_the_way(n, owner, call, held), "a lost waiter"
+                assert _conflicts(n, owner, call, held), "a lost waiter"
             assert len(node.manager.table.undecided) == len(node.kernel.calls), "a waiter that no process is"
             for number, locks in node.manager.table.locks.get(FSID, {}).items():
-                booked |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}
-        assert booked == set(held), "daemons and processes differ on what is held"
+                recorded |= {(n, x.owner, number, at, x.exclusive) for x in locks for at in range(x.start, x.end + 1)}
+        assert recorded == set(held), "daemons and processes differ on what is held"
 
 
 def _daemons(node):
-    return tuple(ChannelMember(n, 1) for n in node.sees)
+    return tuple(ChannelMember(n, 1) for n in node.view)
 
 
-def _in_the_way(n, owner, call, locks):
+def _conflicts(n, owner, call, locks):
     return {
         x
         for x in locks

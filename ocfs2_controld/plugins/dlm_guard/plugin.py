@@ -13,7 +13,7 @@ from libo2cb.events import Event, log
 from ocfs2_controld.core.events import NOT_LOOKED
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
-from ocfs2_controld.plugins.dlm_guard.guard import Rivals, TurnAway, bar, decide, heard
+from ocfs2_controld.plugins.dlm_guard.guard import GuardState, RejectStart, decide, handle_event, join_block
 from protocol.dlm_controld import GROUP, handshake
 
 POLL_SECONDS: Final = 1.0
@@ -25,7 +25,7 @@ class DlmGuard(Plugin):
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         self._channel = context.channel(GROUP)
-        self._known = Rivals()
+        self._known = GuardState()
         self._state: State | None = None
         self._block = (NOT_LOOKED, False)
         self._polling = False
@@ -54,7 +54,7 @@ class DlmGuard(Plugin):
             self._handle(event)
 
     def _handle(self, event: ChannelEvent) -> None:
-        self._known = heard(self._known, event)
+        self._known = handle_event(self._known, event)
         self._act()
 
     def _act(self) -> None:
@@ -63,16 +63,16 @@ class DlmGuard(Plugin):
         context = self.context
         self._known, actions = decide(self._known, state)
         for action in actions:
-            if isinstance(action, TurnAway):
+            if isinstance(action, RejectStart):
                 why = "dlm_controld was started there, and is told to end: disable it"
                 self._channel.send(handshake(state.engine.local))
             else:
                 why = "dlm_controld runs there beside our lockspaces, so the node is evicted: disable it, and reboot"
                 context.evict(action.node, "dlm_controld runs here, and ocfs2_controld on other nodes")
             context.logger.write(log(Event.RIVAL, "error", peer=state.engine.name(action.node), cause=why))
-        reason, certain = self._block = bar(self._known, state)
+        reason, certain = self._block = join_block(self._known, state)
         context.block_joins(reason, refuse=certain)
-        if not self._known.inside and not self._polling:
+        if not self._known.joined and not self._polling:
             context.logger.write(log(Event.NOTE, "warning", cause=reason))
             self._polling = True
             context.spawn(self._poll())
@@ -80,7 +80,7 @@ class DlmGuard(Plugin):
     async def _poll(self) -> None:
         """Watch the group without joining it, because each join delays dlm_controld's fencing."""
         await self._channel.close()
-        while not self._known.inside:
+        while not self._known.joined:
             await asyncio.sleep(POLL_SECONDS)
             with contextlib.suppress(O2cbError, OSError):  # corosync is down: the block stays
                 members = await in_thread(partial(group_members, GROUP.encode()), "dlm_controld")

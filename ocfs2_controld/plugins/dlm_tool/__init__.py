@@ -1,1 +1,1 @@
-"""The answers to dlm_tool, and to whoever else uses libdlmcontrol."""
+"""Answers dlm_tool and other users of libdlmcontrol."""

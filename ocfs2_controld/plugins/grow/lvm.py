@@ -1,4 +1,4 @@
-"""Refreshing a logical volume on this node. It may wait without limit: for a thread."""
+"""Refreshes a logical volume on this node. It may block indefinitely, so call it in a thread."""
 
 import contextlib
 import os
@@ -11,12 +11,12 @@ from protocol.grow import Refresh
 
 BLOCK: Final = Path("/sys/block")
 _SECTOR: Final = 512
-# Through the shell, since the daemon stands still until the exec: see fence_command.
+# Through the shell, because the daemon is suspended until the exec: see libo2cb/fence/running.py.
 _REFRESH: Final = ("/bin/sh", "-c", 'PATH="$PATH:/usr/sbin:/sbin"; exec lvm lvchange --refresh "$1"', "sh")
 
 
 def refresh(request: Refresh, *, mounted: bool) -> str:
-    """Refresh the volume if it is active here; what is wrong, or nothing."""
+    """Refresh the volume if it is active here. Return the problem, or an empty string."""
     try:
         device = _find(request.volume)
         if device is None:
@@ -32,8 +32,8 @@ def refresh(request: Refresh, *, mounted: bool) -> str:
             restore_signals=False,
         )
         if done.returncode:
-            said = " ".join(os.fsdecode(done.stderr).split()) or f"exit code {done.returncode}"
-            return f"lvchange --refresh: {said}"
+            stderr = " ".join(os.fsdecode(done.stderr).split()) or f"exit code {done.returncode}"
+            return f"lvchange --refresh: {stderr}"
         size = int((device / "size").read_bytes()) * _SECTOR
     except OSError as error:
         return os_words(error)

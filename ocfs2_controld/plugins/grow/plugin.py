@@ -1,4 +1,4 @@
-"""The shell: the socket of ocfs2_grow, the channel, and the thread that runs lvchange."""
+"""Serves the socket of ocfs2_grow and its CPG channel, and runs lvchange in a thread."""
 
 import asyncio
 import os
@@ -15,11 +15,18 @@ from libo2cb.kernel.locks import Descriptor
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.grow import lvm
-from ocfs2_controld.plugins.grow.round import RefreshEnd, RefreshRound, answered, begin, changed, overdue
+from ocfs2_controld.plugins.grow.round import (
+    RefreshResult,
+    RefreshRound,
+    handle_answer,
+    handle_members,
+    handle_timeout,
+    start_round,
+)
 from protocol import client, grow
 from protocol.framing import BadMessage
 
-MOST_WAITING: Final = 16
+MAX_WAITING: Final = 16
 """Requests that wait for lvchange here, and connections of ocfs2_grow."""
 
 
@@ -29,8 +36,8 @@ class VolumeRefresh(Plugin):
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         self._channel = context.channel(grow.CHANNEL)
-        self._note = context.logger.write
-        self._server = RecordServer(self, str(context.config.sockets.run / grow.SOCKET), max_per_uid=MOST_WAITING)
+        self._log = context.logger.write
+        self._server = RecordServer(self, str(context.config.sockets.run / grow.SOCKET), max_per_uid=MAX_WAITING)
         self._worker = Worker("lvchange")
         self._waiting = 0
         self._state: State | None = None
@@ -40,28 +47,28 @@ class VolumeRefresh(Plugin):
     async def start(self) -> None:
         """Listen, and join the channel."""
         self._server.listen()
-        await self._channel.start(self.context.guard(self._hear))
+        await self._channel.start(self.context.guard(self._on_channel_event))
 
     def update(self, state: State) -> None:
-        """The mind has made a step."""
+        """Keep the state."""
         self._state = state
 
     async def close(self) -> None:
-        """An lvchange that runs goes on."""
+        """Stop. A running lvchange is left to finish."""
         self._rounds.clear()
         self._server.close()
         self._worker.close()
         await self._channel.close()
 
     def opened(self, connection: Connection) -> None:
-        """For the server."""
+        """See `RecordHandler`."""
 
     def closed(self, connection: Connection) -> None:
-        """For the server."""
+        """See `RecordHandler`."""
         self._rounds.pop(connection.id, None)
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
-        """For the server, which takes no descriptors."""
+        """See `RecordHandler`. This server accepts no descriptors."""
         del descriptor
         serial = connection.id
         try:
@@ -73,46 +80,46 @@ class VolumeRefresh(Plugin):
                 raise BadMessage("ocfs2_controld is still starting", EAGAIN)
             request = grow.parse_request(text)
         except BadMessage as error:
-            self._go_on(serial, RefreshEnd(error.code, str(error)))
+            self._advance(serial, RefreshResult(error.code, str(error)))
             return
-        self._go_on(serial, begin(self._state, request, self._members))
+        self._advance(serial, start_round(self._state, request, self._members))
         if serial in self._rounds:
             self._channel.send(grow.text(grow.RefreshAsked(serial, request)))
-            asyncio.get_running_loop().call_later(grow.SECONDS, self.context.guard(self._step), serial, overdue)
+            asyncio.get_running_loop().call_later(grow.SECONDS, self.context.guard(self._step), serial, handle_timeout)
 
-    def _step(self, serial: int, rule: Callable[[State, RefreshRound], RefreshRound | RefreshEnd]) -> None:
+    def _step(self, serial: int, rule: Callable[[State, RefreshRound], RefreshRound | RefreshResult]) -> None:
         if serial in self._rounds and self._state is not None:
-            self._go_on(serial, rule(self._state, self._rounds.pop(serial)))
+            self._advance(serial, rule(self._state, self._rounds.pop(serial)))
 
-    def _go_on(self, serial: int, outcome: RefreshRound | RefreshEnd) -> None:
+    def _advance(self, serial: int, outcome: RefreshRound | RefreshResult) -> None:
         if isinstance(outcome, RefreshRound):
             self._rounds[serial] = outcome
         elif connection := self._server.connections.get(serial):
             connection.send(client.status(outcome.code, outcome.text))
             connection.close_after_flush()
 
-    def _hear(self, event: ChannelEvent) -> None:
+    def _on_channel_event(self, event: ChannelEvent) -> None:
         if isinstance(event, ChannelMembers | ChannelDown):
             self._members = frozenset(event.members if isinstance(event, ChannelMembers) else ())
             for serial in list(self._rounds):
-                self._step(serial, partial(changed, members=self._members))
+                self._step(serial, partial(handle_members, members=self._members))
         elif isinstance(event, Delivered):
             try:
-                word = grow.parse(event.payload)
+                message = grow.parse(event.payload)
             except BadMessage as error:
-                self._note(log(Event.VIOLATION, "warning", peer=f"nodeid {event.sender.node}", cause=str(error)))
+                self._log(log(Event.VIOLATION, "warning", peer=f"nodeid {event.sender.node}", cause=str(error)))
                 return
-            if isinstance(word, grow.RefreshAsked):
-                self._refresh(event.sender, word)
-            elif self._state is not None and (word.node, word.pid) == (self._state.member.node, self._state.member.pid):
-                self._step(word.serial, partial(answered, sender=event.sender, problem=word.problem))
+            if isinstance(message, grow.RefreshAsked):
+                self._refresh(event.sender, message)
+            elif self._state and (message.node, message.pid) == (self._state.member.node, self._state.member.pid):
+                self._step(message.serial, partial(handle_answer, sender=event.sender, problem=message.problem))
 
     def _refresh(self, asker: ChannelMember, asked: grow.RefreshAsked) -> None:
         request, state = asked.refresh, self._state
 
         def answer(problem: str) -> None:
             level, peer = "warning" if problem else "info", f"nodeid {asker.node}"
-            self._note(log(Event.REFRESHED, level, volume=request.volume, peer=peer, size=request.size, cause=problem))
+            self._log(log(Event.REFRESHED, level, volume=request.volume, peer=peer, size=request.size, cause=problem))
             self._channel.send(grow.text(grow.Refreshed(asker.node, asker.pid, asked.serial, problem)))
 
         def done(call: asyncio.Future[str]) -> None:
@@ -121,8 +128,8 @@ class VolumeRefresh(Plugin):
 
         if state is None:
             answer("its ocfs2_controld is still starting")
-        elif self._waiting >= MOST_WAITING:
-            answer(f"{MOST_WAITING} requests wait there already: look for an lvchange that hangs")
+        elif self._waiting >= MAX_WAITING:
+            answer(f"{MAX_WAITING} requests wait there already: look for an lvchange that hangs")
         else:
             self._waiting += 1
             mounted = state.local(request.lockspace).region

@@ -6,7 +6,7 @@ import pytest
 
 from libo2cb.engine.port import ChannelDown, ChannelMembers, Delivered
 from ocfs2_controld.core.events import NOT_LOOKED
-from ocfs2_controld.plugins.dlm_guard.guard import EvictRival, Rivals, TurnAway, bar, decide, heard
+from ocfs2_controld.plugins.dlm_guard.guard import EvictNode, GuardState, RejectStart, decide, handle_event, join_block
 from protocol.dlm_controld import handshake
 from tests.unit.ocfs2_controld.plugin_support import A, B, C, state_of
 
@@ -20,11 +20,11 @@ def group(*members):
 
 
 def play(state, *events, known=None):
-    known, done = known or Rivals(), []
+    known, done = known or GuardState(), []
     for event in events:
-        known, actions = decide(heard(known, event), state)
+        known, actions = decide(handle_event(known, event), state)
         done += actions
-    return known, done, bar(known, state)
+    return known, done, join_block(known, state)
 
 
 def test_nothing_is_joined_before_the_group_is_known_to_be_ours():
@@ -45,22 +45,22 @@ def test_our_own_handshake_and_garbage_change_nothing(payload):
 
 @pytest.mark.parametrize("state", [IDLE, MOUNTED])
 def test_one_that_starts_is_turned_away(state):
-    assert play(state, group(A, B, C), STARTS, group(A, B))[1:] == ([TurnAway(3)], FREE)
+    assert play(state, group(A, B, C), STARTS, group(A, B))[1:] == ([RejectStart(3)], FREE)
 
 
 def test_one_that_was_first_is_left_alone_until_it_ends():
     known, done, (why, sure) = play(IDLE, group(A, C), RUNS, group(C))
-    assert (known.inside, done, sure) == (False, [], True)
+    assert (known.joined, done, sure) == (False, [], True)
     assert why.startswith("dlm_controld runs on n3")
     known, _, barred = play(IDLE, group(), known=known)
-    assert (known.inside, barred) == (True, (NOT_LOOKED, False))
+    assert (known.joined, barred) == (True, (NOT_LOOKED, False))
 
 
 def test_one_that_runs_beside_our_mounts_is_evicted_once_and_only_with_quorum():
     alone = replace(MOUNTED, engine=replace(MOUNTED.engine, quorate=False))
     known, done, _ = play(alone, group(A, B, C), RUNS)
     assert done == []
-    assert play(MOUNTED, RUNS, RUNS, group(A, B), known=known)[1:] == ([EvictRival(3)], FREE)
+    assert play(MOUNTED, RUNS, RUNS, group(A, B), known=known)[1:] == ([EvictNode(3)], FREE)
 
 
 def test_mounts_wait_for_a_node_between_the_two_kinds_of_daemon():

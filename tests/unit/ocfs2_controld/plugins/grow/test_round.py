@@ -3,7 +3,7 @@
 from dataclasses import replace
 from errno import EAGAIN, EHOSTDOWN
 
-from ocfs2_controld.plugins.grow.round import RefreshEnd, answered, begin, changed, overdue
+from ocfs2_controld.plugins.grow.round import RefreshResult, handle_answer, handle_members, handle_timeout, start_round
 from protocol.frozen import FrozenMap
 from protocol.group import Group, GroupTable
 from protocol.grow import Refresh
@@ -16,28 +16,28 @@ ALL = frozenset({A, B, C})
 
 
 def without_c():
-    asking = begin(STATE, REQUEST, ALL)
+    asking = start_round(STATE, REQUEST, ALL)
     for sender in (A, B, B):
-        asking = answered(STATE, asking, sender, "")
+        asking = handle_answer(STATE, asking, sender, "")
     return asking
 
 
 def test_the_last_answer_decides():
-    assert answered(STATE, without_c(), C, "") == RefreshEnd(0, "n1, n2, n3")
-    assert answered(STATE, without_c(), C, "no disk").text == "n3 cannot refresh it: no disk"
-    assert overdue(STATE, without_c()).text.startswith("n3 did not")
+    assert handle_answer(STATE, without_c(), C, "") == RefreshResult(0, "n1, n2, n3")
+    assert handle_answer(STATE, without_c(), C, "no disk").text == "n3 cannot refresh it: no disk"
+    assert handle_timeout(STATE, without_c()).text.startswith("n3 did not")
 
 
 def test_a_daemon_may_go_once_it_has_answered():
-    assert changed(STATE, without_c(), ALL - {B}) == without_c()
-    assert changed(STATE, without_c(), ALL - {C}).code == EHOSTDOWN
+    assert handle_members(STATE, without_c(), ALL - {B}) == without_c()
+    assert handle_members(STATE, without_c(), ALL - {C}).code == EHOSTDOWN
 
 
 def test_a_node_that_has_only_the_volume_group_is_needed_too():
-    assert begin(STATE, REQUEST, ALL - {C}).text == "n3 cannot refresh it: start ocfs2_controld there"
+    assert start_round(STATE, REQUEST, ALL - {C}).text == "n3 cannot refresh it: start ocfs2_controld there"
 
 
 def test_nobody_is_asked_without_quorum_or_during_a_recovery():
-    assert begin(replace(STATE, engine=replace(STATE.engine, quorate=False)), REQUEST, ALL).code == EAGAIN
+    assert start_round(replace(STATE, engine=replace(STATE.engine, quorate=False)), REQUEST, ALL).code == EAGAIN
     table = GroupTable(FrozenMap({"vm": Group(lost=(Life(2, "boot"),))}))
-    assert "recovery of n2" in begin(replace(STATE, table=table), REQUEST, ALL - {B}).text
+    assert "recovery of n2" in start_round(replace(STATE, table=table), REQUEST, ALL - {B}).text

@@ -144,7 +144,7 @@ def play(path, kill_at=None, *, version_1):
 
     with closing(Wired(path)) as kernel:
         for call in (("w", 1, 0, 1), ("u", 9), ("w", 2), ("W", 3), ("W", 4), ("r", 5, 2, 2)):
-            kernel.call(*call).excused = call[1] == 2
+            kernel.call(*call).may_conflict = call[1] == 2
         if version_1:
             write_version_1(path, [(EntryKind.READ, 0, kernel.take()) for _ in range(4)])
         rounds = [

@@ -15,17 +15,17 @@ from ocfs2_controld.plugins.plocks.records import CANCEL, RESULT
 from ocfs2_controld.plugins.plocks.table import LockTable
 from tests.plocks.kernel import FSID, drain, record
 from tests.plocks.workloads import WORKLOADS, count_lines
-from tests.plocks.world import LockWorld
+from tests.plocks.world import LockCluster
 
 
-def run(world, node, program, owner=1, but=()):
+def run(cluster, node, program, owner=1, but=()):
     """How many messages it took."""
-    world.todo[node, owner] = program.split()
-    return world.rest(but)
+    cluster.todo[node, owner] = program.split()
+    return cluster.rest(but)
 
 
-def holders(world):
-    return [n for n, node in world.nodes.items() if node.kernel.holds]
+def holders(cluster):
+    return [n for n, node in cluster.nodes.items() if node.kernel.holds]
 
 
 def alone():
@@ -35,84 +35,84 @@ def alone():
 
 
 def test_a_file_that_one_node_uses_costs_one_question():
-    world = LockWorld([], [])
-    assert run(world, 1, "r5") == 2
-    assert run(world, 1, "w0-9 u3 g7 c W2 c") == 0
+    cluster = LockCluster([], [])
+    assert run(cluster, 1, "r5") == 2
+    assert run(cluster, 1, "w0-9 u3 g7 c W2 c") == 0
 
 
 @pytest.mark.parametrize("programs", [("r0 u0", "r0 c"), ("w0 u0", "w1 u1")])
 def test_nodes_that_are_not_in_each_others_way_fall_silent(programs):
-    world = LockWorld([], [])
-    assert [run(world, n, programs[n - 1]) for n in (1, 2) * 3] == [2, 2, 0, 0, 0, 0]
+    cluster = LockCluster([], [])
+    assert [run(cluster, n, programs[n - 1]) for n in (1, 2) * 3] == [2, 2, 0, 0, 0, 0]
 
 
 @pytest.mark.parametrize("order", list(permutations((1, 2, 3))))
 def test_nodes_get_a_lock_in_the_order_in_which_they_asked(order):
-    world = LockWorld([], [], [])
+    cluster = LockCluster([], [], [])
     for n in order:
-        run(world, n, "W0")
+        run(cluster, n, "W0")
     for n in order * 3:
-        assert holders(world) == [n]
-        world.nodes[n].now += 1
-        run(world, n, "u0", but=("hear",))
+        assert holders(cluster) == [n]
+        cluster.nodes[n].now += 1
+        run(cluster, n, "u0", but=("hear",))
         for other in {*order} - {n}:  # as with corosync: nobody hears an answer before what it answers
-            world.do(("hear", other, n))
-        run(world, n, "W0")
+            cluster.do(("hear", other, n))
+        run(cluster, n, "W0")
 
 
 def test_a_crowd_that_waits_for_one_range_asks_once():
-    world = LockWorld([], [])
-    run(world, 1, "w0")
-    assert sum(run(world, 2, "W0 c", owner) for owner in range(50)) == 1
-    assert run(world, 1, "c") == 1
-    assert not world.nodes[2].kernel.calls
+    cluster = LockCluster([], [])
+    run(cluster, 1, "w0")
+    assert sum(run(cluster, 2, "W0 c", owner) for owner in range(50)) == 1
+    assert run(cluster, 1, "c") == 1
+    assert not cluster.nodes[2].kernel.calls
 
 
 def test_a_busy_node_keeps_a_file_for_one_turn_and_no_longer():
-    world = LockWorld([], [])
-    run(world, 1, "W0 u0 W0")
-    run(world, 2, "W0")
-    assert run(world, 1, "u0 W0 u0 W0", but=("tick",)) == 0
-    assert holders(world) == [1]
-    world.do(("tick", 1))
-    run(world, 1, "u0 W0", but=("tick",))
-    assert holders(world) == [2]
+    cluster = LockCluster([], [])
+    run(cluster, 1, "W0 u0 W0")
+    run(cluster, 2, "W0")
+    assert run(cluster, 1, "u0 W0 u0 W0", but=("tick",)) == 0
+    assert holders(cluster) == [1]
+    cluster.do(("tick", 1))
+    run(cluster, 1, "u0 W0", but=("tick",))
+    assert holders(cluster) == [2]
 
 
 @pytest.mark.parametrize(("again", "longest"), [("u0 W0", TURN), ("u0", GAP)])
 def test_a_turn_ends_at_its_limit_or_when_the_node_stops_locking(again, longest):
-    world = LockWorld([], [])
-    run(world, 1, "W0 u0 W0")
-    run(world, 2, "W0")
-    run(world, 1, again, but=("tick",))
-    node = world.nodes[1]
+    cluster = LockCluster([], [])
+    run(cluster, 1, "W0 u0 W0")
+    run(cluster, 2, "W0")
+    run(cluster, 1, again, but=("tick",))
+    node = cluster.nodes[1]
     began = node.now
-    while holders(world) != [2] and node.now < began + 1:
+    while holders(cluster) != [2] and node.now < began + 1:
         node.now += GAP / 4
         drain(node.manager.tick(node.now))
-        world._act(1, node)
-        run(world, 1, again if holders(world) == [1] else "", but=("tick",))
+        cluster._act(1, node)
+        run(cluster, 1, again if holders(cluster) == [1] else "", but=("tick",))
     assert node.now - began == pytest.approx(longest, abs=GAP / 2)
 
 
 def test_a_daemon_that_is_away_holds_up_only_the_files_of_its_node():
-    world = LockWorld([], [])
-    run(world, 2, "w0@1")
-    world.do(("kill", 2))
-    run(world, 1, "w0@2 w1@1", but=("start",))
-    assert set(world.nodes[1].kernel.holds) == {(1, 2, 0)}
-    world.rest()
-    assert set(world.nodes[1].kernel.holds) == {(1, 2, 0), (1, 1, 1)}
+    cluster = LockCluster([], [])
+    run(cluster, 2, "w0@1")
+    cluster.do(("kill", 2))
+    run(cluster, 1, "w0@2 w1@1", but=("start",))
+    assert set(cluster.nodes[1].kernel.holds) == {(1, 2, 0)}
+    cluster.rest()
+    assert set(cluster.nodes[1].kernel.holds) == {(1, 2, 0), (1, 1, 1)}
 
 
 def test_idle_files_are_forgotten_on_all_nodes(monkeypatch):
     monkeypatch.setattr(managers, "IDLE_FILES", 4)
-    world = LockWorld([], [])
-    run(world, 1, "w0 " + " ".join(f"w0@{n} c@{n}" for n in range(1, 100)))
-    kept = set(world.nodes[1].manager.table.locks[FSID])
+    cluster = LockCluster([], [])
+    run(cluster, 1, "w0 " + " ".join(f"w0@{n} c@{n}" for n in range(1, 100)))
+    kept = set(cluster.nodes[1].manager.table.locks[FSID])
     assert 0 in kept
     assert len(kept) <= 10
-    assert world.nodes[2].manager.volumes[FSID].peers._uses[1].numbers == kept
+    assert cluster.nodes[2].manager.volumes[FSID].peers._uses[1].numbers == kept
 
 
 def test_a_thread_that_waits_while_another_closes_the_file_is_interrupted():
@@ -171,13 +171,13 @@ def test_unlocks_that_split_a_range_always_succeed_and_stay_bounded():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_no_waiter_is_forgotten_among_many_threads_of_few_owners(seed):
-    chance, manager = random.Random(seed), alone()  # noqa: S311 (a seed is a history)
+    rng, manager = random.Random(seed), alone()  # noqa: S311 (a seed is a history)
     table = manager.table
     for _ in range(400):
-        start = chance.randrange(4)
-        raw = record(chance.choice("RRWWWrwuuuuc"), chance.randrange(5), start, chance.choice((start, 3)))
-        if table.undecided and chance.random() < 0.1:
-            raw = chance.choice(list(table.undecided.values())).raw
+        start = rng.randrange(4)
+        raw = record(rng.choice("RRWWWrwuuuuc"), rng.randrange(5), start, rng.choice((start, 3)))
+        if table.undecided and rng.random() < 0.1:
+            raw = rng.choice(list(table.undecided.values())).raw
             raw = raw[:12] + bytes((CANCEL, raw[13], 0)) + raw[15:]
         if not manager.try_fast_path(raw, 0.0):
             drain(manager.handle_request(raw, 0.0))
