@@ -241,9 +241,15 @@ def _unsafe(own: Registration, missing: Sequence[Reading], cluster: Cluster) -> 
             return Fenced(f"another node has reserved {each.disk} without this node's key {own.key:#x}")
         # We may have been fenced before we kept a record, and our cache would overwrite what was recovered since.
         if cluster.mounted and each.reserved:
-            return Blocked(f"{each.disk} is reserved, and this node has a mount but no key there", "reboot this node")
+            why = f"{each.disk} is reserved, and this node has a mount but no key there"
+            return Blocked(why, "reboot it, or unmount its volumes")
     if not cluster.quorate:
         return Blocked("this node registers with the shared disks once it has quorum")
+    # A fences B and recovers it, and the target restarts before B has noticed. The disk no longer shows the fence.
+    absent = [node.name for node in cluster.nodes if node.mounted and not node.member]
+    if cluster.mounted and absent:
+        why = f"this node has no key on {missing[0].disk}, and {absent[0]}, which is absent, may have fenced it"
+        return Blocked(why, f"restore the link; or, if {absent[0]} is powered off: ocfs2_ctl fence ack {absent[0]}")
     if cluster.being_fenced:
         return Blocked("this node registers with the shared disks once the fence of its previous boot has ended")
     for node in cluster.nodes:

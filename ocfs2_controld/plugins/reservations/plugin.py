@@ -148,6 +148,7 @@ class Reservations(Plugin):
                 self._report(step)
                 self._answer(list(requests), step)
                 if self._survey is None and isinstance(step, rules.Done):
+                    self._writer.end()
                     return
             urgent = state is not None and state.table is not None and (state.table.begun or needs_fence(state.table))
             with suppress(TimeoutError):

@@ -137,7 +137,9 @@ def test_reasons_not_to_register_that_an_operator_cannot_override(view, why):
 def test_a_mounted_node_registers_only_with_disks_that_cannot_have_fenced_it():
     view = cluster(n1={"mounted": True})
     assert unfence(NEW, disks({2}, reserved=False), view) == Register(("a", "b"))
-    assert unfence(NEW, disks({2}), view, operator=True).do == "reboot this node"
+    assert unfence(NEW, disks({2}), view, operator=True).do.startswith("reboot it")
+    apart = cluster(n1={"mounted": True}, n2=LOST)
+    assert "may have fenced it" in unfence(OWN, disks((), reserved=False), apart, operator=True).why
 
 
 def test_after_a_restart_of_the_target_only_an_operator_registers():
