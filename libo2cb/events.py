@@ -25,7 +25,7 @@ class Event(StrEnum):
     NAME_TAKEN = "name_taken"  # socket, pid, program
     ENGINE_UP = "engine_up"  # cluster, local
     ENGINE_DOWN = "engine_down"  # cause
-    MEMBERS = "members"  # ring, quorate, members, joined, left
+    MEMBERS = "members"  # ring, quorate, members, joined, left, excused_by
     CONFIGURED = "configured"  # nodes
     NOTE = "note"  # cause: what an operator should know of the cluster as it is configured
     SHUTDOWN_ASKED = "shutdown_asked"  # question

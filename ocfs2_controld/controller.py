@@ -46,7 +46,7 @@ from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.fence import coordinator, storage
-from ocfs2_controld.group import delivery, eviction, node_locks, phases, stop, views
+from ocfs2_controld.group import delivery, eviction, node_locks, phases, quorum, stop, views
 from ocfs2_controld.group.membership import (
     announce_identity,
     expel_silent_members,
@@ -154,9 +154,11 @@ def _signal(s: Step, name: str) -> None:
         s.do(log(Logged.SIGNAL_REFUSED, "warning", signal=name, cause=why_in_use(s.state)))
         return
     why = f"{name}, and no group is live"
-    if s.state.complete:
-        s.words.append(Goodbye())
     _send_messages(s)
+    if s.state.member in s.state.channel.members:
+        # Nodes are often shut down together, so a goodbye counts in any change. Older daemons need the change's name.
+        change = s.state.channel.change if s.state.minor < quorum.RUNS_WITHOUT_QUORUM else None
+        s.do(Multicast(Envelope(change, (Goodbye(),))))
     s.state.ending = why
     s.do(LeaveChannel(), Exit(0, why))
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.votes import Votes
 
 TWO: Final = 2
@@ -13,6 +14,8 @@ NOT_ALONE: Final = "fencing is manual: the cluster will not recover alone from t
 UNSAFE: Final = "fencing is none: a lost node that still writes destroys data"
 """Said to every mount as well."""
 
+_IF_OFF: Final = "; only if they are off for certain, go on without them:"
+_CANCEL_WAIT: Final = f"{_IF_OFF} corosync-cmapctl -s quorum.cancel_wait_for_all u8 1"
 BRING_UP: Final = "bring the missing nodes up, or mend the network to them"
 """What to do where nodes are missing for a quorum. Who is missing here may be well, and have it."""
 
@@ -66,7 +69,7 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
     return tuple(said)
 
 
-def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], driver: str = "") -> str:
+def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], driver: str = "", engine: str = "") -> str:
     """What an operator does while there is no quorum.
 
     Args:
@@ -74,17 +77,20 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], dri
         here: numbers of the members.
         configured: numbers of the configured nodes.
         driver: kernel.driver. With dlm an umount needs locks, and waits for them.
+        engine: engine.kind. On real machines, frozen volumes get a way forward without the missing nodes.
     """
     umount = "" if traits(driver).stop_freezes else "; umount works without quorum"
     nodes, members = set(configured), set(here)
+    frozen = traits(driver).stop_freezes and engine_kind(engine).real_machines
     if votes.together and nodes - members and votes.suffice(members, nodes):
         return (
             "bring all missing nodes up, or mend the network to them: quorum begins when all nodes have been here at"
-            f" once (wait_for_all){umount}"
+            f" once (wait_for_all){umount}{_CANCEL_WAIT if frozen else ''}"
         )
     device = "see why the quorum device gives no vote (corosync-qdevice-tool -s)" if votes.device else ""
     if nodes - members:
-        return f"{BRING_UP}{f'; or {device}' if device else ''}{umount}"
+        lower = f"{_IF_OFF} corosync-quorumtool -e {max(1, votes.of(members))}" if frozen else ""
+        return f"{BRING_UP}{f'; or {device}' if device else ''}{umount}{lower}"
     if device:
         return device
     if votes.expected > votes.of(nodes):

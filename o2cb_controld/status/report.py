@@ -117,7 +117,9 @@ def _for_engine(state: State) -> str:
         return engine.do or state.setup.start_engine
     if engine.quorate or engine.ring is None or traits(state.driver).disk_heartbeat:
         return ""
-    return for_quorum(engine.votes, engine.members or (), (c.number for c in engine.configured), state.driver)
+    return for_quorum(
+        engine.votes, engine.members or (), (c.number for c in engine.configured), state.driver, state.setup.engine
+    )
 
 
 def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tuple[Wait, ...]:

@@ -201,3 +201,11 @@ class Eviction:
     due: float
     why: str
     daemon: bool
+
+
+@frozen
+class Comeback:
+    """A daemon that has joined the CPG group again: since when it had been away, and when it first sent a statement."""
+
+    away_since: float
+    stated_at: float | None = None

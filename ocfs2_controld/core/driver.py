@@ -30,6 +30,7 @@ class Rules:
         replays_fenced: a fenced member stays lost even if it reappears, because its journal must be replayed.
         keeps_unseen_members: rule `unseen` (group/reconcile.py) holds even beside daemons older than protocol 1.2.
         locks_per_boot: a node-entry lock is valid for one boot of the node, not for as long as its address is.
+        members_know_writers: nobody can write without every member's kernel, or its fence (rules `member` and `sole`).
         always_acknowledges: joins are acknowledged (group/echo.py) even beside daemons older than protocol 1.3.
     """
 
@@ -37,6 +38,7 @@ class Rules:
     replays_fenced: bool = False
     keeps_unseen_members: bool = False
     locks_per_boot: bool = False
+    members_know_writers: bool = False
     always_acknowledges: bool = False
 
 

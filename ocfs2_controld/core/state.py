@@ -6,7 +6,7 @@ there field by field. All other values are frozen, and put in place whole.
 
 from dataclasses import dataclass, field
 
-from ocfs2_controld.core.cluster import Channel, Engine, Eviction, Fence, Locks, Present
+from ocfs2_controld.core.cluster import Channel, Comeback, Engine, Eviction, Fence, Locks, Present
 from ocfs2_controld.core.driver import Driver
 from ocfs2_controld.core.events import Barred
 from ocfs2_controld.core.fencing import FencingState, Hold
@@ -34,6 +34,7 @@ class State:
         standing: this node as it last stated itself, or as its own kernel had it when this daemon started.
         spoke: node to the ring of the last complete change in which it was present.
         away: node to since when its daemon is away while the node is not.
+        comebacks: by node, the last return of a daemon that was away.
         said: our words of this change that have not come back yet.
         said_at: since when none of them has come back.
         locals: filesystems of this node, by UUID.
@@ -67,6 +68,7 @@ class State:
     standing: NodeIdentity | None = None
     spoke: FrozenMap[int, Ring] = EMPTY
     away: FrozenMap[int, float] = EMPTY
+    comebacks: FrozenMap[int, Comeback] = EMPTY
     said: frozenset[Word] = frozenset()
     said_at: float = 0.0
     locals: FrozenMap[str, Local] = EMPTY

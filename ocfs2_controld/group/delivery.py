@@ -42,6 +42,8 @@ def handle_message(s: Step, event: Heard) -> None:
                 handle_statement(s, event.sender, word)
             case Expel():
                 handle_expel(s, event.sender, word)
+            case Goodbye() if event.sender in s.state.channel.members:
+                s.state.clean |= {event.sender.node}
             case _:
                 _handle_tagged(s, event.sender, event.envelope.change, word)
 
@@ -87,7 +89,5 @@ def _note_about_sender(s: Step, table: GroupTable, present: Present, word: Tagge
         s.dirty.update(s.state.locals)
         if sender == s.state.member:
             s.state.standing = word.identity
-    if isinstance(word, Goodbye):
-        s.state.clean |= {sender.node}
     if isinstance(word, CanFence):
         coordinator.ability_announced(s, sender.node, word)

@@ -20,7 +20,7 @@ from ocfs2_controld.core.filesystem import Details, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.fence import timing
-from ocfs2_controld.group import eviction, stop
+from ocfs2_controld.group import eviction, quorum, stop
 from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Identify, Lost
@@ -138,10 +138,10 @@ def _members(s: Step, event: Members) -> None:
             members=list(event.members),
             joined=list(event.joined),
             left=list(event.left),
+            excused_by=quorum.excused_by(s.state) or None,
         )
     )
-    if not event.quorate:
-        stop.stop_all(s, "quorum is lost")
+    quorum.stop_without_quorum(s)
     s.dirty.update(s.state.locals)
 
 

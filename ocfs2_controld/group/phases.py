@@ -12,7 +12,7 @@ from ocfs2_controld.core.events import Call as KernelCall
 from ocfs2_controld.core.filesystem import Details, Local, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.group import echo
+from ocfs2_controld.group import echo, quorum
 from ocfs2_controld.group.eviction import expel
 from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
@@ -156,7 +156,7 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
                 s.say(Stopped(fs, g.start))
             elif _may_start(state, g):
                 _start(s, fs, g)
-        case Phase.RUN if local.region and not local.running and me in g.members and state.good:
+        case Phase.RUN if local.region and not local.running and me in g.members and quorum.may_run(state, g):
             s.say(Stopped(fs, g.start))
         case _:
             pass
@@ -168,7 +168,7 @@ def _may_start(state: State, g: Group) -> bool:
     Survivors have made their statements after their STOP, or owe a word that they have stopped since; only daemons that
     are away have not.
     """
-    if not state.good or state.table is None:
+    if not quorum.may_run(state, g) or state.table is None:
         return False
     stopped = not g.away and not g.unstopped
     return g.phase is Phase.START or (stopped and set(g.lost) <= set(state.table.fenced))
@@ -241,7 +241,8 @@ def _watch(s: Step, fs: str, local: Local, g: Group) -> None:
     state, me = s.state, s.state.me
     if me not in g.members or fs not in state.locals:
         return
-    starting = g.phase in (Phase.START, Phase.RECOVER) and _may_start(state, g)
+    # Without quorum a member may have good reason not to start: it may not know that the others left cleanly.
+    starting = g.phase in (Phase.START, Phase.RECOVER) and state.good and _may_start(state, g)
     stopping = g.phase is Phase.STOP or bool(g.unstopped)
     owed = (g.phase, g.start, g.answers, g.unstopped) if starting or stopping else None
     if owed != local.owed:

@@ -36,6 +36,24 @@ RUNS_ON = 1
 """The minor version from which on a daemon that is away does not stop its groups."""
 UNSEEN_MEMBERS = 2
 """The minor version from which on the rules `doomed` and `unseen` hold, with every driver."""
+MEMBERS_KNOW = 3
+"""The minor version from which on the rules `member` and `sole` hold."""
+
+
+@frozen
+class Alone:
+    """What a daemon that is alone in its view knows besides its statement.
+
+    Attributes:
+        sole: its groups that link no other node.
+        contested: with two_node, it has just lost the other node, which has quorum too and will try to fence it.
+    """
+
+    sole: frozenset[str] = frozenset()
+    contested: bool = False
+
+
+NOT_ALONE = Alone()
 
 
 @frozen
@@ -109,6 +127,11 @@ class _Known:
     away: frozenset[int]
     minor: int
     rules: Rules
+
+    @property
+    def members_know_writers(self) -> bool:
+        """Whether the rules `member` and `sole` hold."""
+        return self.rules.members_know_writers and self.minor >= MEMBERS_KNOW
 
     def runs(self, life: Life, fs: str) -> bool:
         """Whether a node's kernel may run the group: a daemon that was restarted has not stopped it yet."""
@@ -361,6 +384,29 @@ def _unheard_of(table: GroupTable, fs: str, known: _Known) -> Group:
     return Group(lost=table.unseen, phase=Phase.RECOVER) if holds and unseen else Group()
 
 
+def _missed_nobody(winner: Statement, g: Group, fs: str, known: _Known) -> bool:
+    """Whether a group's winning statement is a member's own, so that no absent node can have joined unnoticed.
+
+    Rule `member`: F runs on A, B and C. D is off, and was fenced long ago. The switch restarts, so each of the three
+    could have missed a quorate partition. But nobody starts F without A's STOP or A's fence, and A is alive: F needs no
+    second fence of D. A first mount still does, and so does a group that is known here only from a non-member.
+    """
+    claim = winner.claims.get(fs)
+    member = claim is not None and claim.inside is Inside.MEMBER and winner.life in g.members
+    return member and known.members_know_writers
+
+
+def _without_tables(fs: str, known: _Known, name: StartName, *, sole: bool) -> Group:
+    """A group when no daemon has a table: its claimants are its members, and every absent node may be one too.
+
+    Rule `sole`: unless the only claimant is alone and links nobody else. A link goes only after a fence or a leave, and
+    a joiner writes only once every member has linked it.
+    """
+    members = tuple(sorted(known.claims.get(fs, ())))
+    lost = () if sole and known.members_know_writers else tuple(sorted(known.doubted))
+    return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=members if known.minor >= RUNS_ON else ())
+
+
 def _spoken(statements: Iterable[Statement]) -> int:
     """The minor version of the group protocol that all who make these statements speak."""
     try:
@@ -369,13 +415,14 @@ def _spoken(statements: Iterable[Statement]) -> int:
         return 0
 
 
-def reconcile(view: View, statements: Sequence[Statement], rules: Rules) -> Outcome:
+def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: Alone = NOT_ALONE) -> Outcome:
     """The table after a change.
 
     Args:
         view: the view that all statements answer.
         statements: one of each member of the view.
         rules: the driver's.
+        alone: only for a view of one member.
 
     Returns:
         The same on every node, whatever the order of the statements.
@@ -429,13 +476,11 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules) -> Outc
             asked = [*speakers, *(stated[x] for x in claims.get(fs, ()) if x in stated)]
             winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _stake(x[0], fs), -x[0].life.node))
             old = winner[1].groups.get(fs) or _unheard_of(winner[1], fs, known)
-            g, out = _reconcile_group(
-                old, fs, replace(known, away=frozenset(winner[0].away)), named.following(view.ring)
-            )
+            sure = not alone.contested and _missed_nobody(winner[0], old, fs, known)
+            seen = replace(known, away=frozenset(winner[0].away), doubted=set() if sure else doubted)
+            g, out = _reconcile_group(old, fs, seen, named.following(view.ring))
         else:
-            claim = tuple(sorted(claims.get(fs, ())))
-            g, out = Group(claim, tuple(sorted(unseen)), phase=Phase.RECOVER, start=named.following(view.ring)), ()
-            g = replace(g, unstopped=claim if minor >= RUNS_ON else ())
+            g, out = _without_tables(fs, known, named.following(view.ring), sole=fs in alone.sole), ()
         named = max(named, g.start)
         groups[fs] = g
         void.update(out)

@@ -16,9 +16,9 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.votes import in_doubt
 from ocfs2_controld.fence import coordinator, storage, timing
-from ocfs2_controld.group import node_locks
+from ocfs2_controld.group import absence, node_locks, quorum
 from ocfs2_controld.group.log import log_table_change
-from ocfs2_controld.group.reconcile import RUNS_ON, reconcile
+from ocfs2_controld.group.reconcile import NOT_ALONE, RUNS_ON, Alone, reconcile
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import (
@@ -64,20 +64,23 @@ def members_changed(s: Step, event: ChannelMembers) -> None:
     for m, why in event.left:
         if why is Reason.NODEDOWN:
             stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: it is gone")
-            state.away = state.away.without(m.node)
+            absence.node_left(s, m.node)
         else:
             if state.table is not None and state.minor < RUNS_ON:
                 stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: its daemon is away")
             if m.node != state.engine.local:
-                state.away = state.away.put(m.node, s.now)
+                absence.daemon_left(s, m.node)
                 timing.daemon_left(s, m.node)
         out = state.evictions.get(m.node)
         if out is not None and (out.daemon or why is Reason.NODEDOWN):
             state.evictions = state.evictions.without(m.node)
     for m, _ in event.joined:
-        state.away = state.away.without(m.node)
+        absence.daemon_joined(s, m.node)
     ring = None if any(why is Reason.NODEDOWN for _, why in event.left) else state.channel.ring
     members = tuple(sorted(_member(m) for m in event.members))
+    if back := state.clean & {m.node for m in members if m not in state.channel.members}:
+        state.clean -= back
+        quorum.stop_without_quorum(s)
     state.channel = replace(
         state.channel, members=members, expelled=frozenset(), ignoring=frozenset(), ring=ring, why=""
     )
@@ -106,7 +109,7 @@ def channel_lost(s: Step, why: str) -> None:
     s.state.channel = replace(
         s.state.channel, ring=None, members=(), expelled=frozenset(), ignoring=frozenset(), doubt=True, why=why
     )
-    s.state.away = EMPTY
+    s.state.away, s.state.comebacks = EMPTY, EMPTY
     begin_exchange(s)
 
 
@@ -183,6 +186,7 @@ def send_statement(s: Step) -> None:
 def handle_statement(s: Step, sender: ViewMember, said: Statement) -> None:
     """Record a member's statement; the last one of the view completes the change."""
     channel, view = s.state.channel, s.state.view
+    absence.daemon_stated(s, sender.node)
     if sender in channel.ignoring and said.table is not None:
         _restart_to_rejoin(s, s.state.engine.name(sender.node))
         return
@@ -233,6 +237,15 @@ def _refuse(s: Step, refused: FrozenMap[int, str]) -> None:
         exit_daemon(s, f"this daemon cannot talk to the running cluster: {refused[state.engine.local]}")
 
 
+def _alone(state: State, view: View) -> Alone:
+    """What this node may add to its statement, if nobody else has to compute the same table."""
+    if view.members != (state.member,):
+        return NOT_ALONE
+    me = {state.engine.local}
+    sole = (fs for fs, local in state.locals.items() if local.usage is Usage.USED and local.links.keys() == me)
+    return Alone(frozenset(sole), contested=state.engine.two_node and bool(state.present.keys() - me - state.clean))
+
+
 def _complete_change(s: Step, view: View) -> None:
     """Every member of the view has made its statement: the table after it follows from these alone."""
     state = s.state
@@ -240,7 +253,7 @@ def _complete_change(s: Step, view: View) -> None:
     if refused := _incompatible(s, statements):
         _refuse(s, refused)
         return
-    outcome = reconcile(view, list(state.channel.statements.values()), state.driver.rules)
+    outcome = reconcile(view, list(state.channel.statements.values()), state.driver.rules, _alone(state, view))
     if state.driver.rules.locks_per_boot:
         node_locks.arrived(s, {x.life for x in statements} - {p.life for p in state.present.values()})
     old, state.table, state.minor = state.table, outcome.table, outcome.minor
@@ -248,7 +261,6 @@ def _complete_change(s: Step, view: View) -> None:
         {m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())},
     )
     state.spoke = state.spoke.merge(dict.fromkeys(state.present, view.ring))
-    state.clean -= set(state.present)
     still = {x.node for g in outcome.table.groups.values() for x in g.away}
     state.away = FrozenMap({n: state.away.get(n, s.now) for n in sorted(still)})
     state.channel = replace(state.channel, change=outcome.change, doubt=False, minority=False)

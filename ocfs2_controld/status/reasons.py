@@ -170,12 +170,21 @@ def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
     lacking = f"no quorum ({votes} nodes)" if engine.up else "without the cluster engine there is no quorum"
     quorum = Condition("quorum", quorate, "" if quorate else lacking)
     owed = unfenced(state, g.lost)
-    fencing = Condition("fencing", not owed, fence_wait(state, owed[0], now) if owed else "")
+    fencing = Condition("fencing", not owed, _group_fence_wait(state, fs, owed[0], now) if owed else "")
     why = away_waits(state, g, now)
     if not why and (g.unstopped or g.phase is Phase.STOP):
         owing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
         why = f"STOP of {title(state, fs)} on {names(state, owing)}" if owing else ""
     return (ring, quorum, fencing, Condition("stopped", not why, why), *_local_conditions(state, fs))
+
+
+def _group_fence_wait(state: State, fs: str, life: Life, now: float) -> str:
+    """Say also why a mounted volume waits for a node that was no member of it, and may have been fenced before."""
+    why = fence_wait(state, life, now)
+    if life.unknown and state.driver.rules.members_know_writers and state.local(fs).usage is Usage.USED:
+        name = named(state, life)
+        return f"{why} (a fence covers one boot, and no daemon here can rule out that {name} has mounted since)"
+    return why
 
 
 def _local_conditions(state: State, fs: str) -> Iterator[Condition]:

@@ -21,7 +21,8 @@ def for_engine(state: State) -> str:
         return engine.do or state.settings.setup.start_engine
     if engine.quorate or engine.ring is None:
         return ""
-    return for_quorum(engine.votes, engine.members, (n.number for n in engine.nodes), state.settings.setup.driver)
+    setup = state.settings.setup
+    return for_quorum(engine.votes, engine.members, (n.number for n in engine.nodes), setup.driver, setup.engine)
 
 
 def for_channel(state: State, now: float) -> str:

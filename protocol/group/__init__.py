@@ -24,6 +24,9 @@ Version 1.3 is spoken in a change only if all of its members speak it. Older dae
 know, but expel the sender of an unknown message, so new messages are sent only in such a change. In 1.3:
 
 - Leave has `clean`. Without it GFS2 replays the leaver's journal (ocfs2_controld/drivers/dlm/withdraw.py).
+- With dlm, a group whose newest table is a member's own needs no fence of unseen nodes (rule `member`), and groups run
+  on when quorum is lost by clean shutdowns (ocfs2_controld/group/quorum.py).
+- Goodbye counts in any change, and is sent without the name of one.
 - CanFence lets the next member fence in place of one that cannot.
 - A statement's `minority` makes first mounts wait for a fence of the absent nodes.
 - A statement's `keyless` voids the pending fences of nodes that have lost the storage.

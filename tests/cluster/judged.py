@@ -58,6 +58,7 @@ class Judged(Lawful):
         self.fallen: dict[Life, tuple[float, object]] = {}
         self.quorate: dict[int, bool] = {}
         self.tally = Tally()
+        self._started_at: dict[int, float] = {}
         self._untaken: dict[int, list[told.Event]] = {}
         self._said: dict[int, tuple[str, int]] = {}
         self._tables: dict[tuple[str, int], GroupTable] = {}
@@ -81,6 +82,7 @@ class Judged(Lawful):
 
     def start_ocfs2(self, number: int) -> None:
         self.quorate.pop(number, None)
+        self._started_at[number] = self.now
         self._said.pop(number, None)
         self._untaken.pop(number, None)
         super().start_ocfs2(number)
@@ -89,7 +91,10 @@ class Judged(Lawful):
         state = self.nodes[number].ocfs2
         expelled = state is not None and "expelled" in (state.reset or "")  # it has had its grace time
         if str(self.life(number)) not in self.given_up and not expelled:
-            self.fallen[self.life(number)] = (self.now, self.engine.engines[number].ring)
+            ring, earlier = self.engine.engines[number].ring, self.fallen.get(self.life(number))
+            # In a crash loop the grace time counts from the first death. A daemon that has stayed that long ends it.
+            looping = earlier is not None and self.now < self._started_at[number] + self.grace
+            self.fallen[self.life(number)] = (earlier[0] if looping else self.now, ring)
         self._untaken.pop(number, None)
         super().kill_ocfs2(number)
 
@@ -257,7 +262,7 @@ class Judged(Lawful):
                     self._judge_stop(node, {m.node for m, why in left if why is Reason.NODEDOWN})
         self._judge_table(number, [e for e in taken if isinstance(e, told.Heard)])
         for fs, local in node.ocfs2.locals.items():
-            if local.running and not self.quorate.get(number):
+            if local.running and not self.quorate.get(number) and not self.may_run_without_quorum(node):
                 raise Broken(f"law 6: {fs} runs on n{number}, which was told that it has no quorum")
 
     def _running(self, number: int) -> set[str]:

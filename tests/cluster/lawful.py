@@ -79,7 +79,7 @@ class Lawful(World):
         fs, start, members, me = str(fields["fs"]), start_named(fields["start"]), lives(fields["members"]), node.life
         assert me is not None
         self.made[me, fs] = start
-        if self._lacks_quorum(node):
+        if self._lacks_quorum(node) and (fields["lost"] or not self._only_drops_leavers(node, fs, members)):
             raise Broken(f"law 6: n{node.number} starts {fs} without quorum")
         for other in moment.left_out(self.nodes.values(), node, fs, members, self.lied):
             raise Broken(f"law 11: n{node.number} starts {fs} without n{other.number}, which can write")
@@ -90,6 +90,15 @@ class Lawful(World):
             if by is not None:
                 raise Broken(f"law 9: n{node.number} starts {fs} with {life}, which {by} has recovered")
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
+
+    def may_run_without_quorum(self, node: SimNode) -> bool:
+        """The exception of law 6: with the nodes whose goodbye it has heard, a node would have a majority."""
+        state = node.ocfs2
+        return self.driver == "dlm" and 2 * len(state.engine.members | state.clean) > len(state.engine.nodes)
+
+    def _only_drops_leavers(self, node: SimNode, fs: str, members: list[Life]) -> bool:
+        joiner = node.ocfs2.group(fs).joiner
+        return self.may_run_without_quorum(node) and joiner not in members
 
     def _judge_stops(self, node: SimNode, fs: str, start: StartName) -> None:
         for other in self.nodes.values():

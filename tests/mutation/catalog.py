@@ -220,14 +220,14 @@ MUTATIONS: tuple[Mutation, ...] = (
         "run-on-without-quorum",
         "law 6",
         MEMBERSHIP,
-        '        stop.stop_all(s, "quorum is lost")',
-        "        pass",
+        "    quorum.stop_without_quorum(s)\n",
+        "",
     ),
     _m(
         "start-without-quorum",
         "law 6, condition quorum",
         GROUPWORK,
-        "    if not state.good or state.table is None:\n        return False\n    stopped",
+        "    if not quorum.may_run(state, g) or state.table is None:\n        return False\n    stopped",
         "    if state.table is None:\n        return False\n    stopped",
     ),
     _m(
@@ -285,8 +285,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-dead-daemon-is-a-dead-node",
         "law 8",
         VIEWS,
-        "            state.away = state.away.put(m.node, s.now)",
-        "            state.away = state.away.without(m.node)",
+        "absence.daemon_left(s, m.node)",
+        "absence.node_left(s, m.node)",
     ),
     _m(
         "no-grace-for-a-dead-daemon",

@@ -18,6 +18,27 @@ TOPOLOGY = "o2cb_controld/topology.py"
 
 OF_DLM = (
     Mutation(
+        "any-table-has-missed-nobody",
+        "law 11, rule member",
+        CHANGE,
+        "return member and known.members_know_writers",
+        "return known.members_know_writers",
+    ),
+    Mutation(
+        "alone-whoever-is-linked",
+        "law 11, rule sole",
+        "ocfs2_controld/group/views.py",
+        " and local.links.keys() == me",
+        "",
+    ),
+    Mutation(
+        "run-on-whoever-is-missing",
+        "law 6, rule last",
+        "ocfs2_controld/group/quorum.py",
+        "gone = (state.clean & configured) - engine.members",
+        "gone = configured - engine.members",
+    ),
+    Mutation(
         "a-withdraw-passes-for-an-unmount",
         "law 19, rule withdraw",
         "ocfs2_controld/drivers/dlm/withdraw.py",

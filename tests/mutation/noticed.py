@@ -186,4 +186,8 @@ NOTICED: dict[str, str] = {
     "a-node-lost-before-gets-more-time": "transcript fencing/switch_reboots_after_a_failure",
     "fence-now-without-quorum": "transcript fencing/now_without_quorum",
     "fence-now-leaves-a-member-in": "transcript fencing/now_with_reservations",
+    "any-table-has-missed-nobody": "transcript dlm/rule_member_stranger",
+    "alone-whoever-is-linked": "transcript dlm/rule_sole_linked",
+    "run-on-whoever-is-missing": "transcript dlm/03_without_quorum",
+    "a-withdraw-passes-for-an-unmount": "unit ocfs2_controld/drivers/dlm/test_withdraw",
 }

@@ -55,7 +55,8 @@ _SKIPPED = {
     "Locks": {"why", "queued", "waiting"},
     "Fence": {"since", "attempts", "text"},
     "Eviction": {"why"},
-    "State": {"named", "counts", "last_death", "service_at"},
+    "DlmState": {"refused_joins"},
+    "State": {"named", "counts", "last_death", "service_at", "comebacks"},
     "Slot": {"told", "pause", "look_at"},
 }
 _PLACES = {"Engine": {"heard"}, "Queued": {"place"}}

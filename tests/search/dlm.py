@@ -10,7 +10,7 @@ from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
 from ocfs2_controld.core import actions as ocdo
-from ocfs2_controld.core.events import Call, Tick
+from ocfs2_controld.core.events import Call, SignalCame, Tick
 from ocfs2_controld.drivers.dlm.state import dlm_state
 from protocol import ordering
 from protocol.identity import NodeIdentity
@@ -30,6 +30,7 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
         troubles = {name for name, times in scene.budget._asdict().items() if times}
         self._only_restarts = troubles <= {"kill_o", "kill_c"} and scene.budget.kill_c < scene.size
         self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late", "request", "wipe"}
+        self._only_clean_leaves = troubles <= {"umount", "mount", "down"}
         super().__init__(scene)
         self.unparked = frozenset(() if scene.parked else self.nodes)
         self.withdrawing = frozenset(self.nodes if scene.withdrawing else ())
@@ -52,6 +53,8 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
             yield Option(("mount", me), False, "mount")
         if b.umount and node.mounts.get(FS):
             yield Option(("umount", me), False, "umount")
+        if b.down and state is not None and not (state.locals or programs or node.ocfs2_todo):
+            yield Option(("down", me), False, "down")
         if b.client and joins:
             yield Option(("client dies", me), False, "client")
         if b.deadline and state is not None and dlm_state(state).join is not None and not node.ocfs2_todo:
@@ -75,6 +78,9 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
                 (self.client if self.scene.admitted else self.join)(n, self.scene.wanted)
             case "umount":
                 self.umount(n, FS, silent=True)
+            case "down":
+                self.ocfs2(n, SignalCame("SIGTERM"))
+                self.power_off(n)
             case "client dies":
                 self.kill_mount(n, self.scene.wanted)
             case "deadline":
@@ -132,8 +138,15 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
     # rest
 
     def at_rest(self) -> bool:
-        """Law 20: no event waits, with quorum or without. With it, every program has returned."""
+        """Law 20: no event waits, with quorum or without. With it, every program has returned.
+
+        Law 24: after clean shutdowns alone, the volumes run even without quorum.
+        """
         for n, node in self.nodes.items():
             if node.kernel.programs and (node.kernel.dlm.owed or self.engine.engines[n].quorate):
+                return False
+            state = node.ocfs2
+            undisturbed = self._only_clean_leaves and state is not None and self.may_run_without_quorum(node)
+            if undisturbed and not all(self._agrees(node, state, fs) for fs in self.filesystems):
                 return False
         return super().at_rest()

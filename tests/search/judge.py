@@ -58,7 +58,7 @@ class JudgedWorld(Lawful):
         if state is None or node.ocfs2_todo or node.ocfs2_inbox:
             return
         local = state.local(uuid(FS))
-        if local.running and not (state.engine.up and state.engine.quorate):
+        if local.running and not (state.engine.up and (state.engine.quorate or self.may_run_without_quorum(node))):
             raise Broken(f"law 6: the group runs on n{node.number}, which was told that it has no quorum")
 
     def _judge_link(self, node: SimNode, region: str, name: str) -> None:

@@ -27,7 +27,7 @@ from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ocev
 from ocfs2_controld.core.state import State as OcState
 from protocol import ordering
-from protocol.group import Envelope, Expel, Statement, View, ViewMember
+from protocol.group import Envelope, Expel, Goodbye, Statement, View, ViewMember
 from protocol.identity import NodeIdentity
 from tests.cluster.world import O2CB, OCFS2, PORT, SimNode
 from tests.search.judge import Broken, JudgedWorld
@@ -181,6 +181,8 @@ class Machines(JudgedWorld):
         first = envelope.words[0]
         if isinstance(first, Statement | Expel):
             view: View | None = first.view
+        elif isinstance(first, Goodbye):
+            view = None  # it counts in any view
         else:
             view = node.ocfs2.view if node.ocfs2 is not None else None
         return self.said.setdefault((id(envelope), view), Said(envelope, view))

@@ -81,6 +81,8 @@ class Reduction:
                 continue
             n = option.choice[1]
             own = [o for o in options if o.choice[1] == n and o.choice[0] not in _BESIDE]
+            if any(o.choice[0] == "down" for o in own):
+                continue  # what a daemon says as it exits depends on what it has read
             if self._world.waits(int(n)):
                 own.append(Option(("deadline", n), False))  # which a cut of the network may bring
             if (

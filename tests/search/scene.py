@@ -29,6 +29,7 @@ class Budget(NamedTuple):
         request: an operator asks for a fence.
         stop: a node's engine is stopped in order, and starts again before the others have waited long.
         wipe: the storage forgets its reservations; operators then do what status advises.
+        down: a node without a filesystem is shut down cleanly.
     """
 
     off: int = 0
@@ -50,6 +51,7 @@ class Budget(NamedTuple):
     request: int = 0
     stop: int = 0
     wipe: int = 0
+    down: int = 0
 
     def spend(self, name: str) -> "Budget":
         """One less of it."""

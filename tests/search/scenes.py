@@ -244,6 +244,8 @@ GROUPS = (
 _PAIR: Mapping[str, Any] = {"two_node": True, "victims": (2,), "killed": (1,), "quick": frozenset((2,))}
 """n1 is under test; n2, to which clients and faults come, does at once what it can."""
 
+_SHUT_DOWN = (("down", "4"), ("down", "3"))
+
 _ONLY_DLM = (
     Scene(
         "admitted", "n2 asks for admission and mounts, n1 unmounts", 2, Budget(mount=1, umount=1), (1,), admitted=True
@@ -265,6 +267,44 @@ _ONLY_DLM = (
         parked=False,
     ),
     Scene("withdraw", "GFS2 withdraws, a daemon is killed", 2, Budget(umount=1, kill_c=1), (1, 2), withdrawing=True),
+    Scene(
+        "last",
+        "n2 and n3 unmount and shut down",
+        3,
+        Budget(umount=1, down=2),
+        (1, 2),
+        victims=(2, 3),
+        quick=frozenset((3,)),
+    ),
+    Scene(
+        "last-two",
+        "n3 and n4 have shut down; without quorum one unmounts, one mounts, one fails",
+        4,
+        Budget(umount=1, mount=1, off=1),
+        (1, 2),
+        prelude=_SHUT_DOWN,
+        victims=(1, 2),
+    ),
+    Scene(
+        "last-killed",
+        "n3 and n4 have shut down; without quorum one unmounts, a daemon is killed",
+        4,
+        Budget(umount=1, kill_c=1),
+        (1, 2),
+        prelude=_SHUT_DOWN,
+        victims=(1, 2),
+    ),
+    Scene(
+        "last-return",
+        "n2 and n3 have shut down; they come back, n1 is cut off, and n2 mounts",
+        3,
+        Budget(cut=1, mount=1, back=2),
+        (1,),
+        prelude=(("down", "3"), ("down", "2")),
+        victims=(2, 3),
+        parted=(1,),
+        quick=frozenset((2, 3)),
+    ),
     Scene("all-killed", "two kills of daemons, so that no table may be left", 2, Budget(kill_c=2), (1,)),
     Scene(
         "again",
@@ -362,7 +402,7 @@ _OPEN = (
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
-OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN))
+OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return")
 """What was never searched to its end: after all others, with the time that these leave."""
 _LONGEST = (
     *("group3-cut-leave", "ordering-return-mount", "group3-return"),
@@ -401,6 +441,6 @@ SHORT = (
 )
 """Each is searched to the end in a few seconds."""
 LONGER = tuple(
-    name for s in DLM if (name := s.name) not in SHORT and name[4:] in (*SHORT, *(x.name for x in _ONLY_DLM))
+    name for s in DLM if (name := s.name) not in (*SHORT, *OPEN) and name[4:] in (*SHORT, *(x.name for x in _ONLY_DLM))
 )
 """With the driver dlm: the others of these, and its own worlds."""

@@ -41,7 +41,7 @@ class SearchWorld(Machines):
         self.budget = Budget()
         b = scene.budget
         # How many nodes a ring may have.
-        self._least = 1 if b.cut or b.grace or b.late else scene.size - b.off
+        self._least = 1 if b.cut or b.grace or b.late else scene.size - b.off - b.down
         self._moves = self._least < scene.size
         self.begun = False
         for n in self.nodes:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from libo2cb.moved import Moved
 from ocfs2_controld.core.driver import Rules
+from ocfs2_controld.group.reconcile import Alone
 from protocol import group
 from protocol.group import codec
 
@@ -97,9 +98,9 @@ class Compared:
         assert codec._packed(new) == self.old["protocol.group"]._packed(old)
         self.tables[id(new)] = new, old
 
-    def reconcile(self, view: group.View, statements: Any, rules: Rules) -> Any:
+    def reconcile(self, view: group.View, statements: Any, rules: Rules, alone: Alone) -> Any:
         """A change, by both."""
-        outcome = self.new[0](view, statements, rules)
+        outcome = self.new[0](view, statements, rules, alone)
         dlm = rules.replays_fenced
         if outcome.minor == self.old["protocol.group"].MINOR:
             said = [self._read(s) for s in statements]

@@ -31,7 +31,12 @@ class DlmDriver(Driver):
     """Drives lockspaces. See Driver for when each method is called."""
 
     rules = Rules(
-        stop_freezes=True, replays_fenced=True, keeps_unseen_members=True, locks_per_boot=True, always_acknowledges=True
+        stop_freezes=True,
+        replays_fenced=True,
+        keeps_unseen_members=True,
+        locks_per_boot=True,
+        members_know_writers=True,
+        always_acknowledges=True,
     )
 
     def begin(self, state: State) -> None:

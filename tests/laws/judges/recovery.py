@@ -39,6 +39,8 @@ class StopAndStart(Rule):
     START: quorum as told last, for the ring in the START's name (a name without a ring is not compared); each life in
     `lost` fenced in somebody's log or over in the engine's history; each surviving member stopped, or in this same
     START. A survivor whose daemon is down is not asked; what hangs on a line that it owes is a Doubt first.
+
+    Where MEMBERS has `excused_by`, quorum went by clean shutdowns: groups may run on, and START if they lost nobody.
     """
 
     law = 6
@@ -46,6 +48,7 @@ class StopAndStart(Rule):
 
     def hears(self) -> Mapping[Key, Hearing]:
         self._owed: dict[At, Owed] = {}
+        self._excused: dict[str, bool] = {}
         return {
             (_D, Event.LIFE_LOST): self.lost,
             (_D, Event.MEMBERS): self.members,
@@ -65,10 +68,11 @@ class StopAndStart(Rule):
         if fact.daemon != OCFS2:
             return iter(())
         gone = set(fact.numbers("left"))
+        self._excused[fact.node or ""] = bool(fact.numbers("excused_by"))
         for fs, group in self.world.node(fact.node or "").groups.items():
             if not group.running:
                 continue
-            if not fact.flag("quorate"):
+            if not fact.flag("quorate") and not fact.numbers("excused_by"):
                 self._owe(fact, fs, f"ring {fact.text('ring')} has no quorum", at_once=True)
             elif hit := sorted(str(life) for life in group.members if life.node in gone):
                 self._owe(fact, fs, f"the engine lost {', '.join(hit)}", at_once=False)
@@ -120,7 +124,7 @@ class StopAndStart(Rule):
         ring = fact.text("ring") or fact.text("start").rpartition("#")[0]
         if told is None:
             yield self.breach(f"{start} without having been told of any quorum since the engine came up", fact.order)
-        elif not told.quorate:
+        elif not told.quorate and (self.world.lives(fact, "lost") or not self._excused.get(node.name)):
             yield self.breach(f"{start} in ring {told.ring}, told to have no quorum", told.order, fact.order)
         elif ring and ring != told.ring:
             yield self.breach(f"{start}, but quorum was told of ring {told.ring}", told.order, fact.order)

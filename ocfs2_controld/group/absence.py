@@ -1,0 +1,59 @@
+"""Since when a daemon has been away. One in a crash loop must not restart its grace time at each start. Pure.
+
+B's daemon crashes a moment after each start. C fails, and A cannot recover without B's answer. If each start of B's
+daemon counted as its return, B would never be fenced, and the volume would stay frozen.
+"""
+
+from typing import Final
+
+from ocfs2_controld.core.cluster import Comeback
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from protocol.frozen import replace
+from protocol.group import Phase
+
+STABLE_SECONDS: Final = 5.0
+"""A daemon that has run for so long after its statement counts as back, even if it still owed an answer."""
+
+
+def daemon_left(s: Step, node: int) -> None:
+    """Start a node's grace time, or continue it if its daemon was never really back."""
+    state, comeback = s.state, s.state.comebacks.get(node)
+    since = s.now if comeback is None or _was_back(state, node, comeback, s.now) else comeback.away_since
+    state.away, state.comebacks = state.away.put(node, since), state.comebacks.without(node)
+
+
+def daemon_joined(s: Step, node: int) -> None:
+    """A node's daemon has joined the CPG group."""
+    state = s.state
+    if node in state.away:
+        state.comebacks = state.comebacks.put(node, Comeback(state.away[node]))
+        state.away = state.away.without(node)
+
+
+def daemon_stated(s: Step, node: int) -> None:
+    """A node's daemon has sent a statement."""
+    comeback = s.state.comebacks.get(node)
+    if comeback is not None and comeback.stated_at is None:
+        s.state.comebacks = s.state.comebacks.put(node, replace(comeback, stated_at=s.now))
+
+
+def node_left(s: Step, node: int) -> None:
+    """The node itself is gone, so it has no grace time."""
+    s.state.away, s.state.comebacks = s.state.away.without(node), s.state.comebacks.without(node)
+
+
+def _was_back(state: State, node: int, comeback: Comeback, now: float) -> bool:
+    if comeback.stated_at is None:
+        return False
+    return now - comeback.stated_at >= STABLE_SECONDS or not _holds_up(state, node)
+
+
+def _holds_up(state: State, node: int) -> bool:
+    """Whether a stopped group waits for this node's answer, and not for a fence or for quorum."""
+    table = state.table
+    if table is None or not state.good:
+        return False
+    stopped = (g for g in table.groups.values() if g.phase in (Phase.STOP, Phase.START, Phase.RECOVER))
+    ready = (g for g in stopped if set(g.lost) <= set(table.fenced))
+    return any(x.node == node and x not in g.answers for g in ready for x in g.members)

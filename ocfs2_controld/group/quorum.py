@@ -1,0 +1,48 @@
+"""Rule `last`: the last nodes of a cluster that is being shut down keep their volumes running. Pure.
+
+A, B and C have F mounted. C and then B unmount and shut down, and A loses quorum. A stopped lockspace grants no locks,
+so A could never unmount. But F has lost no member, and nobody can start F without A before A is fenced: B and C come
+back knowing nothing, and treat A as unfenced. So F runs on, and may START to drop a member that leaves. Joins, fences
+and the recovery from a lost member still need quorum.
+"""
+
+from typing import Final
+
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.group.stop import stop_all, stop_group
+from protocol.group import Group
+
+RUNS_WITHOUT_QUORUM: Final = 3
+"""The minor version of the group protocol from which on the rule holds."""
+
+
+def excused_by(state: State) -> list[int]:
+    """The nodes that have shut down cleanly, if only their votes are missing for quorum; else none."""
+    engine = state.engine
+    if engine.quorate or not engine.up or not state.driver.rules.stop_freezes or state.minor < RUNS_WITHOUT_QUORUM:
+        return []
+    configured = {n.number for n in engine.nodes}
+    gone = (state.clean & configured) - engine.members
+    return sorted(gone) if engine.votes.suffice(engine.members | gone, configured) else []
+
+
+def may_run(state: State, g: Group) -> bool:
+    """Whether ring and quorum allow this group to START."""
+    if state.good:
+        return True
+    same_ring = state.engine.ring == state.channel.ring is not None
+    return same_ring and not g.lost and g.joiner is None and bool(excused_by(state))
+
+
+def stop_without_quorum(s: Step) -> None:
+    """Stop the groups that may not run, if quorum is known to be lost."""
+    state = s.state
+    if state.engine.quorate or state.engine.ring is None:
+        return
+    if not excused_by(state):
+        stop_all(s, "quorum is lost")
+        return
+    for fs in state.locals:
+        if any(x.node not in state.engine.members for x in state.group(fs).members):
+            stop_group(s, fs, "quorum is lost")
