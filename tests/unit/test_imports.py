@@ -1,14 +1,20 @@
 """The import rule: daemons -> libo2cb -> protocol, no daemon imports the other, and what decides is pure."""
 
 import ast
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).parents[2]
 RANK = {"protocol": 0, "libo2cb": 1, "o2cb_controld": 2, "ocfs2_controld": 2}
+
+LAYERS = ("__main__", "runtime", "controller timers", "drivers plugins", "group", "mount fence", "status", "core")
+"""The parts of ocfs2_controld, from the top down. Each imports only from its own layer and those below."""
+CHOSEN = ("drivers", "plugins")
+"""Only __main__ imports these; everything else sees them through the interfaces in core."""
 
 SHELLS = {
     "o2cb_controld.__main__",
@@ -22,6 +28,8 @@ SHELLS = {
     "ocfs2_controld.runtime.daemon",
     "ocfs2_controld.runtime.mount_table",
     "ocfs2_controld.drivers.dlm.monitor",
+    "ocfs2_controld.drivers.dlm.port",
+    "ocfs2_controld.drivers.links.port",
     "ocfs2_controld.runtime.executor",
     "ocfs2_controld.runtime.tasks",
     "ocfs2_controld.drivers.links.process_watch",
@@ -173,6 +181,32 @@ def impurities(module: str) -> list[str]:
     return found
 
 
+def against_layers(module: str, names: Iterable[str]) -> list[str]:
+    """The imports of a module of ocfs2_controld that break the order of its layers."""
+    level = {part: i for i, layer in enumerate(LAYERS) for part in layer.split()}
+    mine, *below = module.split(".")[1:]
+    found = []
+    for name in sorted(x for x in names if x.startswith("ocfs2_controld.")):
+        part, *rest = name.split(".")[1:]
+        chosen = part in CHOSEN and mine not in ("__main__", part)
+        other_driver = part == mine == "drivers" and rest[:1] != below[:1]
+        if level[part] < level[mine] or chosen or other_driver:
+            found.append(name)
+    return found
+
+
+def run_time_imports(module: str) -> set[str]:
+    """The modules of ours that a module imports when it runs, even inside a function; not those for typing alone."""
+    path = modules()[module]
+    tree = ast.parse(path.read_text())
+    tree.body = [x for x in tree.body if not (isinstance(x, ast.If) and ast.unparse(x.test) == "TYPE_CHECKING")]
+    names = set(imported(ast.unparse(tree), module, is_package=path.name == "__init__.py"))
+    # "from package import module" needs the module, not the contents of the package's __init__.
+    needed = {name if name in modules() else name.rpartition(".")[0] for name in names}
+    contents = {name.rpartition(".")[0] for name in names if name not in modules()}
+    return {name for name in needed & modules().keys() if name in contents or modules()[name].name != "__init__.py"}
+
+
 def pure() -> list[str]:
     minds = {name for name in modules() if RANK[top(name)] == RANK["o2cb_controld"]} - SHELLS
     return sorted(minds | PURE_LIBRARY & modules().keys() | {name for name in modules() if top(name) == "protocol"})
@@ -186,6 +220,29 @@ def test_imports_run_downwards_only_and_no_daemon_imports_the_other(module: str)
 @pytest.mark.parametrize("module", pure())
 def test_what_decides_imports_no_io_no_clock_and_no_chance(module: str) -> None:
     assert impurities(module) == []
+
+
+def test_the_layers_of_ocfs2_controld_import_downwards_only() -> None:
+    inside = [module for module in modules() if module.startswith("ocfs2_controld.")]
+    assert {module: found for module in inside if (found := against_layers(module, imports_of(module)))} == {}
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [
+        ("core.state", "group.views"),
+        ("status.reasons", "mount.clients"),
+        ("controller", "drivers.dlm"),
+        ("runtime.daemon", "plugins.registry"),
+        ("drivers.dlm.admission", "drivers.links.mounts"),
+    ],
+)
+def test_the_rule_sees_a_broken_layer(module: str, name: str) -> None:
+    assert against_layers(f"ocfs2_controld.{module}", [f"ocfs2_controld.{name}"])
+
+
+def test_there_is_no_import_cycle() -> None:
+    TopologicalSorter({module: run_time_imports(module) - {module} for module in modules()}).prepare()
 
 
 def test_the_project_has_its_four_packages() -> None:
