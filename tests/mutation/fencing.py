@@ -52,13 +52,6 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "a-node-joins-before-it-is-unfenced",
         "law 23",
-        "ocfs2_controld/drivers/dlm/lockspaces.py",
-        " and state.fencing.join_obstacle is None",
-        "",
-    ),
-    Mutation(
-        "a-node-links-before-it-is-unfenced",
-        "law 23",
         "ocfs2_controld/group/phases.py",
         "state.fencing.join_obstacle is None and ",
         "",

@@ -163,7 +163,6 @@ NOTICED: dict[str, str] = {
     "a-fenced-node-fences": "transcript fencing/fenced_in_a_cut",
     "a-fenced-node-keeps-its-mount": "transcript fencing/now_with_reservations",
     "a-node-joins-before-it-is-unfenced": "transcript fencing/not_unfenced",
-    "a-node-links-before-it-is-unfenced": "unit ocfs2_controld/fence/test_coordinator",
     "the-fence-of-a-fenced-node-counts": "transcript fencing/fenced_by_its_own_call",
     "all-wait-for-a-node-that-cannot-fence": "transcript fencing/fenced_without_a_mount",
     "older-peers-are-sent-can-fence": "unit ocfs2_controld/fence/test_coordinator",

@@ -28,6 +28,7 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
 
     def __init__(self, scene: Scene) -> None:
         troubles = {name for name, times in scene.budget._asdict().items() if times}
+        troubles |= {choice[0] for choice in scene.prelude} & {"cut"}
         self._only_restarts = troubles <= {"kill_o", "kill_c"} and scene.budget.kill_c < scene.size
         self._nobody_is_put_out = not troubles & {"cut", "grace", "lie", "late", "request", "wipe"}
         self._only_clean_leaves = troubles <= {"umount", "mount", "down"}

@@ -347,54 +347,40 @@ DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GRO
 
 
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
-    # The reduction does not know that a step on one node changes what another reads from the disks.
-    return Scene(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=not more.get("luns"), **more)
+    # The reduction knows neither of the disks that all nodes share, nor of quorum that comes without a new ring.
+    reduced = not (more.get("luns") or budget.lower or budget.stop or budget.request)
+    return Scene(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=reduced, **more)
 
 
-_TWO: Mapping[str, Any] = {"two_node": True, "victims": (2,)}
+def _duel(name: str, about: str, budget: Budget, luns: int = 1) -> Scene:
+    """Two nodes are cut apart, and each has just begun its fence call. The network heals whenever it likes."""
+    return _fencing(name, about, 2, budget, (1, 2), luns=luns, two_node=True, **_APART)
+
+
+_APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
+_N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
+_N3: Mapping[str, Any] = {"victims": (3,), "quick": frozenset((2,))}
 FENCING = (
-    _fencing(
-        "lowered",
-        "two nodes are cut apart, lower their votes, and mount",
-        2,
-        Budget(lower=2, mount=2),
-        (),
-        prelude=(("cut", "1", ""),),
-    ),
+    _fencing("lowered", "two nodes are apart, lower their votes, and mount", 2, Budget(lower=2, mount=2), (), **_APART),
     _fencing(
         "lowered-now",
-        "the same with a mount on both, and a fence on request",
+        "both have a mount, and one asks for a fence",
         2,
         Budget(lower=2, request=1, fail=1),
         (1, 2),
-        prelude=(("cut", "1", ""),),
+        **_APART,
     ),
     _fencing("now", "an operator has a healthy member fenced", 2, Budget(request=1, fail=1), (1, 2), two_node=True),
     _fencing("restart", "corosync is restarted on either of two nodes", 2, Budget(stop=1), (1, 2), two_node=True),
-    _fencing(
-        "restart-three", "the same on one of three", 3, Budget(stop=1), (1, 2, 3), victims=(3,), quick=frozenset((2,))
-    ),
-    _fencing(
-        "duel", "two nodes take each other's key, and the network heals", 2, Budget(cut=1), (1, 2), luns=1, **_TWO
-    ),
-    _fencing("duel-two-luns", "the same with two disks", 2, Budget(cut=1), (1, 2), luns=2, **_TWO),
-    _fencing("duel-timeout", "the same, and calls are cut short", 2, Budget(cut=1, fail=2), (1, 2), luns=1, **_TWO),
-    _fencing("duel-killed", "the same, and a daemon is killed", 2, Budget(cut=1, kill_c=1), (1, 2), luns=1, **_TWO),
-    _fencing("wipe", "the storage forgets its keys, and a cut comes", 2, Budget(cut=1, wipe=1), (1, 2), luns=1, **_TWO),
-    _fencing(
-        "unfence",
-        "n2 dies, comes back, and mounts",
-        2,
-        Budget(off=1, back=1, mount=1),
-        (1, 2),
-        luns=1,
-        quick=frozenset((2,)),
-        **_TWO,
-    ),
-    _fencing("now-storage", "an operator takes a member's key", 2, Budget(request=1), (1, 2), luns=1, two_node=True),
-    _fencing(
-        "three", "n3 of three is cut off", 3, Budget(cut=1), (1, 2, 3), luns=1, victims=(3,), quick=frozenset((2,))
-    ),
+    _fencing("restart-three", "the same on one of three", 3, Budget(stop=1), (1, 2, 3), **_N3),
+    _duel("duel", "two nodes take each other's key, and the network heals", Budget()),
+    _duel("duel-two-luns", "the same with two disks", Budget(), luns=2),
+    _duel("duel-timeout", "the same, and calls are cut short", Budget(fail=2)),
+    _duel("duel-killed", "the same, and a daemon is killed", Budget(kill_c=1)),
+    _duel("duel-wipe", "the same, and the storage forgets its keys", Budget(wipe=1)),
+    _fencing("unfence", "n2 dies, comes back, and mounts", 2, Budget(off=1, back=1, mount=1), (1, 2), **_N2_QUICK),
+    _fencing("now-storage", "n2 takes the key of n1 on request", 2, Budget(request=1), (1, 2), **_N2_QUICK),
+    _fencing("three", "n3 of three is cut off, and loses its key", 3, Budget(cut=1), (1, 2, 3), luns=1, **_N3),
 )
 
 _OPEN = (

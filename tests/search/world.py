@@ -63,7 +63,7 @@ class SearchWorld(Machines):
     def run_down(self) -> None:
         """Whatever can happen without a fault, first things first; what is held may be looked for again for ever."""
         for _ in range(5000):
-            skipped = ("look o", "look c") if self.held else ()
+            skipped = ("look o", "look c", "heal") if self.held else ()
             found = next((o for o in self.options() if o.progress and o.choice[0] not in skipped), None)
             if found is None:
                 return

@@ -73,7 +73,7 @@ def settle_join(s: Step) -> None:
         return
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None and state.fencing.join_obstacle is None:
+    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None:
         set_usage(s, join.fs, Usage.JOINING)
 
 
