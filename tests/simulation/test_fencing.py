@@ -1,0 +1,37 @@
+"""Seeded runs with the faults of fencing; and that chance finds a rule that is removed."""
+
+import pytest
+
+from tests.search.broken import break_minds
+from tests.simulation.coverage import Coverage
+from tests.simulation.fencing import OperatorRun, ReservationsRun
+from tests.simulation.many import everywhere
+from tests.simulation.shrink import failure_of
+
+
+def test_no_seed_with_reservations_breaks_a_law():
+    coverage, story = Coverage(), []
+    for run in map(ReservationsRun, range(16)):
+        coverage.add(run.go())
+        story += run.story
+    assert {"agent times out", "storage restarts", "unfence", "lower votes", "fence now"} <= coverage.faults.keys()
+    assert sum("removes the key" in line for line in story) > 10
+    assert any("resets this node: this node is fenced" in line for line in story)
+
+
+@pytest.mark.parametrize(
+    ("kind", "edit", "law"),
+    [
+        (OperatorRun, "lowered-votes-start-a-fence", "law 23"),
+        (ReservationsRun, "a-fenced-node-keeps-its-mount", "law 23"),
+    ],
+)
+def test_a_rule_that_is_removed_is_found_by_chance(monkeypatch, kind, edit, law):
+    break_minds(monkeypatch, [edit])
+    assert any(law in str(failure_of(kind(seed))) for seed in range(40))
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("kind", [OperatorRun, ReservationsRun])
+def test_no_seed_of_a_thousand_breaks_a_law(kind):
+    assert list(everywhere(0, 1000, kind)) == []
