@@ -85,6 +85,6 @@ def switch_off(name: str, *, unseen: bool, by: str = "", start: str = "") -> str
         start: the command that starts its daemon, likewise.
     """
     power = f"switch {name} off:  {by}" if by else f"switch {name} off, be sure that it is off"
-    off = f"{power}, then:  ocfs2_hb_ctl --fenced {shlex.quote(name)}"
+    off = f"{power}, then:  ocfs2_ctl fence ack {shlex.quote(name)}"
     here = f"start ocfs2_controld on {name}{f':  {start}' if start else ''}"
     return f"{here}; or {off}" if unseen else off

@@ -1,1 +1,1 @@
-"""`ocfs2_hb_ctl --check`: whether this node can mount, a line for each thing. It changes nothing."""
+"""`ocfs2_ctl check`: whether this node can mount, a line for each thing. It changes nothing."""

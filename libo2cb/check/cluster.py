@@ -104,7 +104,7 @@ def of_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
         said = dict(reversed(finding.lines))
         what = f"{finding.head}: {said['why']}" if "why" in said else finding.head
         yield (note if finding.verdict is Verdict.CHANGING else wrong)(
-            "daemons", what, said.get("do", "ocfs2_hb_ctl -I")
+            "daemons", what, said.get("do", "ocfs2_ctl status")
         )
     if not found:
         yield fine("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

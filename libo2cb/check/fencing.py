@@ -29,7 +29,7 @@ def of_kind(fencing: Fencing) -> Iterator[CheckLine]:
     if fencing.kind == "manual":
         what = (
             "manual: when a node is lost, its volumes stop on all nodes until you have switched it off and typed"
-            " ocfs2_hb_ctl --fenced NODE"
+            " ocfs2_ctl fence ack NODE"
         )
         yield note("fencing", what, f"to recover unattended, {_AGENTS}")
     elif fencing.kind == "none":

@@ -114,7 +114,7 @@ def _ports(
         yield fine("ports", f"TCP port {port} is reached from here to {peer.name}, and back")
     elif there and back is None:
         what = f"{peer.name}, or its firewall, answers at TCP port {port}; the way back was not tried"
-        yield note("ports", what, f"ocfs2_hb_ctl --check on {peer.name}")
+        yield note("ports", what, f"ocfs2_ctl check on {peer.name}")
 
 
 def _taken(here: ConfiguredNode, port: int) -> Iterator[CheckLine]:
@@ -152,7 +152,7 @@ def _views(
                 "peers",
                 f"{name} runs with {key} {view.settings[key]}, and the file here has {value}",
                 "make controld.toml the same on all nodes; where it was changed: "
-                + ("ocfs2_hb_ctl --replace" if key.startswith("fencing.") else choose.choose_setup(config).begin_anew),
+                + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).begin_anew),
             )
             for key, value in ours.items()
             if view.settings.get(key, value) != value

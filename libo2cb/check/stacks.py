@@ -32,7 +32,7 @@ def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
     online = sorted(root.glob("sys/kernel/config/cluster/*/node")) if traits(driver).lockspaces else []
     wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
     enabled = [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")]
-    do = "ocfs2_hb_ctl --convert prints the steps from cluster.conf to corosync"
+    do = "ocfs2_ctl convert prints the steps from cluster.conf to corosync"
     if online:
         yield wrong("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
     elif wanted and enabled:

@@ -196,7 +196,7 @@ class Connection:
                 raise IoError(
                     what,
                     says=f"was not answered in {timeout:g} s",
-                    do=f"see what {self.daemon} waits for: ocfs2_hb_ctl -I",
+                    do=f"see what {self.daemon} waits for: ocfs2_ctl status",
                 )
             if waiting is not None and elapsed >= calls * every:
                 calls = int(elapsed / every) + 1

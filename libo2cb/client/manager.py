@@ -30,7 +30,7 @@ from protocol.client import MOUNT_SERVICE
 
 MANAGER: Final = "external manager"
 """The service under which a manager holds a region."""
-_COMMAND: Final = "ocfs2_hb_ctl"
+_COMMAND: Final = "ocfs2_ctl"
 
 
 def node_up(config: Config, region: str, node: str, device: Callable[[], str], waiting: Waiting | None = None) -> str:
@@ -136,7 +136,7 @@ def _down_elsewhere(setup: Setup, group: Group | None, region: str, name: str, n
     if any(member.number == number for member in group.members):
         do = f"unmount it on {name}; a node that is dead is lost to the cluster engine, and fenced"
         raise RegionInUse(subject, says=says, why="it is a living member", do=do)
-    raise RegionInUse(subject, says=says, why="it is on its way in or out", do=f"see {_COMMAND} -I, and say it again")
+    raise RegionInUse(subject, says=says, why="it is on its way in or out", do=f"see {_COMMAND} status, and try again")
 
 
 def _not_lost(setup: Setup, group: Group, name: str, number: int, *, says: str) -> None:
@@ -145,7 +145,7 @@ def _not_lost(setup: Setup, group: Group, name: str, number: int, *, says: str) 
         if lost.number != number or (lost.fenced and number not in group.links):
             continue
         if lost.fenced:
-            why, do = "it is lost and fenced, and its link goes with the next START", f"see {_COMMAND} -I"
+            why, do = "it is lost and fenced, and its link goes with the next START", f"see {_COMMAND} status"
         else:
             why = "it is lost and not yet fenced, and may still write"
             do = setup.switch_off(name, unseen=False)

@@ -29,7 +29,7 @@ class FenceDevice(ConfigTable):
         options: of the agent.
         secrets: a file with more options, NAME=VALUE, that only root can read.
         level: all devices of a level must succeed. The next level is tried when one fails.
-        unfence: `--unfence` switches it on, also where the agent does not ask for that.
+        unfence: `fence unfence` switches it on, also where the agent does not ask for that.
     """
 
     node: Name = ALL_NODES

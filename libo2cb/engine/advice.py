@@ -19,7 +19,7 @@ _CANCEL_WAIT: Final = f"{_IF_OFF} corosync-cmapctl -s quorum.cancel_wait_for_all
 BRING_UP: Final = "bring the missing nodes up, or mend the network to them"
 """What to do where nodes are missing for a quorum. Who is missing here may be well, and have it."""
 
-_OPERATOR: Final = "its filesystems stay stopped until an operator has switched it off and said `ocfs2_hb_ctl --fenced`"
+_OPERATOR: Final = "its filesystems stay stopped until an operator has switched it off and said `ocfs2_ctl fence ack`"
 _CUT: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
 
 

@@ -77,6 +77,6 @@ def check_outlet(device: Device, nodes: Iterable[str]) -> None:
 def outcome(node: str, agent: str, text: str, do: str = "") -> FenceTest:
     """The result of one test, which has failed if there is something to do."""
     if "controld.toml" in do:
-        do += " (the daemons read it at start: ocfs2_hb_ctl --replace)"
-    then = f"{do}; then: ocfs2_hb_ctl --fence-test" if do else None
+        do += " (the daemons read it at start: ocfs2_ctl replace)"
+    then = f"{do}; then: ocfs2_ctl fence test" if do else None
     return FenceTest(node=node, agent=agent, ok=not do, text=text, do=then, at=utc_text(time.time()))

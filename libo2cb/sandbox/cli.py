@@ -248,7 +248,7 @@ def _status(sandbox: Sandbox, options: argparse.Namespace) -> int:
         _print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
     if find_spec("libo2cb.tools.hb_ctl") is not None:
         for node in on:
-            _print(f"\n{node['name']}: ocfs2_hb_ctl -I")
+            _print(f"\n{node['name']}: ocfs2_ctl status")
             _tool(sandbox, node["name"], "hb_ctl", ["-I"])
     return 0
 

@@ -139,7 +139,7 @@ def of_unseen(facts: Facts) -> Iterator[Finding]:
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
         if not lost.fenced and lost.number not in told:
             lines = _lost_lines(facts, lost, unseen=True)
-            by_hand = lost.do or any("--fenced" in text for _, text in lines)
+            by_hand = lost.do or any("fence ack" in text for _, text in lines)
             verdict = Verdict.ACTION if by_hand else Verdict.CHANGING
             head = f"{lost.name} may still write, since its ocfs2_controld does not answer: the first mounts wait"
             yield Finding(verdict, head, lines=tuple(lines), node=lost.number)

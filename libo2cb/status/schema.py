@@ -1,7 +1,7 @@
 """What a daemon answers to REPORT: one JSON document, an interface under a golden file.
 
 Both daemons answer REPORT to anyone, always, also while the engine hangs. Their documents say what each knows by
-itself; `ocfs2_hb_ctl -I` asks both and merges them. Rules of the schema:
+itself; `ocfs2_ctl status` asks both and merges them. Rules of the schema:
 
 - "schema" is raised when a field changes its meaning or goes; a reader refuses what is newer than itself. A field that
   is added does not raise it, and a reader passes over fields that it does not know.

@@ -32,7 +32,7 @@ _BOLD = ("NODE ", "FILESYSTEM ", "LOCKSPACE ", "REGION ", "DEVICE ")
 
 
 def status(facts: Facts) -> list[str]:
-    """The whole screen of `ocfs2_hb_ctl -I`."""
+    """The whole screen of `ocfs2_ctl status`."""
     found = findings(facts)
     lines = [line for finding in found for line in _finding(finding)] if found else [_healthy(facts)]
     lines += [_change(facts, group) for group in facts.groups if group.change and group.state != "running"]
@@ -60,7 +60,7 @@ def headline(facts: Facts) -> str:
 
 
 def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
-    """The screen of `ocfs2_hb_ctl -I -d|-u`: the line that scripts know, then what it does not say.
+    """The screen of `ocfs2_ctl status -d|-u`: the line that scripts know, then what it does not say.
 
     Args:
         facts: both reports, or what is left of them.

@@ -75,7 +75,7 @@ class Setup:
     def begin_anew(self) -> str:
         """What to do when the engine serves another cluster than the daemons, which take the old one down as they end.
 
-        `ocfs2_hb_ctl --replace` would leave it standing, and the kernel has room for one. With the driver dlm the
+        `ocfs2_ctl replace` would leave it standing, and the kernel has room for one. With the driver dlm the
         same holds for a new address of this node.
         """
         if self.traits.lockspaces:

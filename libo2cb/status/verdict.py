@@ -1,7 +1,7 @@
 """What is the matter, why, and what to do: the two daemons' reports judged together.
 
 Pure: facts in, findings out. The first finding is line one of the status: it always answers whether anything is stopped
-or frozen. Severity decides the order; `exit_code` is what `ocfs2_hb_ctl -I` ends with.
+or frozen. Severity decides the order; `exit_code` is what `ocfs2_ctl status` ends with.
 
 CHANGING is said only of what goes on by itself. Whatever waits for a person is ACTION or worse, and has a line "do".
 """

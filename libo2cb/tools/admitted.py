@@ -56,7 +56,7 @@ def _refusal(config: Config) -> str:
     """Send one request and wait for the answer. Returns why it was refused, or ""."""
     cluster = common.cluster_here(config)
     if not cluster:
-        return "the kernel has no cluster yet; see why: ocfs2_hb_ctl -I"
+        return "the kernel has no cluster yet; see why: ocfs2_ctl status"
     waiting = WaitDisplay(COMMAND, f"cluster {cluster}", NO_VOLUME, partial(common.group_facts, config))
     device = config.sockets.run / COMMAND  # a MOUNT must name an existing file
     try:

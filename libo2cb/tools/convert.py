@@ -31,7 +31,9 @@ def convert(path: Path) -> int:
     clusters = parse_cluster_conf(text, path)
     for cluster in clusters:
         if len(cluster.nodes) > SEATS:
-            raise common.Failure(f"cluster {cluster.name} has {len(cluster.nodes)} nodes, and corosync serves {SEATS}")
+            raise common.Failure(
+                f"cluster {cluster.name} has {len(cluster.nodes)} nodes, and corosync supports {SEATS}"
+            )
     if len(clusters) > 1:
         common.answer(f"# A machine is in one cluster: take the part for {' or '.join(c.name for c in clusters)}.\n")
     common.answer("\n\n".join(map(_plan, clusters)))
@@ -107,16 +109,16 @@ systemctl daemon-reload
 systemctl restart corosync
 systemctl enable --now o2cb_controld ocfs2_controld
 # 5. On all nodes. Let systemd mount each volume: typed by hand, mount fails on nofail.
-ocfs2_hb_ctl --check
+ocfs2_ctl check
 systemctl start MOUNTPOINT"""
 
 
 def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:
     if any(node.number == 0 for node in cluster.nodes):
-        yield "corosync has no node 0, so the first numbers move up by one. An unmounted volume remembers none."
+        yield "corosync has no node 0, so the first numbers move up by one. Volumes do not store them."
     if cluster.counted not in {None, len(cluster.nodes)}:
         yield f"node_count is {cluster.counted}, but the file has {len(cluster.nodes)}: see that no node is missing."
     if any(node.port != port for node in cluster.nodes):
         yield f"The nodes have different ports. From now on all use {port}."
     if cluster.global_heartbeat:
-        yield "Devices that hold nothing but the global heartbeat are needed no more."
+        yield "Devices that hold nothing but the global heartbeat are no longer needed."

@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl --fence-test` and `--unfence`. Both run the agents themselves, as the file is now."""
+"""`ocfs2_ctl fence test` and `fence unfence`. Both use the configuration as it is now, not as the daemon read it."""
 
 import asyncio
 import socket
@@ -22,18 +22,18 @@ from libo2cb.tools.common import Failure
 
 
 def try_devices(config: Config, node: str, *, as_json: bool = False) -> int:
-    """Test the devices of a node, or with "" of all other nodes; the exit code."""
+    """Test the devices of one node, or of all other nodes if `node` is empty. Returns the exit code."""
     _needs_agents(config)
     asked = asyncio.run(ask_engine(config))
     return print_lines(device_lines(config, None if isinstance(asked, CheckLine) else asked, node), as_json=as_json)
 
 
 def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only: str = "") -> Iterator[CheckLine]:
-    """A line for each device. Where ocfs2_controld has another result it tests anew, so that status follows.
+    """A line for each device. If ocfs2_controld has a different result, it is made to test again, for status.
 
     Args:
         config: the configuration.
-        cluster: None while the engine is away: then all devices of the file are tested.
+        cluster: None while corosync is down; all configured devices are tested then.
         only: a node's name; empty for all other nodes.
     """
     names, context = config.fencing.named_nodes, FenceContext()
@@ -59,7 +59,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
             daemon.connect(str(config.sockets.run / SOCKET))
             daemon.recv(1)
         if _daemon_differs(config, tests):
-            do = "if controld.toml was changed since its start: ocfs2_hb_ctl --replace"
+            do = "if controld.toml was changed since its start: ocfs2_ctl replace"
             yield note("fencing", "ocfs2_controld does not have these results", do)
 
 
@@ -82,21 +82,21 @@ def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:
 
 
 def unfence(config: Config) -> int:
-    """Let this node in to the storage, by those of its devices that cut it off from there.
+    """Restore this node's access to the storage, through its storage fencing devices.
 
     Raises:
-        Failure: a filesystem is live here, or a device fails.
+        Failure: a filesystem is in use on this node, or a device fails.
     """
     _needs_agents(config)
-    # A was cut off from the storage, and B has replayed its journal. What A holds in memory must never be written.
+    # Another node has replayed a fenced node's journal, so what that node still has in memory must never be written.
     view = common.kernel_view(config)
     if view.trouble:
-        raise Failure(f"it cannot be seen whether a filesystem is live here: {view.trouble[0]}")
+        raise Failure(f"cannot determine whether a filesystem is in use here: {view.trouble[0]}")
     if view.mounts or view.regions:
         if _registered_by_daemon(config):
             common.answer("this node is registered with the shared disks")
             return 0
-        raise Failure("a filesystem is live on this node, so nothing is switched on: if the node was fenced, reboot it")
+        raise Failure("a filesystem is in use on this node, so it is not unfenced: if the node was fenced, reboot it")
     asked = asyncio.run(ask_engine(config))
     if isinstance(asked, CheckLine):
         raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")

@@ -4,6 +4,7 @@ import sys
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
+from libo2cb.ctl.parser import COMMAND
 from libo2cb.drivers import traits
 from libo2cb.status.facts import Silent
 from libo2cb.status.human import clean, names
@@ -13,11 +14,11 @@ from libo2cb.tools.common import OCFS2, Failure
 from protocol import client
 
 
-def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:
+def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:  # noqa: ARG001 (a released signature)
     """Tell the daemon that every failed boot of a node has ended, and return the exit code 0.
 
     Args:
-        command: the program's name, for the closing hint.
+        command: not used.
         config: the configuration.
         node: the node's name.
         sure: skip the two confirmation prompts.
@@ -45,7 +46,7 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:
         answer = ask(OCFS2, config.sockets.clients, server_uids(config), message)
         if answer.code and _awaits_fence(config, node, boot):
             raise Failure(f"ocfs2_controld refuses the acknowledgement for {node}: {answer.text}")
-    common.answer(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {command} -I")
+    common.answer(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {COMMAND} status")
     return 0
 
 

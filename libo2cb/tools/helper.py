@@ -78,7 +78,7 @@ def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int,
         message, code = interrupted
         common.say(command, message)
         return code
-    except BrokenPipeError:  # `ocfs2_hb_ctl -I | head`: the reader has seen enough
+    except BrokenPipeError:  # `ocfs2_ctl status | head`: the reader has seen enough
         return failed
     except common.Failure as error:
         common.complain(command, error)

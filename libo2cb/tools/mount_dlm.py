@@ -115,11 +115,11 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
         errno.ENOTCONN: _no_local_node(facts),
         errno.EEXIST: (
             f"its lockspace is taken on this node: by {tools}, or by a copy with the same UUID",
-            "mount again when ocfs2_hb_ctl -I no longer shows it",
+            "mount again when ocfs2_ctl status no longer shows it",
         ),
         errno.EPROTO: (
             f"another node has its lockspace with another protocol, as {tools} do",
-            "mount again when that has ended; ocfs2_hb_ctl -I names the node",
+            "mount again when that has ended; ocfs2_ctl status names the node",
         ),
     }
     return known.get(failed.errno, (f'the kernel says "{failed.complaints[0]}"' if failed.complaints else "", ""))
@@ -132,7 +132,7 @@ def _no_local_node(facts: Facts) -> tuple[str, str]:
     if report.ready:
         return "", ""
     do = next((node.do for node in report.nodes if node.local), None)
-    return f"{why}: {report.reason}", do or "see ocfs2_hb_ctl -I"
+    return f"{why}: {report.reason}", do or "see ocfs2_ctl status"
 
 
 def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:

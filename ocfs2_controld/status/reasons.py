@@ -36,7 +36,7 @@ def named(state: State, life: Life) -> str:
 def called(state: State, number: int) -> str:
     """A node's name for people: by this node's configuration, also where the node itself says another.
 
-    It is the name that a fence command is given and `--fenced` takes, so it is the one that is shown. Nodes of two
+    It is the name that a fence command is given and `fence ack` takes, so it is the one that is shown. Nodes of two
     versions, or with two files, may call a third one differently; between them a node goes by its number.
     """
     here = state.present.get(number)

@@ -54,7 +54,7 @@ _FENCING: Final = {
     FencingKind.MANUAL: Fencing(
         kind="manual",
         alone=False,
-        sentence="an operator switches a lost node off and says so with ocfs2_hb_ctl --fenced NODE",
+        sentence="an operator switches a lost node off and says so with ocfs2_ctl fence ack NODE",
     ),
     FencingKind.COMMAND: Fencing(kind="command", alone=True, sentence="a lost node is switched off by a command"),
 }

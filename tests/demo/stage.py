@@ -104,7 +104,7 @@ class Stage:
         self.lab.rest()
 
     def status(self, name: str) -> tuple[list[str], int]:
-        """What `ocfs2_hb_ctl -I` prints on a node, and its exit code."""
+        """What `ocfs2_ctl status` prints on a node, and its exit code."""
         tool = self[name].tool("hb_ctl", "-I")
         code = tool.wait()
         return tool.said().splitlines(), code

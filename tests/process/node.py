@@ -383,7 +383,7 @@ class Node:
         self.tool("hb_ctl", "--fenced", name, "--yes-i-am-sure").worked()
 
     def status(self) -> int:
-        """The exit code of ocfs2_hb_ctl -I."""
+        """The exit code of ocfs2_ctl status."""
         return self.tool("hb_ctl", "-I").wait()
 
 

@@ -78,7 +78,7 @@ def test_a_dead_node_is_down_when_it_is_fenced_and_not_before(up: Up) -> None:
     n1.until_ocfs2("n2 is lost", lambda r: any(g.lost for g in r.groups))
     said = manage(n1, DOWN, "n2", vm, code=1)
     assert "it is lost and not yet fenced" in said
-    assert "--fenced n2" in said
+    assert "fence ack n2" in said
     assert "n2 is not up in vm: it is lost and not yet fenced" in manage(n1, UP, "n2", vm, code=1), "its link stands"
     assert n1.links(vm) == ["n1", "n2"], "a manager's word is no fence (law 11)"
     n1.fenced("n2")

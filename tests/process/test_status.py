@@ -1,4 +1,4 @@
-"""What an operator is told of real daemons: REPORT as the schema says, and the exit codes of ocfs2_hb_ctl -I."""
+"""What an operator is told of real daemons: REPORT as the schema says, and the exit codes of ocfs2_ctl status."""
 
 import json
 import signal
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.process
 
 
 def status(node: Node) -> tuple[int, str]:
-    """Exit code and text of ocfs2_hb_ctl -I."""
+    """Exit code and text of ocfs2_ctl status."""
     tool = node.tool("hb_ctl", "-I")
     return tool.wait(), tool.said()
 
@@ -49,7 +49,7 @@ def test_healthy_then_stopped_then_silent(up: Up) -> None:
     code, text = status(n1)
     assert code == 2, text
     assert text.startswith("STOPPED")
-    assert "--fenced n2" in text
+    assert "fence ack n2" in text
     n1.fenced("n2")
     n1.event(O2CB, "node_removed", number=2)
     n1.group(vm, members=["n1"], links=[1])

@@ -104,5 +104,5 @@ class PowerDevice(Device):
         """What to do when the device reports a running node as off."""
         node = self.agent.node
         if self.unfences:
-            return f"on {node}: ocfs2_hb_ctl --unfence"
+            return f"on {node}: ocfs2_ctl fence unfence"
         return f"correct ip or plug in the options for {node} in controld.toml"

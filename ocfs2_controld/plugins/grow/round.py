@@ -37,10 +37,10 @@ def start_round(state: State, request: Refresh, members: frozenset[ChannelMember
     So the members of the volume group's lockspace count as those of the filesystem's do.
     """
     if not (state.good and state.complete and members):
-        return RefreshResult(EAGAIN, "this node has no quorum, or the cluster is changing: see ocfs2_hb_ctl -I")
+        return RefreshResult(EAGAIN, "this node has no quorum, or the cluster is changing: see ocfs2_ctl status")
     groups = (state.group(request.lockspace), state.group(request.group))
     if lost := {life.node for group in groups for life in group.lost}:
-        return RefreshResult(EAGAIN, f"the recovery of {_names(state, lost)} is not over: see ocfs2_hb_ctl -I")
+        return RefreshResult(EAGAIN, f"the recovery of {_names(state, lost)} is not over: see ocfs2_ctl status")
     users = {life.node for group in groups for life in group.members}
     if absent := users - {each.node for each in members}:
         return RefreshResult(EHOSTDOWN, f"{_names(state, absent)} cannot refresh it: start ocfs2_controld there")

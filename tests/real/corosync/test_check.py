@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl --check` on real corosync: each fault that needs no kernel is made, and named."""
+"""`ocfs2_ctl check` on real corosync: each fault that needs no kernel is made, and named."""
 
 import json
 import os

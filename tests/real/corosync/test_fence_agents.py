@@ -77,7 +77,7 @@ def test_a_device_that_fails_is_an_action_before_it_is_needed(tmp_path):
         assert n1.ocfs2().fencing.kind == "command"
 
         plug(file, "off")
-        assert "on n2: ocfs2_hb_ctl --unfence" in typed(n1, "--fence-test", code=2)
+        assert "on n2: ocfs2_ctl fence unfence" in typed(n1, "--fence-test", code=2)
         assert re.search("ACTION.* fencing of n2 has failed its test", typed(n1, "-I", code=2))
         typed(n2, "--unfence")
         assert "n2 is on" in typed(n1, "--fence-test", "N2")

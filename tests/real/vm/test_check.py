@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl --check` on the stock kernel, in one boot: faults are made and named, and mounts go on."""
+"""`ocfs2_ctl check` on the stock kernel, in one boot: faults are made and named, and mounts go on."""
 
 import json
 import re

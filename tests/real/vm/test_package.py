@@ -193,7 +193,7 @@ def test_a_busy_volume_ends_in_a_fence(pair: Pair) -> None:
     begin = time.monotonic()
     n1.shut_down()
     print(f"a shutdown with a busy volume took {time.monotonic() - begin:.0f} s")
-    n2.until("ocfs2_ctl -I | grep 'ocfs2_ctl --fenced n1'")
+    n2.until("ocfs2_ctl -I | grep 'ocfs2_ctl fence ack n1'")
     assert "life_lost" in news(n2)
     run(n2, "ocfs2_ctl --fenced n1 --yes-i-am-sure")
     write(n2)
@@ -206,7 +206,7 @@ def test_a_hung_corosync_unmounts_nothing(pair: Pair) -> None:
     n1, n2 = pair
     with stays_mounted(n1), stays_mounted(n2):
         run(n1, "systemctl kill -s STOP corosync")
-        n2.until("sleep 5; ocfs2_ctl -I | grep 'ocfs2_ctl --fenced n1'")
+        n2.until("sleep 5; ocfs2_ctl -I | grep 'ocfs2_ctl fence ack n1'")
         run(n1, "systemctl kill -s CONT corosync")
         write(*pair)
 

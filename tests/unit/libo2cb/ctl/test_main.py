@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -138,3 +139,10 @@ def test_only_what_the_subcommand_needs_is_imported(arguments, unneeded):
     code = f"import sys; from libo2cb.ctl.__main__ import main; main({arguments}); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
     assert unneeded.isdisjoint(done.stdout.splitlines()[-1].split())
+
+
+def test_no_message_advises_ocfs2_hb_ctl():
+    """With the package, that name runs the program of ocfs2-tools."""
+    packages = ("libo2cb", "o2cb_controld", "ocfs2_controld")
+    files = [file for name in packages for file in (ROOT / name).rglob("*.py") if file.name != "hb_ctl.py"]
+    assert [file.name for file in files if re.search(r"ocfs2_hb_ctl (--|-I(?! -u))", file.read_text())] == []

@@ -116,7 +116,7 @@ def test_manual_fencing_asks_for_the_operator_at_once() -> None:
     )
     text = "\n".join(screens.status(Facts(facts.o2cb, ocfs2)))
     assert "why  fencing is manual: an operator must say that n3 is off" in text
-    assert "ocfs2_hb_ctl --fenced n3" in text
+    assert "ocfs2_ctl fence ack n3" in text
     assert "fencing: manual (a lost node waits for an operator)" in text
 
 
@@ -154,7 +154,7 @@ def test_without_quorum_nobody_is_to_be_switched_off() -> None:
             "  do   bring the missing nodes up, or mend the network to them; umount works without quorum",
         ]
         assert "only a fence" not in "\n".join(lines)
-        assert "--fenced" not in "\n".join(lines)
+        assert "fence ack" not in "\n".join(lines)
 
 
 def test_a_dead_engine_needs_somebody_also_without_groups() -> None:

@@ -1,4 +1,4 @@
-"""`ocfs2_hb_ctl -I --watch`, on a terminal, on a pipe, and without rich."""
+"""`ocfs2_ctl status --watch`, on a terminal, on a pipe, and without rich."""
 
 import argparse
 import fcntl

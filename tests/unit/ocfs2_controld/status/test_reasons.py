@@ -68,7 +68,7 @@ def test_a_name_with_a_blank_is_quoted_in_what_is_to_be_typed() -> None:
     world.settle()
     state = world.nodes[1].ocfs2
     assert state is not None
-    assert remedies.for_fence(state, Life(12, ""), 0.0).endswith("then:  ocfs2_hb_ctl --fenced 'nodeid 12'")
+    assert remedies.for_fence(state, Life(12, ""), 0.0).endswith("then:  ocfs2_ctl fence ack 'nodeid 12'")
 
 
 def test_without_its_engine_a_node_is_told_to_start_it_and_not_to_look_for_others() -> None:

@@ -32,9 +32,9 @@ def told_to(found: tuple[Finding, ...]) -> list[str]:
 @pytest.mark.parametrize(
     ("scene", "node", "words"),
     [
-        (lost_by_hand, 1, "ocfs2_hb_ctl --fenced n2"),
-        (lost_by_hand, 3, "ocfs2_hb_ctl --fenced n2"),
-        (fence_fails, 1, "ocfs2_hb_ctl --fenced n2"),
+        (lost_by_hand, 1, "ocfs2_ctl fence ack n2"),
+        (lost_by_hand, 3, "ocfs2_ctl fence ack n2"),
+        (fence_fails, 1, "ocfs2_ctl fence ack n2"),
         (engine_away, 1, "start the cluster engine"),
         (no_quorum, 1, "bring the missing nodes up"),
         (engine_hangs, 1, "hang"),
@@ -77,7 +77,7 @@ def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
     world.settle()
     assert found()[0].lines[:2] == (
         ("why", 'fence command for n2 on n1: try 1 failed, "the log of n1 says why"'),
-        ("do", "switch n2 off, be sure that it is off, then:  ocfs2_hb_ctl --fenced n2"),
+        ("do", "switch n2 off, be sure that it is off, then:  ocfs2_ctl fence ack n2"),
     )
     world.wait(6)
     assert found()[0].lines[0] == ("why", "fence command for n2 on n1: try 2 is under way")

@@ -197,7 +197,7 @@ def test_a_fence_that_failed_says_how_and_when_it_is_tried_again(mounted: World)
     assert lost.next_try == pytest.approx(5)
     screen = "\n".join(status(Both(ocfs2=report(mounted, 1))))
     assert 'try 1 failed, "connection timed out"; next try in 5' in screen
-    assert "ocfs2_hb_ctl --fenced n2" in screen
+    assert "ocfs2_ctl fence ack n2" in screen
 
 
 def test_a_recovered_death_is_remembered(mounted: World) -> None:
@@ -331,7 +331,7 @@ def test_with_manual_fencing_nobody_acts_and_no_try_is_counted() -> None:
     assert [it.life for it in lost] == [f"2/{world.nodes[2].boot}"]
     assert "n2 is lost" in (only(report(world, 1)).waits_for or "")
     assert all((it.by, it.attempts, it.next_try) == (None, 0, None) for it in lost)
-    assert any("--fenced n2" in (w.do or "") for w in report(world, 1).waits)
+    assert any("fence ack n2" in (w.do or "") for w in report(world, 1).waits)
 
 
 STRAY = "the group of the mount on /mnt/a"
@@ -425,6 +425,6 @@ def test_beside_dlm_controld_status_names_it_and_advises_no_fence() -> None:
     assert "may still write" in shown(None)
     said = shown(Barred("dlm_controld runs on n3", sure=True))
     assert said.startswith("ACTION 0 s  no lockspace can be joined: dlm_controld runs on n3")
-    assert "--fenced" not in said
+    assert "fence ack" not in said
     assert shown(Barred("it may run")).startswith("CHANGING")
     assert shown(Barred("it may run"), 6.0).startswith("ACTION")
