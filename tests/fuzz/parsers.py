@@ -19,17 +19,20 @@ from typing import Final, NamedTuple
 from hypothesis import HealthCheck, given, settings
 
 from libo2cb import config
-from libo2cb.check.volumes import parse_fstab
+from libo2cb.check import fstab
 from libo2cb.check.words import CheckWord
 from libo2cb.cluster_conf import read_cluster_conf
 from libo2cb.config.text import plain
 from libo2cb.daemon import last_end, pidfile
 from libo2cb.dlm_conf import parse_dlm_conf
-from libo2cb.engine.corosync import nodelist, votes
+from libo2cb.engine.corosync import nodelist, quorum_device, votes
 from libo2cb.fence import secret_file
 from libo2cb.fence.metadata import parse_metadata
+from libo2cb.fence.scsi import disk
+from libo2cb.history import logs
 from libo2cb.kernel import superblock
 from libo2cb.kernel.dlm.told import Told
+from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.sandbox.engine import wire
 from libo2cb.sandbox.plan import Plan
@@ -37,7 +40,9 @@ from libo2cb.status import schema
 from libo2cb.tools import mount_options
 from libo2cb.tools.convert_dlm import translate
 from libo2cb.tools.salvage import without_mistakes
-from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, ordering, plocks
+from ocfs2_controld.plugins.plocks import journal
+from ocfs2_controld.plugins.plocks.records import RECORD
+from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, ordering, plocks, reservations
 from protocol.framing import BadMessage, Decoder
 from tests.unit import samples
 from tests.unit.libo2cb.kernel.test_superblock import AT, IMAGE
@@ -50,6 +55,23 @@ TOKENS: Final = (
     *(b"-1", b"0", b"256", b"4294967296", b"1e999", b"nan", b"0x" + b"f" * 900, b"9" * 900, b"9" * 5000),
     *(b"null", b"true", b"[]", b"{}", b'""', b"1979-05-27", b"\\ud800", b"\\u0000", b"[" * 2000, b".a" * 2000),
     *(text.encode() for text in ("\u00b2", "\u0663", "\u2028", "\ufeff", "\u201c", "\uff3b" * 900)),
+)
+SG_PERSIST: Final = b"""  PR generation=0x2, Reservation follows:
+    Key=0x0
+    scope: LU_SCOPE,  type: Write Exclusive, all registrants
+
+  PR generation=0x2, 2 registered reservation keys follow:
+    0xa1
+    0xa2
+"""
+QUORUMTOOL: Final = b"""Membership information
+    Nodeid      Votes    Qdevice Name
+         1          1    A,V,NMW n1 (local)
+"""
+LOG_LINES: Final = (
+    b'{"time":"2026-11-20T14:02:31.000Z","daemon":"ocfs2_controld","node":"n1","event":"life_lost","life":"2/b"}',
+    b"2026-11-20T14:02:31+01:00 n1 corosync[7]:   [TOTEM ] Token has not been received in 2250 ms",
+    b'{"__REALTIME_TIMESTAMP":"1795183351000000","MESSAGE":"dlm: F: dlm_recover 3 generation 2 done: 4 ms"}',
 )
 _WORD: Final = re.compile(rb'"[^"\n]*"|\w+')
 
@@ -115,6 +137,14 @@ def _cmap(text: str) -> object:
     return nodelist.read(keys, 1, "n1", {}), votes.votes(keys)
 
 
+def _journal(path: Path) -> bytes:
+    made = journal.Journal(path, "boot")
+    for _ in made.create(4, [(0, 1, bytes(range(1, RECORD.size + 1)))]):
+        pass
+    made.close()
+    return path.read_bytes()
+
+
 def _envelopes() -> list[bytes]:
     found = []
 
@@ -144,7 +174,7 @@ def parsers() -> dict[str, Parser]:
             [b"# ipmi\npassword = 'a b' # old\nkey=1\n"],
             (secret_file.DeviceTrouble,),
         ),
-        "fstab": Parser(_as_text(parse_fstab), [b'LABEL="v\\040m" /srv ocfs2 _netdev,nofail 0 0\n']),
+        "fstab": Parser(_as_text(fstab.parse), [b'LABEL="v\\040m" /srv ocfs2 _netdev,nofail 0 0\n']),
         "mount options": Parser(_as_text(lambda text: mount_options.parse([text])), [b'ro,x-a=1,context="a,b",acl']),
         "mountinfo": Parser(parse_mountinfo, [b"36 35 8:16 / /srv/v\\040m rw shared:1 - ocfs2 /dev/sdb rw\n"]),
         "superblock": Parser(
@@ -175,6 +205,26 @@ def parsers() -> dict[str, Parser]:
                     b'</parameter><action name="on" automatic="1"/></resource-agent>'
                 )
             ],
+        ),
+        "sg_persist": Parser(_as_text(lambda text: disk.parse("/dev/sdb", *text.partition("\n\n")[::2])), [SG_PERSIST]),
+        "corosync-quorumtool": Parser(_as_text(quorum_device.parse), [QUORUMTOOL]),
+        "logs": Parser(logs.parse, LOG_LINES),
+        "gfs2 superblock": Parser(
+            lambda data: _in_file(lambda path: read_gfs2_superblock(str(path)))(bytes(65536) + data),
+            [
+                bytes.fromhex("0116197000000001")
+                + bytes(88)
+                + b"lock_dlm".ljust(64, b"\0")
+                + b"prod:a".ljust(112, b"\0")
+            ],
+        ),
+        "plock journal": Parser(
+            _in_file(lambda path: [*journal.Journal(path, "boot").load()]),
+            [_in_file(_journal)(b"")],
+            (journal.JournalMissing, journal.JournalDamaged),
+        ),
+        "reservations": Parser(
+            reservations.decode, [reservations.encode(reservations.Announcement(7, disks=("naa.5",)))], bad_message
         ),
         "pid file": Parser(_in_file(pidfile.content), [b"4711 123456\n"]),
         "last end": Parser(

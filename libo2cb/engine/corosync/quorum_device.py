@@ -9,7 +9,7 @@ from typing import Final
 
 COMMAND: Final = ("corosync-quorumtool", "-s", "-i")
 TIMEOUT: Final = 10.0
-_MEMBER: Final = re.compile(r"^ *(\d+) +\d+ +(NR|N?A,N?V,N?MW) ", re.MULTILINE)
+_MEMBER: Final = re.compile(r"^ *(\d{1,10}) +\d+ +(NR|N?A,N?V,N?MW) ", re.MULTILINE)
 """Nodeid, votes and the device's flags: not registered; or (not) alive, (not) voting, (not) master_wins."""
 
 

@@ -92,7 +92,7 @@ def parse(disk: str, reservation: str, keys: str) -> Reading:
     """The reading in the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
     holder = re.search(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", reservation, re.MULTILINE)
     found = [int(key, 16) for key in re.findall(r"^\s+0x([0-9a-f]+)\s*$", keys, re.MULTILINE)]
-    count = re.search(r"(\d+) registered reservation key", keys)
+    count = re.search(r"(\d{1,9}) registered reservation key", keys)
     kind = re.search(r"scope.*type\s*[:=]\s*(.*\S)", reservation)
     unknown = any(
         text.strip() and not it and "PR generation" not in text for text, it in ((reservation, holder), (keys, found))
