@@ -146,7 +146,16 @@ SPLIT: Final = {
 }
 """Old module to the modules that share its contents now."""
 
-RENAMED: Final[dict[str, dict[str, str]]] = {}
+RENAMED: Final[dict[str, dict[str, str]]] = {
+    "protocol.group": {
+        "MOST": "MAX_DOCUMENT",
+        "MOST_GROUPS": "MAX_GROUPS",
+        "MOST_LIVES": "MAX_LIVES",
+        "PIECE": "MAX_PIECE",
+        "Word": "Message",
+        "GroupWord": "GroupMessage",
+    },
+}
 """Present module to {old name: new name}. A new name that is in another module is written "module:name"."""
 
 

@@ -21,7 +21,7 @@ with lean():
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.processes import set_program_name
     from o2cb_controld.runtime.daemon import Daemon, Ports
-    from o2cb_controld.runtime.kernel import Hands
+    from o2cb_controld.runtime.kernel import KernelExecutor
 
 NAME: Final = "o2cb_controld"
 
@@ -51,7 +51,7 @@ def _serve(config: Config, end: LastEnd) -> int:
     ring = LineRing(config.status.ring)
     logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
     locks = LockDirectory(config.sockets.run)
-    hands = Hands(choose_tree(config, kernel), choose_mounts(config), locks)
+    hands = KernelExecutor(choose_tree(config, kernel), choose_mounts(config), locks)
     membership = choose.membership(config, NAME)
     try:
         daemon = Daemon(config, Ports(membership, hands, frozenset({0, os.geteuid()})), logger)

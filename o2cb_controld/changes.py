@@ -266,7 +266,7 @@ NODE: Table[Node, Cue, Rule] = Table.of(
 )
 
 
-def tell(s: Step, number: int, cue: Cue, cause: Cause = LOCKED) -> None:
+def dispatch(s: Step, number: int, cue: Cue, cause: Cause = LOCKED) -> None:
     """Tell a number's change something.
 
     Args:
@@ -278,17 +278,17 @@ def tell(s: Step, number: int, cue: Cue, cause: Cause = LOCKED) -> None:
     NODE[s.state.phase(number), cue].rule(s, number, cue, cause)
 
 
-def answered(s: Step, answer: Answer) -> None:
+def handle_result(s: Step, answer: Answer) -> None:
     """Take in an answer of the shell."""
     match answer:
         case LockTaken(number):
-            tell(s, number, Cue.TAKEN)
+            dispatch(s, number, Cue.TAKEN)
         case LockBusy(number):
-            tell(s, number, Cue.BUSY)
+            dispatch(s, number, Cue.BUSY)
         case LinksListed(number, regions, blind):
             _listed(s, number, regions, blind=blind)
         case CallFailed(number, errno):
-            tell(s, number, Cue.FAILED, Cause(Pin.KERNEL, errno=errno))
+            dispatch(s, number, Cue.FAILED, Cause(Pin.KERNEL, errno=errno))
         case Removed(number, name):
             unknown = StandingNode(name, number, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
             gone = next((x for x in s.state.standing if x.name == name), unknown)
@@ -296,24 +296,24 @@ def answered(s: Step, answer: Answer) -> None:
             DRIVERS[s.state.driver].removed(s, number)
             called = s.state.called(name)
             s.do(log(Event.NODE_REMOVED, number=gone.number, name=called, address=gone.address, port=gone.port))
-            tell(s, number, Cue.REMOVED)
+            dispatch(s, number, Cue.REMOVED)
         case Made(number, i, local):
             new = StandingNode(i.name, i.number, i.address, i.port, local)
             s.state.standing = tuple(sorted((*(x for x in s.state.standing if x.name != i.name), new)))
             called = s.state.called(i.name)
             s.do(log(Event.NODE_MADE, number=number, name=called, address=i.address, port=i.port))
-            tell(s, number, Cue.MADE)
+            dispatch(s, number, Cue.MADE)
 
 
 def _listed(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> None:
     """Handle the list of regions in which a node is linked, or heartbeats."""
     cause = DRIVERS[s.state.driver].pin(s.state, number, tuple(sorted(regions)), blind=blind)
     if cause is None:
-        tell(s, number, Cue.FREE)
+        dispatch(s, number, Cue.FREE)
         return
     if regions:
         s.linked = number
-    tell(s, number, Cue.LINKED, cause)
+    dispatch(s, number, Cue.LINKED, cause)
 
 
 def reconcile(s: Step) -> None:
@@ -328,7 +328,7 @@ def reconcile(s: Step) -> None:
             wish = Cue.AGREES
         else:
             wish = Cue.DIFFERS if acting and not isinstance(need, Held) else Cue.BARS
-        tell(s, number, wish)
+        dispatch(s, number, wish)
 
 
 def hurry(s: Step) -> None:
@@ -343,4 +343,4 @@ def look(s: Step) -> None:
     """Look again at what is due."""
     for number, slot in sorted(s.state.slots.items()):
         if slot.kept_back and slot.look_at <= s.now:
-            tell(s, number, Cue.LOOK)
+            dispatch(s, number, Cue.LOOK)

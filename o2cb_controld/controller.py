@@ -22,6 +22,7 @@ from o2cb_controld.events import (
     ClusterMade,
     ClusterRefused,
     ClusterRemoved,
+    ControllerEvent,
     ForgetAsked,
     GrantSent,
     GrantUndeliverable,
@@ -32,7 +33,6 @@ from o2cb_controld.events import (
     LockBusy,
     LockTaken,
     Made,
-    MindEvent,
     Removed,
     Replace,
     ServiceLock,
@@ -40,7 +40,7 @@ from o2cb_controld.events import (
     Tick,
     UseFound,
 )
-from o2cb_controld.state import Ending, LockState, State, Step, Tree, WaitMemory, Wish
+from o2cb_controld.state import Ending, ExitRequest, LockState, State, Step, Tree, WaitMemory
 from o2cb_controld.status.reasons import unready
 from o2cb_controld.status.waits import waiting, with_remedy
 from o2cb_controld.topology import Nothing, unfit, wanted_nodes
@@ -51,7 +51,7 @@ SETTLED = 1.0
 HOLDS_SERVICE = "ocfs2_controld has a filesystem mounted or joining: unmount it first"
 
 
-def step(state: State, now: float, event: MindEvent) -> tuple[State, tuple[Action, ...]]:
+def step(state: State, now: float, event: ControllerEvent) -> tuple[State, tuple[Action, ...]]:
     """Take in one event.
 
     Args:
@@ -65,7 +65,7 @@ def step(state: State, now: float, event: MindEvent) -> tuple[State, tuple[Actio
     if state.ending is Ending.ENDED:
         return state, ()
     s = Step(state, now)
-    _hear(s, event)
+    _dispatch(s, event)
     if s.state.ending is not Ending.ENDED:
         changes.reconcile(s)
         changes.hurry(s)
@@ -73,13 +73,13 @@ def step(state: State, now: float, event: MindEvent) -> tuple[State, tuple[Actio
         DRIVERS[s.state.driver].settle(s)
         lock_requests.answer_all(s)
         _readiness(s)
-        _name_waits(s)
-        _alarm(s)
+        _log_long_waits(s)
+        _schedule_wakeup(s)
         _forget_readdressed(s)
     return s.state, tuple(s.actions)
 
 
-def _hear(s: Step, event: MindEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (one arm a word of the vocabulary)
+def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (one arm a word of the vocabulary)
     match event:
         case EngineUp():
             _engine_up(s, event)
@@ -91,7 +91,7 @@ def _hear(s: Step, event: MindEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             _members(s, event)
         case ShutdownAsked(question):
             s.do(log(Event.SHUTDOWN_ASKED, question=question))
-            shutdown.wish(s, Wish(question=question))
+            shutdown.request_exit(s, ExitRequest(question=question))
         case KernelRead():
             cluster.read(s, event)
         case KernelUnread():
@@ -99,31 +99,31 @@ def _hear(s: Step, event: MindEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (o
         case ClusterMade():
             cluster.made(s)
         case ClusterRemoved():
-            shutdown.tell(s, shutdown.Cue.REMOVED)
+            shutdown.dispatch(s, shutdown.Cue.REMOVED)
         case ClusterRefused(errno) if s.state.ending is Ending.CLOSING:
             shutdown.cluster_refused(s, errno)
         case ClusterRefused():
             cluster.refused(s, event)
         case LockTaken() | LockBusy() | LinksListed() | Made() | Removed() | CallFailed():
-            changes.answered(s, event)
+            changes.handle_result(s, event)
         case Asked():
             lock_requests.ask(s, event)
         case Cancelled() | GrantSent() | GrantUndeliverable():
-            lock_requests.heard(s, event)
+            lock_requests.handle_event(s, event)
         case ForgetAsked():
             lock_requests.forget(s, event)
         case HintUnlocked(connection, number):
             s.state.peers |= {connection}
             s.state.granted -= {(connection, number)}
-            changes.tell(s, number, changes.Cue.LOOK)
+            changes.dispatch(s, number, changes.Cue.LOOK)
         case Closed(connection):
             lock_requests.closed(s, connection)
         case Signal(name):
-            shutdown.wish(s, Wish(signal=name))
+            shutdown.request_exit(s, ExitRequest(signal=name))
         case ServiceLock(ok=False) if shutdown.looks_unlocked(s.state):
             shutdown.look_for_use(s)
         case ServiceLock(ok):
-            shutdown.tell(s, shutdown.Cue.TAKEN if ok else shutdown.Cue.BUSY, HOLDS_SERVICE)
+            shutdown.dispatch(s, shutdown.Cue.TAKEN if ok else shutdown.Cue.BUSY, HOLDS_SERVICE)
         case UseFound(uses):
             shutdown.found(s, uses)
         case Replace():
@@ -173,14 +173,14 @@ def _engine_down(s: Step, reason: str) -> None:
     state.engine = replace(state.engine, up=False, members=None, quorate=False, ring=None, reason=reason, do="")
     state.wishes = tuple(w for w in state.wishes if w.signal)
     s.do(log(Event.ENGINE_DOWN, "warning", cause=reason))
-    shutdown.tell(s, shutdown.Cue.ENGINE_GONE)
+    shutdown.dispatch(s, shutdown.Cue.ENGINE_GONE)
 
 
 def _configured(s: Step, event: Configured) -> None:
     s.do(log(Event.CONFIGURED, nodes=[n.name for n in event.nodes]))
     _configure(s, event)
     old = {w.number: w.key for w in s.state.wanted}
-    _want(s)
+    _update_wanted(s)
     # The engine's configuration gave B another address while B lives: its kernel still has the old one.
     s.state.readdressed |= {w.number for w in s.state.wanted if w.key != old.get(w.number, w.key)}
 
@@ -234,10 +234,10 @@ def _members(s: Step, event: Members) -> None:
     # Who left has ended its life, also when it is in members again: what comes back is new, and may be elsewhere.
     state.readdressed -= {*event.left}
     DRIVERS[state.driver].nodes_joined(s, event.joined)
-    _want(s)
+    _update_wanted(s)
 
 
-def _want(s: Step) -> None:
+def _update_wanted(s: Step) -> None:
     """What should stand, by configuration and membership."""
     state, engine = s.state, s.state.engine
     if engine.members is None:
@@ -281,7 +281,7 @@ def _readiness(s: Step) -> None:
         s.do(NotReady(reason), log(Event.NOT_READY, "info" if was else "debug", cause=cause))
 
 
-def _name_waits(s: Step) -> None:
+def _log_long_waits(s: Step) -> None:
     """Law 17: what waits longer than five seconds is named, once for each reason."""
     waits: dict[str, WaitMemory] = {}
     for thing, found in waiting(s.state).items():
@@ -289,7 +289,7 @@ def _name_waits(s: Step) -> None:
         wait = s.state.waits.get(thing) or WaitMemory(s.now, reason, s.now)
         if wait.reason != reason:
             wait = replace(wait, reason=reason, changed=s.now)
-        if wait.named != reason and s.now >= _named_at(wait, s.state.patience):
+        if wait.named != reason and s.now >= _log_due_at(wait, s.state.patience):
             seconds = round(s.now - wait.since, 1)
             s.do(log(Event.WAITING, "warning", what=thing, seconds=seconds, cause=found.cause))
             wait = replace(wait, named=reason)
@@ -297,17 +297,17 @@ def _name_waits(s: Step) -> None:
     s.state.waits = FrozenMap(waits)
 
 
-def _named_at(wait: WaitMemory, patience: float) -> float:
+def _log_due_at(wait: WaitMemory, patience: float) -> float:
     """When a wait is to be named: a new reason of an old wait only after it has stood for a moment."""
     return max(wait.since + patience, wait.changed + SETTLED)
 
 
-def _alarm(s: Step) -> None:
+def _schedule_wakeup(s: Step) -> None:
     """The next moment at which something is due. While nothing waits there is none."""
     state = s.state
     moments = [x.look_at for x in state.slots.values() if x.kept_back]
     moments += [r.again_at for r in state.requests.values() if r.phase is LockState.QUEUED and r.errno]
-    moments += [_named_at(w, state.patience) for w in state.waits.values() if w.named != w.reason]
+    moments += [_log_due_at(w, state.patience) for w in state.waits.values() if w.named != w.reason]
     moments += shutdown.alarms(state) + cluster.alarms(state)
     alarm = min(moments, default=None)
     if alarm != state.alarm:

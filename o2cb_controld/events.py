@@ -215,7 +215,7 @@ class Tick:
 Answer: TypeAlias = LockTaken | LockBusy | LinksListed | Made | Removed | CallFailed
 """What is said of one number's change."""
 
-MindEvent: TypeAlias = (
+ControllerEvent: TypeAlias = (
     MembershipEvent
     | KernelRead
     | KernelUnread

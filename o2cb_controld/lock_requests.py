@@ -25,7 +25,7 @@ from protocol.identity import NodeIdentity
 from protocol.ordering import Queued
 from protocol.ordering import Refused as LockRefused
 
-MOST_REQUESTS = 4096
+MAX_REQUESTS = 4096
 """Unfinished requests that one connection may have; 254 nodes in a handful of joins are far below."""
 TRY_AGAIN = 1.0
 """Seconds until a grant that found no descriptor is tried again."""
@@ -196,8 +196,8 @@ def ask(s: Step, asked: Asked) -> None:
     requests, peer = s.state.requests, asked.connection
     if (peer, asked.request) in requests:
         _violated(s, peer, f"LOCK {asked.request} while that request is not answered yet")
-    elif len(requests) >= MOST_REQUESTS <= sum(r.connection == peer for r in requests.values()):
-        _violated(s, peer, f"more than {MOST_REQUESTS} unanswered LOCKs")
+    elif len(requests) >= MAX_REQUESTS <= sum(r.connection == peer for r in requests.values()):
+        _violated(s, peer, f"more than {MAX_REQUESTS} unanswered LOCKs")
     else:
         r = Request(peer, asked.request, asked.identity, ring=asked.ring)
         s.state.requests = requests.put((peer, asked.request), r)
@@ -211,7 +211,7 @@ def forget(s: Step, asked: ForgetAsked) -> None:
         _violated(s, asked.connection, why)
 
 
-def tell(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> None:
+def dispatch(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> None:
     """Tell a request something.
 
     Args:
@@ -224,18 +224,18 @@ def tell(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> Non
     REQUEST[r.phase, cue].rule(s, r, cue, reason, errno)
 
 
-def heard(s: Step, event: Cancelled | GrantSent | GrantUndeliverable) -> None:
+def handle_event(s: Step, event: Cancelled | GrantSent | GrantUndeliverable) -> None:
     """What has become of a request. One that is over already needs to know nothing: CANCEL and the answer crossed."""
     r = s.state.requests.get((event.connection, event.request))
     if r is None:
         return
     match event:
         case Cancelled():
-            tell(s, r, Cue.CANCEL)
+            dispatch(s, r, Cue.CANCEL)
         case GrantSent():
-            tell(s, r, Cue.SENT)
+            dispatch(s, r, Cue.SENT)
         case GrantUndeliverable(errno=errno):
-            tell(s, r, Cue.UNSENT, errno=errno)
+            dispatch(s, r, Cue.UNSENT, errno=errno)
 
 
 def answer_all(s: Step) -> None:
@@ -251,16 +251,16 @@ def _answer(s: Step, r: Request) -> None:
         found = Later(reason)
     match found:
         case Never(errno, reason):
-            tell(s, r, Cue.NEVER, reason, errno)
+            dispatch(s, r, Cue.NEVER, reason, errno)
         case Later(reason):
             slot = s.state.slots.get(r.identity.number)
             if r.phase is LockState.QUEUED and slot is not None and slot.in_flight:
                 reason = r.reason  # it is being looked at: the answer to that is the next reason
-            tell(s, r, Cue.WAIT, reason)
+            dispatch(s, r, Cue.WAIT, reason)
         case Now() if r.errno and r.again_at > s.now:
-            tell(s, r, Cue.WAIT, r.reason)
+            dispatch(s, r, Cue.WAIT, r.reason)
         case Now():
-            tell(s, r, Cue.MAY)
+            dispatch(s, r, Cue.MAY)
 
 
 def closed(s: Step, connection: int) -> None:

@@ -18,7 +18,7 @@ from libo2cb.events import Event, log
 from libo2cb.wording import errno_words, shown
 from o2cb_controld.actions import AnswerShutdown, ClaimService, Exit, LookForUse, ReleaseService, RemoveCluster
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.state import Ending, State, Step, Tree, Wish
+from o2cb_controld.state import Ending, ExitRequest, State, Step, Tree
 from o2cb_controld.status.reasons import of_cause
 from protocol.frozen import replace
 
@@ -221,7 +221,7 @@ ENDING: Table[Ending, Cue, Rule] = Table.of(
 )
 
 
-def tell(s: Step, cue: Cue, reason: str = "") -> None:
+def dispatch(s: Step, cue: Cue, reason: str = "") -> None:
     """Tell the ending something.
 
     Args:
@@ -232,11 +232,11 @@ def tell(s: Step, cue: Cue, reason: str = "") -> None:
     ENDING[s.state.ending, cue].rule(s, cue, reason)
 
 
-def wish(s: Step, wish: Wish) -> None:
+def request_exit(s: Step, wish: ExitRequest) -> None:
     """A signal, or the engine's question. The same said again, before it was answered, is one wish."""
     if wish not in s.state.wishes:
         s.state.wishes += (wish,)
-    tell(s, Cue.WISH)
+    dispatch(s, Cue.WISH)
 
 
 def looks_unlocked(state: State) -> bool:
@@ -254,35 +254,37 @@ def found(s: Step, uses: tuple[str, ...]) -> None:
     if looks_unlocked(s.state):
         if not uses:
             _agree(s)
-        tell(s, Cue.BUSY, "; ".join(uses) or "ocfs2_controld runs, and needs this node in the kernel: stop it first")
+        dispatch(
+            s, Cue.BUSY, "; ".join(uses) or "ocfs2_controld runs, and needs this node in the kernel: stop it first"
+        )
         return
-    tell(s, Cue.NEEDED if uses else Cue.FREE, "; ".join(uses))
+    dispatch(s, Cue.NEEDED if uses else Cue.FREE, "; ".join(uses))
 
 
 def cluster_refused(s: Step, errno: int) -> None:
     """The cluster cannot be removed; that it is gone already is as good."""
     if errno == ENOENT:
-        tell(s, Cue.REMOVED)
+        dispatch(s, Cue.REMOVED)
     else:
         s.state.errno = errno
-        tell(s, Cue.REFUSED)
+        dispatch(s, Cue.REFUSED)
 
 
 def advance(s: Step) -> None:
     """What follows from the state alone: the last node is gone."""
     state = s.state
     if state.ending is Ending.EMPTYING and not state.standing and not any(x.in_flight for x in state.slots.values()):
-        tell(s, Cue.EMPTY)
+        dispatch(s, Cue.EMPTY)
 
 
 def due(s: Step) -> None:
     """What follows from the time alone."""
     state = s.state
     if _gives_up(state) and state.give_up_at <= s.now:
-        tell(s, Cue.LATE)
+        dispatch(s, Cue.LATE)
     elif _tries_again(state) and state.retry_at <= s.now:
         state.errno = 0
-        tell(s, Cue.AGAIN)
+        dispatch(s, Cue.AGAIN)
 
 
 def alarms(state: State) -> list[float]:

@@ -207,7 +207,7 @@ class Ending(Enum):
 
 
 @frozen
-class Wish:
+class ExitRequest:
     """Who asks this daemon to end: a signal by name, or the engine's question."""
 
     signal: str = ""
@@ -291,7 +291,7 @@ class State:
     requests: FrozenMap[tuple[int, int], Request] = field(default_factory=Requests)
     peers: frozenset[int] = frozenset()
     ending: Ending = Ending.RUNNING
-    wishes: tuple[Wish, ...] = ()
+    wishes: tuple[ExitRequest, ...] = ()
     lives: Lives | None = None
     errno: int = 0
     because: str = field(default="", compare=False)

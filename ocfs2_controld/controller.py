@@ -22,24 +22,24 @@ from libo2cb.events import log
 from ocfs2_controld.core.actions import Action, Exit, LeaveChannel, Multicast, Ready
 from ocfs2_controld.core.events import (
     Acknowledged,
+    BadClientRequest,
+    BadMessageDelivered,
     Barred,
     ClientClosed,
-    ClientGarbled,
     ClientOpened,
-    ClientSaid,
+    ClientRequest,
     Event,
     FenceDone,
     FencingReadiness,
-    Garbled,
-    Heard,
     KernelFound,
     KeysRead,
+    MessageDelivered,
     MountsRead,
     OrderingDown,
-    OrderingSaid,
+    OrderingReceived,
     OrderingUp,
     SelfFenced,
-    SignalCame,
+    SignalReceived,
     Tick,
 )
 from ocfs2_controld.core.settings import Settings
@@ -97,12 +97,12 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             views.ring_changed(s, event)
         case ChannelDown():
             views.channel_lost(s, event.reason)
-        case Heard():
+        case MessageDelivered():
             delivery.handle_message(s, event)
             for word in s.refusals:
-                phases.refused(s, word)
+                phases.handle_refusal(s, word)
             s.refusals.clear()
-        case Garbled():
+        case BadMessageDelivered():
             eviction.handle_bad_message(s, event)
         case KernelFound():
             s.state.found, s.state.standing = True, event.local
@@ -111,15 +111,15 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             _mount_table(s, event)
         case ClientOpened():
             clients.opened(s, event)
-        case ClientSaid() | ClientGarbled() | ClientClosed():
-            clients.said(s, event)
+        case ClientRequest() | BadClientRequest() | ClientClosed():
+            clients.handle_event(s, event)
         case OrderingUp():
             node_locks.connected(s)
         case OrderingDown():
             node_locks.disconnected(s, event.why)
-        case OrderingSaid():
+        case OrderingReceived():
             if not s.state.driver.handle(s, event):
-                node_locks.heard(s, event)
+                node_locks.handle_message(s, event)
         case FenceDone():
             coordinator.answered(s, event)
         case SelfFenced():
@@ -132,11 +132,11 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             clients.acknowledged(s, event)
         case Barred():
             s.state.barred = event if event.why else None
-        case SignalCame():
+        case SignalReceived():
             _signal(s, event.name)
         case Tick():
             s.state.driver.handle(s, event)
-            phases.timers(s)
+            phases.run_timers(s)
         case _:
             if not s.state.driver.handle(s, event):
                 s.count("surprises")
@@ -219,15 +219,15 @@ def _settle_groups(s: Step) -> None:
 
 def _send_messages(s: Step) -> None:
     """Say the words of this step: those that name a view by themselves, the others in the name of the change."""
-    if not s.words:
+    if not s.messages:
         return
-    free = tuple(w for w in s.words if isinstance(w, Statement | Expel))
-    tagged = tuple(w for w in s.words if not isinstance(w, Statement | Expel))
+    free = tuple(w for w in s.messages if isinstance(w, Statement | Expel))
+    tagged = tuple(w for w in s.messages if not isinstance(w, Statement | Expel))
     if free:
         s.do(Multicast(Envelope(None, free)))
     if tagged and s.state.channel.change is not None:
         s.do(Multicast(Envelope(s.state.channel.change, tagged)))
-    s.words.clear()
+    s.messages.clear()
 
 
 def _readiness(s: Step) -> None:

@@ -1,4 +1,7 @@
-"""The words: typed messages and their bytes.
+"""Message types and their encoding.
 
-Nothing here opens a file, asks a clock or imports another package of this project.
+Nothing here opens a file, reads a clock or uses another package of this project. The one import below only keeps old
+public names working.
 """
+
+from libo2cb import moved as _moved  # noqa: F401 (installs the finder of old names)

@@ -66,7 +66,7 @@ class Ancestor:
     configured: tuple[ConfiguredNode, ...] = ()
     known: frozenset[int] = frozenset()
 
-    def step(self, event: told.MindEvent) -> list[do.Action]:
+    def step(self, event: told.ControllerEvent) -> list[do.Action]:
         """What to do; an answer of the kernel leads to nothing."""
         match event:
             case EngineUp(cluster, local, nodes):
@@ -109,7 +109,7 @@ class OldWorld(Told):
         self.ancestors[number] = Ancestor()
         super().start_o2cb(number)
 
-    def o2cb(self, number: int, event: told.MindEvent) -> None:
+    def o2cb(self, number: int, event: told.ControllerEvent) -> None:
         """One step of the ancestor."""
         node = self.nodes[number]
         if isinstance(event, told.CallFailed):

@@ -40,7 +40,7 @@ from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.runtime.kernel import Hands, named
+from o2cb_controld.runtime.kernel import KernelExecutor, named
 from o2cb_controld.runtime.ordering_server import Peers
 from o2cb_controld.runtime.queries import Documents
 from o2cb_controld.state import State
@@ -62,11 +62,11 @@ class Ports:
     """
 
     membership: MembershipPort
-    hands: Hands
+    hands: KernelExecutor
     trusted: frozenset[int]
 
 
-class Daemon(Shell[told.MindEvent, do.Action]):
+class Daemon(Shell[told.ControllerEvent, do.Action]):
     """One run of o2cb_controld.
 
     Args:
@@ -124,7 +124,7 @@ class Daemon(Shell[told.MindEvent, do.Action]):
 
     # Events.
 
-    def signalled(self, name: str) -> told.MindEvent:
+    def signalled(self, name: str) -> told.ControllerEvent:
         """A signal."""
         return told.Signal(name)
 
@@ -138,13 +138,13 @@ class Daemon(Shell[told.MindEvent, do.Action]):
         if self._documents.note_cuts(cuts):
             self._manager.stir()
 
-    async def take(self) -> list[told.MindEvent]:
+    async def take(self) -> list[told.ControllerEvent]:
         """One at a time."""
         if len(self.inbox) > 1:
             self.stir()
         return [self.inbox.popleft()] if self.inbox else []
 
-    def think(self, events: list[told.MindEvent], now: float) -> Iterable[do.Action]:
+    def think(self, events: list[told.ControllerEvent], now: float) -> Iterable[do.Action]:
         """One step of the mind."""
         self._state, actions = step(self._state, now, events[0])
         self._manager.stir()
@@ -185,6 +185,6 @@ class Daemon(Shell[told.MindEvent, do.Action]):
                 done.add_done_callback(lambda answer: self._answered(answer.result()))
         return None
 
-    def _answered(self, event: told.MindEvent | None) -> None:
+    def _answered(self, event: told.ControllerEvent | None) -> None:
         if event is not None:
             self.tell(event)

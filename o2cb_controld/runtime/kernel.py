@@ -46,7 +46,7 @@ def named(action: KernelAction) -> str:
             return type(action).__name__
 
 
-class Hands:
+class KernelExecutor:
     """Kernel tree, mount table and lock files of one node.
 
     Args:
@@ -63,7 +63,7 @@ class Hands:
         self._exclusive: dict[int, Descriptor] = {}
         self._service: Descriptor | None = None
 
-    def carry_out(self, action: KernelAction) -> told.MindEvent | None:  # noqa: C901 (one arm an action)
+    def carry_out(self, action: KernelAction) -> told.ControllerEvent | None:  # noqa: C901 (one arm an action)
         """Carry out an action; the event that answers it, None where it has no answer."""
         match action:
             case do.ReadKernel(cluster):
@@ -121,13 +121,13 @@ class Hands:
         self._exclusive.clear()
         self._service = None
 
-    def _read(self, cluster: str) -> told.MindEvent:
+    def _read(self, cluster: str) -> told.ControllerEvent:
         try:
             return told.KernelRead(*self.tree.read(cluster))
         except KernelRefusal as refusal:
             return told.KernelUnread(refusal.errno, refusal.sentence() if refusal.why else "")
 
-    def _try_lock(self, number: int) -> told.MindEvent:
+    def _try_lock(self, number: int) -> told.ControllerEvent:
         if number == ORPHANS:
             return told.LockTaken(number)
         try:
@@ -139,7 +139,7 @@ class Hands:
         self._exclusive[number] = lock
         return told.LockTaken(number)
 
-    def _claim_service(self) -> told.MindEvent:
+    def _claim_service(self) -> told.ControllerEvent:
         if self._service is None:
             try:
                 self._service = self.locks.claim_service()
@@ -147,7 +147,7 @@ class Hands:
                 return told.ServiceLock(ok=False)
         return told.ServiceLock(ok=self._service is not None)
 
-    def _change(self, action: do.ListLinks | do.MakeNode | do.RemoveNode) -> told.MindEvent:
+    def _change(self, action: do.ListLinks | do.MakeNode | do.RemoveNode) -> told.ControllerEvent:
         number = action.identity.number if isinstance(action, do.MakeNode) else action.number
         try:
             match action:
@@ -167,7 +167,7 @@ class Hands:
             return told.CallFailed(number, errno.EINVAL)
 
 
-def _cluster_call(call: Callable[[str], None], cluster: str, done: told.MindEvent) -> told.MindEvent:
+def _cluster_call(call: Callable[[str], None], cluster: str, done: told.ControllerEvent) -> told.ControllerEvent:
     try:
         call(cluster)
     except KernelRefusal as refusal:

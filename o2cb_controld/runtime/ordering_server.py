@@ -12,15 +12,15 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.locks import Descriptor
 from o2cb_controld import events as told
 from o2cb_controld.actions import Grant
-from o2cb_controld.runtime.queries import MOST_WAITING, Documents
+from o2cb_controld.runtime.queries import MAX_WAITING, Documents
 from protocol import client, ordering
 from protocol.framing import BadMessage
 
-MOST_EVENTS: Final = 65_536
+MAX_EVENTS: Final = 65_536
 """Events that may wait for the mind; who says one more is told so, and closed. The engine's are always taken."""
 
 
-class Mind(Protocol):
+class EventSink(Protocol):
     """Who is told."""
 
     logger: Logger
@@ -29,7 +29,7 @@ class Mind(Protocol):
     def inbox(self) -> Sized:
         """What waits for the mind."""
 
-    def tell(self, event: told.MindEvent) -> None:
+    def tell(self, event: told.ControllerEvent) -> None:
         """An event."""
 
 
@@ -43,7 +43,7 @@ class Peers:
         documents: answers what only asks.
     """
 
-    def __init__(self, sockets: Sockets, trusted: frozenset[int], mind: Mind, documents: Documents) -> None:
+    def __init__(self, sockets: Sockets, trusted: frozenset[int], mind: EventSink, documents: Documents) -> None:
         self.server = RecordServer(self, sockets.ordering, mode=0o666, max_per_uid=sockets.max_per_uid)
         self._trusted = trusted
         self._mind = mind
@@ -100,14 +100,14 @@ class Peers:
                 self.server.throttle.charge(self._documents.last_cost)  # the answer is made later, in a task
             if not self._documents.ask(connection, message):
                 self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
-                why = f"{MOST_WAITING} of your questions wait already; send the next when one is answered"
+                why = f"{MAX_WAITING} of your questions wait already; send the next when one is answered"
                 self._violated(connection, errno.EBUSY, why)
                 connection.close_after_flush()
         elif not trusted:
             why = f"{message.word} is root's to say, and you are uid {connection.uid}"
             self._violated(connection, errno.EPERM, why)
-        elif len(self._mind.inbox) >= MOST_EVENTS:
-            self._violated(connection, errno.EBUSY, f"{MOST_EVENTS} events wait here already; ask again later")
+        elif len(self._mind.inbox) >= MAX_EVENTS:
+            self._violated(connection, errno.EBUSY, f"{MAX_EVENTS} events wait here already; ask again later")
             connection.close_after_flush()
         else:
             self._hear(connection, message)

@@ -24,7 +24,7 @@ from libo2cb.engine.port import Cut
 from libo2cb.events import Event, log
 from libo2cb.status import schema
 from libo2cb.status.process import DaemonRun
-from o2cb_controld.runtime.kernel import Hands
+from o2cb_controld.runtime.kernel import KernelExecutor
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts, build
 from protocol import client
@@ -34,7 +34,7 @@ SILENT_SECONDS: Final = 5.0
 """A call to the kernel that takes longer is named in status (law 17)."""
 LOOK_SECONDS: Final = 1.0
 """How long a REPORT waits for a look at the kernel, before it tells what was seen last."""
-MOST_WAITING: Final = 64
+MAX_WAITING: Final = 64
 """Questions of one connection that may wait."""
 
 
@@ -76,7 +76,12 @@ class Documents:
     server: RecordServer
 
     def __init__(
-        self, hands: Hands, logger: Logger, worker: Worker, state: Callable[[], State], now: Callable[[], float]
+        self,
+        hands: KernelExecutor,
+        logger: Logger,
+        worker: Worker,
+        state: Callable[[], State],
+        now: Callable[[], float],
     ) -> None:
         self.cuts: Mapping[Cut, float] = {}
         self.last_cost = 0.0
@@ -94,9 +99,9 @@ class Documents:
         self._seen = Seen()
 
     def ask(self, connection: Connection, asked: Asked) -> bool:
-        """Answer when its turn comes; False when MOST_WAITING of this connection wait already."""
+        """Answer when its turn comes; False when MAX_WAITING of this connection wait already."""
         line = self._asked.setdefault(connection, deque())
-        if len(line) >= MOST_WAITING:
+        if len(line) >= MAX_WAITING:
             return False
         line.append(asked)
         if len(line) == 1:

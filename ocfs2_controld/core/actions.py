@@ -49,7 +49,7 @@ class Answer:
 
 
 @frozen
-class SayOrdering:
+class SendOrdering:
     """Send to o2cb_controld."""
 
     message: OrderingMessage
@@ -179,7 +179,7 @@ Action: TypeAlias = (
     | LeaveChannel
     | CallKernel
     | Answer
-    | SayOrdering
+    | SendOrdering
     | KeepLock
     | DropLock
     | CloseLock

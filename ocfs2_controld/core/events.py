@@ -36,7 +36,7 @@ class Call(Enum):
 
 
 @frozen
-class Heard:
+class MessageDelivered:
     """An envelope in the channel's order."""
 
     sender: ViewMember
@@ -44,7 +44,7 @@ class Heard:
 
 
 @frozen
-class Garbled:
+class BadMessageDelivered:
     """Bytes in the channel's order that nobody understands."""
 
     sender: ViewMember
@@ -160,7 +160,7 @@ class ClientOpened:
 
 
 @frozen
-class ClientSaid:
+class ClientRequest:
     """A client's request.
 
     Attributes:
@@ -179,7 +179,7 @@ class ClientSaid:
 
 
 @frozen
-class ClientGarbled:
+class BadClientRequest:
     """A record that is no request: the code and the sentence to answer."""
 
     connection: int
@@ -230,7 +230,7 @@ class OrderingDown:
 
 
 @frozen
-class OrderingSaid:
+class OrderingReceived:
     """A message of o2cb_controld.
 
     Attributes:
@@ -333,7 +333,7 @@ class Barred:
 
 
 @frozen
-class SignalCame:
+class SignalReceived:
     """One of the four signals that ask a daemon to end."""
 
     name: str
@@ -353,21 +353,21 @@ Event: TypeAlias = (
     | ChannelMembers
     | ChannelRing
     | ChannelDown
-    | Heard
-    | Garbled
+    | MessageDelivered
+    | BadMessageDelivered
     | KernelFound
     | KernelDone
     | LockspaceWaits
     | MountsRead
     | ClientOpened
-    | ClientSaid
-    | ClientGarbled
+    | ClientRequest
+    | BadClientRequest
     | ClientClosed
     | ProcessEnded
     | DeviceAnswer
     | OrderingUp
     | OrderingDown
-    | OrderingSaid
+    | OrderingReceived
     | ServiceAnswer
     | FenceDone
     | SelfFenced
@@ -375,7 +375,7 @@ Event: TypeAlias = (
     | KeysRead
     | Acknowledged
     | Barred
-    | SignalCame
+    | SignalReceived
     | Tick
 )
 

@@ -12,9 +12,9 @@ from ocfs2_controld.core.events import Barred
 from ocfs2_controld.core.fencing import FencingState, Hold
 from ocfs2_controld.core.filesystem import IDLE, Local, Session
 from ocfs2_controld.core.settings import Settings
-from ocfs2_controld.core.table import bound
+from ocfs2_controld.core.table import is_bound
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.group import Group, GroupTable, View, ViewMember, Word
+from protocol.group import Group, GroupTable, Message, View, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring, life
 
 _NO_GROUP = Group()
@@ -69,7 +69,7 @@ class State:
     spoke: FrozenMap[int, Ring] = EMPTY
     away: FrozenMap[int, float] = EMPTY
     comebacks: FrozenMap[int, Comeback] = EMPTY
-    said: frozenset[Word] = frozenset()
+    said: frozenset[Message] = frozenset()
     said_at: float = 0.0
     locals: FrozenMap[str, Local] = EMPTY
     mounts: FrozenMap[str, tuple[str, ...]] = EMPTY
@@ -119,7 +119,7 @@ class State:
         pinned = any(local.region for local in self.locals.values())
         # With fs/dlm its own entry never changes: a join that has got the lock of it goes on at that address.
         pinned |= self.driver.rules.locks_per_boot and self.standing.key in self.locks.held
-        if not pinned and not (self.table is not None and bound(self.table, self.me)):
+        if not pinned and not (self.table is not None and is_bound(self.table, self.me)):
             return configured
         return self.standing if self.standing.name else replace(self.standing, name=node.name)  # fs/dlm keeps no name
 

@@ -6,17 +6,17 @@ from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import Peer
 from ocfs2_controld.core.filesystem import IDLE, Local, Session
 from ocfs2_controld.core.state import State
-from protocol.group import Refuse, Word
+from protocol.group import Message, Refuse
 from protocol.identity import Life
 
 _NO_SESSION, _NO_FENCE = Session(Peer(0, 0, 0.0, "", trusted=False)), Fence(FencePhase.WAITING)
 
 
 class Step(machine.Step[State, Action]):
-    """A step of this mind.
+    """A step of ocfs2_controld.
 
     Attributes:
-        words: what is to be said on the channel.
+        messages: what is to be multicast.
         refusals: joins that a member has refused in this step.
         dirty: filesystems to look at before the step ends.
         needs_changed: other locks may be needed than before.
@@ -24,7 +24,7 @@ class Step(machine.Step[State, Action]):
 
     def __init__(self, state: State, now: float) -> None:
         super().__init__(state, now)
-        self.words: list[Word] = []
+        self.messages: list[Message] = []
         self.refusals: list[Refuse] = []
         self.dirty: set[str] = set()
         self.needs_changed = False
@@ -51,15 +51,15 @@ class Step(machine.Step[State, Action]):
         self.state.fences, fence = self.owned(self.state.fences, life, _NO_FENCE)
         return fence
 
-    def say(self, word: Word) -> bool:
-        """Say a word in this change, unless it is on its way already."""
+    def send(self, message: Message) -> bool:
+        """Multicast a message in this change; False if it is already on its way."""
         state = self.state
-        if word in state.said:
+        if message in state.said:
             return False
         if not state.said:
             state.said_at = self.now
-        state.said |= {word}
-        self.words.append(word)
+        state.said |= {message}
+        self.messages.append(message)
         return True
 
     def count(self, name: str) -> None:

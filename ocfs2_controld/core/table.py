@@ -29,8 +29,8 @@ from protocol.group import (
     FenceFailed,
     Goodbye,
     Group,
+    GroupMessage,
     GroupTable,
-    GroupWord,
     HaveLock,
     Identify,
     Join,
@@ -45,15 +45,15 @@ from protocol.group import (
 )
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 
-TaggedWord: TypeAlias = GroupWord | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye
+TaggedMessage: TypeAlias = GroupMessage | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye
 """A word that is said in a change."""
-Rule: TypeAlias = Callable[[Group, Life, TaggedWord], Group]
+Rule: TypeAlias = Callable[[Group, Life, TaggedMessage], Group]
 _LOST = attrgetter("lost")
-MOST_GROUPS = 2048
+MAX_GROUPS = 2048
 """Groups of a cluster; a MOUNT that would make one more is refused. With 254 members each they fit a statement."""
 
 
-class Said(Enum):
+class MessageKind(Enum):
     """What was said of a group."""
 
     JOIN = auto()
@@ -67,16 +67,16 @@ class Said(Enum):
     FENCED = auto()
 
 
-_HEARD: dict[type[TaggedWord], Said] = {
-    Join: Said.JOIN,
-    Withdraw: Said.WITHDRAW,
-    Leave: Said.LEAVE,
-    HaveLock: Said.HAVE_LOCK,
-    Refuse: Said.REFUSE,
-    Stopped: Said.STOPPED,
-    Started: Said.STARTED,
-    Lost: Said.LOST,
-    Fenced: Said.FENCED,
+_KINDS: dict[type[TaggedMessage], MessageKind] = {
+    Join: MessageKind.JOIN,
+    Withdraw: MessageKind.WITHDRAW,
+    Leave: MessageKind.LEAVE,
+    HaveLock: MessageKind.HAVE_LOCK,
+    Refuse: MessageKind.REFUSE,
+    Stopped: MessageKind.STOPPED,
+    Started: MessageKind.STARTED,
+    Lost: MessageKind.LOST,
+    Fenced: MessageKind.FENCED,
 }
 
 
@@ -95,42 +95,42 @@ def _restart(g: Group, **changes: object) -> Group:
     return replace(g, **{"phase": Phase.STOP, "answers": (), **changes})  # type: ignore[arg-type]  # fields of Group
 
 
-def _stale(g: Group, _sender: Life, _word: TaggedWord) -> Group:
+def _stale(g: Group, _sender: Life, _word: TaggedMessage) -> Group:
     """An answer to something older, or to nobody: heard by all alike, and nothing comes of it (law 7)."""
     return g
 
 
-def _enqueue(g: Group, sender: Life, _word: TaggedWord) -> Group:
+def _enqueue(g: Group, sender: Life, _word: TaggedMessage) -> Group:
     if sender in g.members or sender in g.queue or sender == g.joiner:
         return g
     return replace(g, queue=(*g.queue, sender))
 
 
-def _withdraw_from_queue(g: Group, sender: Life, _word: TaggedWord) -> Group:
+def _withdraw_from_queue(g: Group, sender: Life, _word: TaggedMessage) -> Group:
     return replace(g, queue=without_life(g.queue, sender))
 
 
-def _withdraw_from_lock(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _withdraw_from_lock(g: Group, sender: Life, word: TaggedMessage) -> Group:
     if sender == g.joiner:
         return replace(g, joiner=None, phase=Phase.RUN, answers=())
     return _withdraw_from_queue(g, sender, word)
 
 
-def _withdraw_from_stop(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _withdraw_from_stop(g: Group, sender: Life, word: TaggedMessage) -> Group:
     """The members stop and start for nobody: some have stopped already."""
     if sender == g.joiner:
         return replace(g, joiner=None)
     return _withdraw_from_queue(g, sender, word)
 
 
-def _withdraw_from_start(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _withdraw_from_start(g: Group, sender: Life, word: TaggedMessage) -> Group:
     """Some may have linked the joiner already: a START without it removes those links."""
     if sender == g.joiner:
         return _restart(g, joiner=None, members=without_life(g.members, sender))
     return _withdraw_from_queue(g, sender, word)
 
 
-def _leave(g: Group, sender: Life, _word: TaggedWord) -> Group:
+def _leave(g: Group, sender: Life, _word: TaggedMessage) -> Group:
     """A leave counts at its delivery and waits for no one, in the midst of a join or a recovery too (rule `gone`)."""
     if sender not in g.members:
         return g
@@ -145,33 +145,33 @@ def _leave(g: Group, sender: Life, _word: TaggedWord) -> Group:
     )
 
 
-def _have_lock(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _have_lock(g: Group, sender: Life, word: TaggedMessage) -> Group:
     if not isinstance(word, HaveLock) or word.joiner != g.joiner or sender not in (*g.members, g.joiner):
         return g
     return replace(g, answers=with_life(g.answers, sender))
 
 
-def _refuse(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _refuse(g: Group, sender: Life, word: TaggedMessage) -> Group:
     """One member that cannot link the joiner keeps it out: the join is undone, everybody else goes on."""
     if not isinstance(word, Refuse) or word.joiner != g.joiner or sender not in (*g.members, g.joiner):
         return g
     return replace(g, joiner=None, phase=Phase.RUN, answers=())
 
 
-def _stopped(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _stopped(g: Group, sender: Life, word: TaggedMessage) -> Group:
     if not isinstance(word, Stopped) or word.start != g.start or sender not in g.members:
         return g
     return replace(g, answers=with_life(g.answers, sender))
 
 
-def _stopped_late(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _stopped_late(g: Group, sender: Life, word: TaggedMessage) -> Group:
     """A member that still ran when the group had to recover has stopped."""
     if not isinstance(word, Stopped) or word.start != g.start or sender not in g.unstopped:
         return g
     return replace(g, unstopped=without_life(g.unstopped, sender))
 
 
-def _stopped_alone(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _stopped_alone(g: Group, sender: Life, word: TaggedMessage) -> Group:
     """A member is stopped while the others run (quorum went and came for it alone): all start again together.
 
     A joiner that is being let in asks again afterwards.
@@ -181,14 +181,14 @@ def _stopped_alone(g: Group, sender: Life, word: TaggedWord) -> Group:
     return _restart(g, joiner=None, answers=(sender,))
 
 
-def _started(g: Group, sender: Life, word: TaggedWord) -> Group:
+def _started(g: Group, sender: Life, word: TaggedMessage) -> Group:
     """Answers carry the name of their START: one to an older START is not taken for this one (law 7)."""
     if not isinstance(word, Started) or word.start != g.start or sender not in g.members:
         return g
     return replace(g, answers=with_life(g.answers, sender), made=max(g.made, g.start))
 
 
-def _lost(g: Group, _sender: Life, word: TaggedWord) -> Group:
+def _lost(g: Group, _sender: Life, word: TaggedMessage) -> Group:
     """A member whose daemon was away is lost for good."""
     if not isinstance(word, Lost) or word.life not in g.away:
         return g
@@ -201,44 +201,48 @@ def _lost(g: Group, _sender: Life, word: TaggedWord) -> Group:
     )
 
 
-def _fenced(g: Group, _sender: Life, _word: TaggedWord) -> Group:
+def _fenced(g: Group, _sender: Life, _word: TaggedMessage) -> Group:
     """That a life is fenced stands in the table; a group in RECOVER may go on now."""
     return g
 
 
 _ALL = tuple(Phase)
-_ROWS: dict[Said, dict[Phase, tuple[Rule, tuple[Phase, ...]]]] = {
-    Said.JOIN: dict.fromkeys(_ALL, (_enqueue, ())),
-    Said.WITHDRAW: {
+_ROWS: dict[MessageKind, dict[Phase, tuple[Rule, tuple[Phase, ...]]]] = {
+    MessageKind.JOIN: dict.fromkeys(_ALL, (_enqueue, ())),
+    MessageKind.WITHDRAW: {
         Phase.RUN: (_withdraw_from_queue, ()),
         Phase.LOCK: (_withdraw_from_lock, (Phase.RUN,)),
         Phase.STOP: (_withdraw_from_stop, ()),
         Phase.START: (_withdraw_from_start, (Phase.STOP,)),
         Phase.RECOVER: (_withdraw_from_queue, ()),
     },
-    Said.LEAVE: dict.fromkeys(_ALL, (_leave, ())),
-    Said.HAVE_LOCK: {**dict.fromkeys(_ALL, (_stale, ())), Phase.LOCK: (_have_lock, ())},
-    Said.REFUSE: {**dict.fromkeys(_ALL, (_stale, ())), Phase.LOCK: (_refuse, (Phase.RUN,))},
-    Said.STOPPED: {
+    MessageKind.LEAVE: dict.fromkeys(_ALL, (_leave, ())),
+    MessageKind.HAVE_LOCK: {**dict.fromkeys(_ALL, (_stale, ())), Phase.LOCK: (_have_lock, ())},
+    MessageKind.REFUSE: {**dict.fromkeys(_ALL, (_stale, ())), Phase.LOCK: (_refuse, (Phase.RUN,))},
+    MessageKind.STOPPED: {
         Phase.RUN: (_stopped_alone, (Phase.STOP,)),
         Phase.LOCK: (_stopped_alone, (Phase.STOP,)),
         Phase.STOP: (_stopped, ()),
         Phase.START: (_stale, ()),
         Phase.RECOVER: (_stopped_late, ()),
     },
-    Said.STARTED: {**dict.fromkeys(_ALL, (_stale, ())), Phase.START: (_started, ()), Phase.RECOVER: (_started, ())},
-    Said.LOST: {**dict.fromkeys(_ALL, (_stale, ())), Phase.RUN: (_lost, ()), Phase.RECOVER: (_lost, ())},
-    Said.FENCED: dict.fromkeys(_ALL, (_fenced, ())),
+    MessageKind.STARTED: {
+        **dict.fromkeys(_ALL, (_stale, ())),
+        Phase.START: (_started, ()),
+        Phase.RECOVER: (_started, ()),
+    },
+    MessageKind.LOST: {**dict.fromkeys(_ALL, (_stale, ())), Phase.RUN: (_lost, ()), Phase.RECOVER: (_lost, ())},
+    MessageKind.FENCED: dict.fromkeys(_ALL, (_fenced, ())),
 }
-PHASES: Table[Phase, Said, Rule] = Table(
+PHASES: Table[Phase, MessageKind, Rule] = Table(
     "Phases of a mount group",
     Phase,
-    Said,
-    {(p, h): Move(*_ROWS[h][p]) for p in Phase for h in Said},
+    MessageKind,
+    {(p, h): Move(*_ROWS[h][p]) for p in Phase for h in MessageKind},
 )
 
 
-def _lacking(g: Group, name: StartName) -> Group:
+def _step_with_daemon_away(g: Group, name: StartName) -> Group:
     """The next step of a group that runs while a member's daemon is away (rule `away`).
 
     Nobody joins, and no link to a leaver goes, before that daemon can do its part. When its node is lost, or A has
@@ -252,7 +256,7 @@ def _lacking(g: Group, name: StartName) -> Group:
 
 def _step(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
     if g.phase is not Phase.RECOVER and (g.away or g.lost):
-        return _lacking(g, name)
+        return _step_with_daemon_away(g, name)
     answered = set(g.members) <= set(g.answers)
     recovered = set(g.lost) <= set(fenced)
     match g.phase:
@@ -294,7 +298,7 @@ def advance(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
     return g
 
 
-def bound(table: GroupTable, life: Life) -> bool:
+def is_bound(table: GroupTable, life: Life) -> bool:
     """Whether some group's members link this life, or are about to: from the STOP of its join on, until it has left.
 
     Its identity cannot change meanwhile. A has stopped for C's join and links C with the lock that it has; C, whose
@@ -325,15 +329,15 @@ def proven_dead(life: Life) -> tuple[Life, ...]:
     return (life,) if life.unknown else (life, Life(life.node, UNKNOWN_BOOT))
 
 
-def settled(table: GroupTable) -> GroupTable:
+def pruned(table: GroupTable) -> GroupTable:
     """The table with groups that can be forgotten left out, and only such fences kept as somebody still asks for."""
     groups = table.groups
     if any(g.idle for g in groups.values()):
         groups = FrozenMap({fs: g for fs, g in groups.items() if not g.idle})
-    return _asked_for(replace(table, groups=groups))
+    return _prune_fences(replace(table, groups=groups))
 
 
-def _asked_for(table: GroupTable) -> GroupTable:
+def _prune_fences(table: GroupTable) -> GroupTable:
     """The table with such fences only as somebody still asks for."""
     if not table.fenced and not table.begun:
         return table
@@ -343,7 +347,7 @@ def _asked_for(table: GroupTable) -> GroupTable:
     return replace(table, fenced=fenced, begun=begun)
 
 
-def _still_asked_for(before: GroupTable, after: GroupTable, fs: str) -> bool:
+def _fences_still_needed(before: GroupTable, after: GroupTable, fs: str) -> bool:
     """Whether each life that this group has just ceased to ask for is one that another still asks for.
 
     Of a thousand groups that a node was in each ends its recovery by a word of its own. To look through all of them for
@@ -357,11 +361,11 @@ def _still_asked_for(before: GroupTable, after: GroupTable, fs: str) -> bool:
     return all(any(x in g.lost for g in others.values_reversed()) for x in was.lost if x not in lost)
 
 
-def _told(table: GroupTable, ring: Ring, fs: str, sender: Life, word: TaggedWord) -> GroupTable:
-    heard = _HEARD[type(word)]
+def _apply_to_group(table: GroupTable, ring: Ring, fs: str, sender: Life, word: TaggedMessage) -> GroupTable:
+    heard = _KINDS[type(word)]
     old = table.groups.get(fs)
     if old is None:
-        if heard is not Said.JOIN:
+        if heard is not MessageKind.JOIN:
             return table
         # A group that nobody has: its first mounter waits for each node that may have had it unseen (law 11).
         old = Group(lost=table.unseen, phase=Phase.RECOVER)
@@ -386,7 +390,7 @@ def _fence_under_way(table: GroupTable, sender: Life, word: FenceBegun | FenceFa
     return replace(table, begun=table.begun.without(word.life)) if by.node == sender.node else table
 
 
-def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedWord) -> GroupTable:
+def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedMessage) -> GroupTable:
     """The table after a word that was said in the present change.
 
     Args:
@@ -412,14 +416,14 @@ def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedWord) -> Grou
             table = replace(table, fenced=known, unseen=unseen)
             for fs, g in before.groups.items():
                 if any(x in known for x in g.lost):
-                    table = _told(table, ring, fs, sender, word)
+                    table = _apply_to_group(table, ring, fs, sender, word)
         case FenceBegun() | FenceFailed():
             return _fence_under_way(table, sender, word)
         case Lost():
             for fs, g in before.groups.items():
                 if word.life in g.away:
-                    table = _told(table, ring, fs, sender, word)
+                    table = _apply_to_group(table, ring, fs, sender, word)
         case _:
-            table = _told(table, ring, word.fs, sender, word)
-            return table if _still_asked_for(before, table, word.fs) else _asked_for(table)
-    return table if table is before else _asked_for(table)
+            table = _apply_to_group(table, ring, word.fs, sender, word)
+            return table if _fences_still_needed(before, table, word.fs) else _prune_fences(table)
+    return table if table is before else _prune_fences(table)

@@ -54,7 +54,7 @@ def _announce(s: Step, life: Life, _: str) -> None:
     fence, kind = s.fence(life), s.state.settings.fencing
     if kind is FencingKind.COMMAND:
         fence.phase = FencePhase.ANNOUNCED
-        s.say(FenceBegun(life, s.state.member))
+        s.send(FenceBegun(life, s.state.member))
     elif kind is FencingKind.NONE:
         fence.attempts += 1
         s.do(log(Event.FENCE_BEGUN, "warning", life=str(life), attempt=fence.attempts))
@@ -204,7 +204,7 @@ def _announce_ability(s: Step) -> None:
     state = s.state
     able = state.fencing.fence_obstacle is None
     if state.minor >= FENCING_MINOR and able == (state.engine.local in state.fencing.unable):
-        s.say(CanFence(able))
+        s.send(CanFence(able))
 
 
 def _needed_later(state: State, life: Life, fence: Fence) -> bool:
@@ -243,7 +243,7 @@ def _follow(s: Step, life: Life, fence: Fence, asked: tuple[Life, ...]) -> None:
     heard = state.table is not None and state.table.begun.get(life) == state.member
     match fence.phase:
         case FencePhase.ANNOUNCED if heard and not _may_fence(state):
-            s.say(FenceFailed(life))
+            s.send(FenceFailed(life))
         case FencePhase.ANNOUNCED if heard and state.good and not _spared(state, life):
             due = timing.due_at(state, life, s.now)
             if due <= s.now and life.node not in busy_nodes(state, besides=life):
@@ -252,11 +252,11 @@ def _follow(s: Step, life: Life, fence: Fence, asked: tuple[Life, ...]) -> None:
                 s.fence(life).due = due
         case FencePhase.RUNNING if not heard and life in asked and not _elsewhere(state, life):
             # It runs on request; or the node came back meanwhile, and is lost once more.
-            s.say(FenceBegun(life, state.member))
+            s.send(FenceBegun(life, state.member))
         case FencePhase.FAILED if heard:
-            s.say(FenceFailed(life))
+            s.send(FenceFailed(life))
         case FencePhase.DONE if life in asked or _is_unseen(state, life):
-            s.say(Fenced(life, fence.text))
+            s.send(Fenced(life, fence.text))
         case _:
             pass
 

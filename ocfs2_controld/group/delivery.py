@@ -6,10 +6,10 @@ it, its sender too, which sends it again if it still needs to (rule `tag`).
 
 from libo2cb.events import Event, log
 from ocfs2_controld.core.cluster import Present
-from ocfs2_controld.core.events import Heard
+from ocfs2_controld.core.events import MessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.core.table import TaggedWord, apply, bound
+from ocfs2_controld.core.table import TaggedMessage, apply, is_bound
 from ocfs2_controld.fence import coordinator
 from ocfs2_controld.group import echo
 from ocfs2_controld.group.eviction import handle_expel
@@ -32,7 +32,7 @@ from protocol.group import (
 )
 
 
-def handle_message(s: Step, event: Heard) -> None:
+def handle_message(s: Step, event: MessageDelivered) -> None:
     """An envelope in the channel's order."""
     if event.sender == s.state.member and _valid_sender(s.state, event.sender, event.envelope.change) is not None:
         s.state.said, s.state.said_at = s.state.said.difference(event.envelope.words), s.now
@@ -56,7 +56,7 @@ def _valid_sender(state: State, sender: ViewMember, change: str | None) -> Prese
     return present if present is not None and present.member == sender else None
 
 
-def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: TaggedWord) -> None:
+def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: TaggedMessage) -> None:
     channel, table = s.state.channel, s.state.table
     present = _valid_sender(s.state, sender, change)
     if present is None or table is None:
@@ -68,7 +68,7 @@ def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: Tagged
     after = apply(table, channel.ring, present.life, word)
     if after is table:
         if isinstance(word, Stopped | Started):
-            echo.heard(s, present.life, word)
+            echo.handle_message(s, present.life, word)
         fs = getattr(word, "fs", None)
         s.dirty.update(() if fs is None else (fs,))
         return
@@ -81,10 +81,10 @@ def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: Tagged
     s.dirty.update(affected_groups(word, table) | affected_groups(word, after))
 
 
-def _note_about_sender(s: Step, table: GroupTable, present: Present, word: TaggedWord) -> None:
+def _note_about_sender(s: Step, table: GroupTable, present: Present, word: TaggedMessage) -> None:
     """Handle the messages that concern their sender and no group."""
     sender = present.member
-    if isinstance(word, Identify) and word.identity.number == sender.node and not bound(table, present.life):
+    if isinstance(word, Identify) and word.identity.number == sender.node and not is_bound(table, present.life):
         s.state.present = s.state.present.put(sender.node, replace(present, identity=word.identity))
         s.dirty.update(s.state.locals)
         if sender == s.state.member:

@@ -16,7 +16,7 @@ from protocol.group import Phase, Started, Stopped
 from protocol.identity import Life
 
 
-def awaited(s: Step, fs: str) -> bool:
+def must_wait(s: Step, fs: str) -> bool:
     """Whether this node's START has to wait. It asks again if a change or a leave may have cost it an answer."""
     state, local, g = s.state, s.state.local(fs), s.state.group(fs)
     joining = local.usage in (Usage.JOINING, Usage.WITHDRAWING) and not local.running
@@ -25,14 +25,14 @@ def awaited(s: Step, fs: str) -> bool:
     question, echo = Stopped(fs, g.start), Echo(g.start, state.channel.change, g.members)
     if local.echo is None or replace(local.echo, by=frozenset()) != echo:
         s.quietly(fs).echo = echo
-        s.say(question)
+        s.send(question)
         if len(g.members) > 1 and unacknowledged(state, fs):
             # A has made the START, and would expel C after the grace time, although it is B that does not answer.
             state.driver.give_up_join_by(s, fs, s.now + state.settings.grace_seconds / 2)
     return question in state.said or bool(unacknowledged(state, fs))
 
 
-def heard(s: Step, sender: Life, word: Stopped | Started) -> None:
+def handle_message(s: Step, sender: Life, word: Stopped | Started) -> None:
     """Take a message that the table has ignored: it may be a request, or an acknowledgement."""
     state, table, fs = s.state, s.state.table, word.fs
     g, echo = state.group(fs), state.local(fs).echo
@@ -45,6 +45,6 @@ def heard(s: Step, sender: Life, word: Stopped | Started) -> None:
             groups = table.groups.put(fs, replace(g, made=max(g.made, g.start)))
             state.table = replace(table, groups=groups, newest=max(table.newest, g.start))
         if state.me not in g.members:
-            s.say(Started(fs, g.start))
+            s.send(Started(fs, g.start))
     elif isinstance(word, Started) and echo is not None and echo.start == g.start:
         s.local(fs).echo = replace(echo, by=echo.by | {sender.node})

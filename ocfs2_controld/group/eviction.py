@@ -4,7 +4,7 @@ from libo2cb.events import Event, log
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import Evict
 from ocfs2_controld.core.cluster import Eviction
-from ocfs2_controld.core.events import Garbled
+from ocfs2_controld.core.events import BadMessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
@@ -63,7 +63,7 @@ def settle_evictions(s: Step) -> None:
         s.do(log(Event.NODE_PUT_OUT, "warning", peer=state.engine.name(node), cause=out.why), Evict(node, out.why))
 
 
-def handle_bad_message(s: Step, event: Garbled) -> None:
+def handle_bad_message(s: Step, event: BadMessageDelivered) -> None:
     """What cannot be understood expels its sender: passed over, it would make the tables differ.
 
     Whoever has no table yet is itself the one that does not fit. B is of the next major version, and comes to a cluster
@@ -87,4 +87,4 @@ def expel(s: Step, member: ViewMember, cause: str) -> None:
     """Multicast that a member is expelled from this view."""
     view = s.state.view
     if view is not None:
-        s.say(Expel(view, member, cause))
+        s.send(Expel(view, member, cause))

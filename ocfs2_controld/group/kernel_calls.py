@@ -11,7 +11,7 @@ from protocol.frozen import FrozenMap
 from protocol.group import NO_START, Group
 from protocol.identity import Life
 
-RETRY_FIRST, RETRY_MOST = 0.5, 5.0
+RETRY_FIRST, RETRY_MAX = 0.5, 5.0
 """Seconds after which a call that the kernel refused is tried again; growing with the time it has been refused."""
 
 
@@ -33,7 +33,7 @@ def kernel_done(s: Step, event: KernelDone) -> None:
         if local.refused_since is None:
             local.refused_since = s.now
         local.refusal = (what, event.errno, event.why)
-        local.retry_at = s.now + min(RETRY_MOST, max(RETRY_FIRST, s.now - local.refused_since))
+        local.retry_at = s.now + min(RETRY_MAX, max(RETRY_FIRST, s.now - local.refused_since))
         return
     local.refusal = local.refused_since = local.retry_at = None
     match event.call:
@@ -53,7 +53,7 @@ def kernel_done(s: Step, event: KernelDone) -> None:
         case KernelCall.UNLINK:
             local.links = local.links.without(number)
             s.do(log(Event.UNLINKED, fs=event.fs, number=number, name=name))
-            node_locks.hint(s, number)
+            node_locks.notify_unlinked(s, number)
             s.needs_changed = True
 
 
@@ -81,7 +81,7 @@ def take_down(s: Step, fs: str) -> None:
         ask_kernel(s, fs, KernelCall.REMOVE_REGION)
 
 
-def run(s: Step, fs: str, g: Group) -> None:
+def mark_running(s: Step, fs: str, g: Group) -> None:
     """The kernel has what this START asks for: the group runs here again."""
     state, local = s.state, s.local(fs)
     if g.lost and state.last_death is not None and state.last_death[0] in g.lost:

@@ -2,25 +2,18 @@
 
 from libo2cb.events import Event, log
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.core.table import TaggedWord, needs_fence, proven_dead
+from ocfs2_controld.core.table import TaggedMessage, needs_fence, proven_dead
 from ocfs2_controld.status.reasons import named
-from protocol.group import (
-    Fenced,
-    Group,
-    GroupTable,
-    Phase,
-    Withdraw,
-    Word,
-)
+from protocol.group import Fenced, Group, GroupTable, Message, Phase, Withdraw
 
 
-def affected_groups(word: Word, table: GroupTable) -> set[str]:
+def affected_groups(word: Message, table: GroupTable) -> set[str]:
     """The groups that a message can change: the one it names, or all."""
     fs = getattr(word, "fs", None)
     return {fs} if fs is not None else set(table.groups)
 
 
-def log_table_change(s: Step, old: GroupTable, new: GroupTable, word: TaggedWord | None = None) -> None:
+def log_table_change(s: Step, old: GroupTable, new: GroupTable, word: TaggedMessage | None = None) -> None:
     """Log what a change or a word has made of the groups."""
     names = {*old.groups, *new.groups} if word is None else affected_groups(word, new)
     fenced = set(new.fenced) - set(old.fenced)
@@ -36,7 +29,7 @@ def log_table_change(s: Step, old: GroupTable, new: GroupTable, word: TaggedWord
             _log_group_change(s, fs, was, now, word)
 
 
-def _log_group_change(s: Step, fs: str, was: Group, now: Group, word: TaggedWord | None) -> None:
+def _log_group_change(s: Step, fs: str, was: Group, now: Group, word: TaggedMessage | None) -> None:
     for life in now.lost:
         if life not in was.lost:
             s.do(log(Event.LIFE_LOST, "warning", fs=fs, life=str(life), cause=named(s.state, life)))

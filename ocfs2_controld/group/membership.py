@@ -165,7 +165,7 @@ def announce_identity(s: Step) -> None:
     state = s.state
     here, identity = state.present.get(state.engine.local), state.identity
     if state.complete and here is not None and identity is not None and identity != here.identity:
-        s.say(Identify(identity))
+        s.send(Identify(identity))
 
 
 def has_left(state: State, life: Life) -> bool:
@@ -195,9 +195,9 @@ def report_lost_nodes(s: Step) -> None:
         since = state.away.get(life.node, s.now)
         if has_left(state, life):
             stop.stop_groups_of(s, life.node, f"{state.engine.name(life.node)}: it is gone")
-            s.say(Lost(life, "it has left the engine"))
+            s.send(Lost(life, "it has left the engine"))
         elif lowest and s.now >= since + state.settings.grace_seconds:
-            s.say(Lost(life, f"its daemon was silent for {s.now - since:.0f} s"))
+            s.send(Lost(life, f"its daemon was silent for {s.now - since:.0f} s"))
 
 
 def expel_silent_members(s: Step) -> None:

@@ -10,9 +10,9 @@ from errno import EINVAL
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE, check_identity
-from ocfs2_controld.core.actions import CloseLock, DropLock, KeepLock, SayOrdering
+from ocfs2_controld.core.actions import CloseLock, DropLock, KeepLock, SendOrdering
 from ocfs2_controld.core.cluster import LockKey, Locks
-from ocfs2_controld.core.events import OrderingSaid
+from ocfs2_controld.core.events import OrderingReceived
 from ocfs2_controld.core.step import Step
 from protocol.framing import BadMessage, TextTooLong
 from protocol.frozen import EMPTY, FrozenMap, replace
@@ -20,7 +20,7 @@ from protocol.identity import Life, NodeIdentity
 from protocol.ordering import Cancel, Lock, Locked, LockIn, Queued, Refused, Unlocked, Waiting, encode
 
 
-def _put(s: Step, locks: Locks) -> None:
+def _set_locks(s: Step, locks: Locks) -> None:
     """Other locks than before: look at each group that needs some."""
     s.state.locks = locks
     s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
@@ -28,14 +28,16 @@ def _put(s: Step, locks: Locks) -> None:
 
 def connected(s: Step) -> None:
     """Connected (again): what we still want is asked for (again) at the end of the step."""
-    _put(s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY))
+    _set_locks(
+        s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY)
+    )
     s.state.driver.ordering_reset(s)
     s.needs_changed = True
 
 
 def disconnected(s: Step, why: str) -> None:
     """o2cb_controld is away. The locks that we hold are ours all the same: they are descriptors."""
-    _put(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
+    _set_locks(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
     s.state.driver.ordering_reset(s)
 
 
@@ -48,7 +50,7 @@ def linked(s: Step, number: int) -> bool:
     return any(number in local.links for local in s.state.locals.values())
 
 
-def heard(s: Step, event: OrderingSaid) -> None:
+def handle_message(s: Step, event: OrderingReceived) -> None:
     """A message of o2cb_controld."""
     message, locks = event.message, s.state.locks
     match message:
@@ -57,7 +59,7 @@ def heard(s: Step, event: OrderingSaid) -> None:
         case Queued() if message.request in locks.asked:
             key = locks.asked[message.request].key
             s.do(log(Event.LOCK_QUEUED, number=key[0], request=message.request, cause=message.reason))
-            _put(s, replace(locks, queued=locks.queued.put(key, message.reason)))
+            _set_locks(s, replace(locks, queued=locks.queued.put(key, message.reason)))
         case Refused() if message.request in locks.asked:
             identity = locks.asked[message.request]
             s.do(
@@ -71,9 +73,9 @@ def heard(s: Step, event: OrderingSaid) -> None:
                 )
             )
             refused = locks.refused.put(identity.key, (message.errno, message.reason))
-            _put(s, replace(_answered(locks, message.request, identity), refused=refused))
+            _set_locks(s, replace(_answered(locks, message.request, identity), refused=refused))
         case Waiting() if FIRST_NODE <= message.number <= LAST_NODE:
-            _put(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
+            _set_locks(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
         case Queued() | Refused():
             pass  # an answer to what was cancelled
         case Waiting():
@@ -92,25 +94,25 @@ def _granted(s: Step, request: int, descriptor: bool) -> None:
         s.count("violations")
         s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause="LOCKED without a descriptor is no grant"))
         if identity is not None:
-            _put(s, replace(locks, asked=locks.asked.without(request)))
+            _set_locks(s, replace(locks, asked=locks.asked.without(request)))
             s.needs_changed = True
         return
     wanted = identity is not None and (identity.key in _wanted(s) or linked(s, identity.number))
     if identity is None or not wanted or identity.key in locks.held:
         s.do(DropLock())
         if identity is not None:
-            _put(s, _answered(locks, request, identity))
+            _set_locks(s, _answered(locks, request, identity))
         return
     number, address, port = identity.key
     s.do(KeepLock(identity.key), log(Event.LOCK_HELD, number=number, address=address, port=port))
-    _put(s, replace(_answered(locks, request, identity), held=locks.held | {identity.key}))
+    _set_locks(s, replace(_answered(locks, request, identity), held=locks.held | {identity.key}))
 
 
 def _answered(locks: Locks, request: int, identity: NodeIdentity) -> Locks:
     return replace(locks, asked=locks.asked.without(request), queued=locks.queued.without(identity.key))
 
 
-def _unsayable(identity: NodeIdentity) -> str:
+def _why_not_encodable(identity: NodeIdentity) -> str:
     """Why no LOCK can name this node, which o2cb_controld would refuse all the same; empty if one can.
 
     B has a name of 65 bytes, and asks to join. A daemon that tried to say LOCK would end, and so would those of all
@@ -129,13 +131,13 @@ def _unsayable(identity: NodeIdentity) -> str:
 
 
 def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
-    if why := _unsayable(identity):
+    if why := _why_not_encodable(identity):
         return replace(locks, refused=locks.refused.put(identity.key, (EINVAL, why)))
     request = locks.following
     number, address, port = identity.key
     ring = s.state.channel.ring if s.state.driver.rules.locks_per_boot else None
     s.do(
-        SayOrdering(Lock(request, identity) if ring is None else LockIn(request, identity, ring)),
+        SendOrdering(Lock(request, identity) if ring is None else LockIn(request, identity, ring)),
         log(Event.LOCK_ASKED, "debug", number=number, address=address, port=port, request=request),
     )
     return replace(locks, asked=locks.asked.put(request, identity), following=request + 1)
@@ -143,7 +145,7 @@ def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
 
 def _cancel(s: Step, locks: Locks, request: int) -> Locks:
     identity = locks.asked[request]
-    s.do(SayOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
+    s.do(SendOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
     return _answered(locks, request, identity)
 
 
@@ -151,11 +153,11 @@ def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
     number, address, port = key
     s.do(CloseLock(key), log(Event.LOCK_CLOSED, number=number, address=address, port=port))
     if locks.connected:
-        s.do(SayOrdering(Unlocked(number)))
+        s.do(SendOrdering(Unlocked(number)))
     return replace(locks, held=locks.held - {key}, waiting=locks.waiting.without(number))
 
 
-def arrived(s: Step, lives: set[Life]) -> None:
+def release_for_new_boots(s: Step, lives: set[Life]) -> None:
     """With fs/dlm a lock is for one life (rule `life`): give up what may have been asked for an older one than these.
 
     A has B's lock for a join. B dies, is back at the same address, and joins again. With the old lock A would link the
@@ -194,8 +196,8 @@ def settle(s: Step) -> None:
     s.needs_changed = False
 
 
-def hint(s: Step, number: int) -> None:
+def notify_unlinked(s: Step, number: int) -> None:
     """The last link to a node is gone: o2cb_controld may look again. A lost hint costs a second."""
     held = any(key[0] == number for key in s.state.locks.held)
     if s.state.locks.connected and not held and not linked(s, number):
-        s.do(SayOrdering(Unlocked(number)))
+        s.do(SendOrdering(Unlocked(number)))

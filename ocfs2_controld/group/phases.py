@@ -29,9 +29,9 @@ from protocol.group import (
 )
 from protocol.identity import Life, NodeIdentity
 
-LARGEST_ERRNO = 4095
+MAX_ERRNO = 4095
 """The kernel's."""
-_NAME = 40
+_MAX_NAME = 40
 """Characters of a node's name in a refusal: a STATUS takes some 240 bytes, and the reason comes after the names."""
 _MEMBERLESS = (Usage.IDLE, Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
 """Usages in which no client or mount depends on the region: it can be dropped when the table has us out."""
@@ -45,7 +45,15 @@ def settle(s: Step, fs: str) -> None:
     if not state.complete:
         _forget_idle(s, fs)  # between changes nothing is said; this concerns this node alone
         return
-    for rule in (_run_on, _finish, _drop, _wish, _answer, _watch, _need):
+    for rule in (
+        _resume_adopted,
+        _finish,
+        _tear_down,
+        _send_join_or_leave,
+        _answer,
+        _expel_unresponsive,
+        _update_needed_locks,
+    ):
         rule(s, fs, state.local(fs), state.group(fs))
 
 
@@ -58,7 +66,7 @@ def _forget_idle(s: Step, fs: str) -> None:
         s.needs_changed = True
 
 
-def _run_on(s: Step, fs: str, local: Local, g: Group) -> None:
+def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
     """A group that ran on while this daemon was away is this daemon's again, as it is (rule `away`).
 
     Only if the kernel has the links that its START asked for. Else it counts as stopped, which this node says to all.
@@ -97,7 +105,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
         s.state.driver.mount_event(s, MountEvent.WITHDRAWN, fs)
 
 
-def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
+def _tear_down(s: Step, fs: str, local: Local, g: Group) -> None:
     """The table has us out, and nobody here depends on the region: links and region go; so a leave ends."""
     me = s.state.me
     if local.usage not in _MEMBERLESS or me in g.members:
@@ -112,7 +120,7 @@ def _drop(s: Step, fs: str, local: Local, g: Group) -> None:
     _forget_idle(s, fs)
 
 
-def _wish(s: Step, fs: str, local: Local, g: Group) -> None:
+def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
     """Say what the clients of this node want of the group."""
     if local.usage not in _MEMBERLESS:
         return
@@ -123,16 +131,16 @@ def _wish(s: Step, fs: str, local: Local, g: Group) -> None:
     waits = me in g.queue or (g.joiner == me and g.phase is not Phase.RECOVER)
     match local.usage:
         case Usage.JOINING if not known and not local.region and state.service is True:
-            if state.fencing.join_obstacle is None and Withdraw(fs) not in state.said and s.say(Join(fs)):
+            if state.fencing.join_obstacle is None and Withdraw(fs) not in state.said and s.send(Join(fs)):
                 s.do(log(Event.JOIN_ASKED, fs=fs))
         case Usage.WITHDRAWING if waits or Join(fs) in state.said:
-            s.say(Withdraw(fs))
+            s.send(Withdraw(fs))
         case Usage.LEAVING if me in g.members:
-            s.say(state.driver.leave_message(state, fs))
+            s.send(state.driver.leave_message(state, fs))
         case Usage.IDLE if waits:
-            s.say(Withdraw(fs))
+            s.send(Withdraw(fs))
         case Usage.IDLE if me in g.members:
-            s.say(state.driver.leave_message(state, fs))
+            s.send(state.driver.leave_message(state, fs))
         case _:
             pass
 
@@ -147,17 +155,17 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
             _lock_answer(s, fs, g)
         case Phase.STOP if me in g.members:
             stop_group(s, fs, f"{named(state, g.joiner)} joins" if g.joiner is not None else "the members change")
-            s.say(Stopped(fs, g.start))
+            s.send(Stopped(fs, g.start))
         case Phase.START | Phase.RECOVER if me in g.members:
             if local.started != g.start:
                 stop_group(s, fs, "the members change")
             state.driver.prepare(s, fs, g)
             if me in g.unstopped:
-                s.say(Stopped(fs, g.start))
+                s.send(Stopped(fs, g.start))
             elif _may_start(state, g):
                 _start(s, fs, g)
         case Phase.RUN if local.region and not local.running and me in g.members and quorum.may_run(state, g):
-            s.say(Stopped(fs, g.start))
+            s.send(Stopped(fs, g.start))
         case _:
             pass
 
@@ -197,12 +205,12 @@ def _lock_answer(s: Step, fs: str, g: Group) -> None:
     for identity in sorted(needs):
         if identity.key in state.locks.refused:
             errno, reason = state.locks.refused[identity.key]
-            by, whom = shown(state.engine.name(state.engine.local), _NAME), shown(identity.name, _NAME)
-            s.say(Refuse(fs, g.joiner, errno, f"{by} cannot link {whom}: {reason}"))
+            by, whom = shown(state.engine.name(state.engine.local), _MAX_NAME), shown(identity.name, _MAX_NAME)
+            s.send(Refuse(fs, g.joiner, errno, f"{by} cannot link {whom}: {reason}"))
             return
     expected = len(g.members) + 1 if g.joiner == state.me else 1
     if len(needs) >= expected and all(x.key in state.locks.held for x in needs):
-        s.say(HaveLock(fs, g.joiner))
+        s.send(HaveLock(fs, g.joiner))
 
 
 def _may_link(state: State, life: Life) -> bool:
@@ -231,12 +239,12 @@ def _start(s: Step, fs: str, g: Group) -> None:
         if ready:
             # The kernel wants to see itself alive before the others.
             ask_kernel(s, fs, KernelCall.LINK, *sorted(ready, key=lambda n: (n != state.engine.local, n)))
-    if missing or not local.region or echo.awaited(s, fs):
+    if missing or not local.region or echo.must_wait(s, fs):
         return
     state.driver.start(s, fs, g)
 
 
-def _watch(s: Step, fs: str, local: Local, g: Group) -> None:
+def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
     """Time those who could answer and do not: after the grace time they are treated as lost."""
     state, me = s.state, s.state.me
     if me not in g.members or fs not in state.locals:
@@ -264,7 +272,7 @@ def _watch(s: Step, fs: str, local: Local, g: Group) -> None:
             expel(s, here.member, why)
 
 
-def _need(s: Step, fs: str, local: Local, g: Group) -> None:
+def _update_needed_locks(s: Step, fs: str, local: Local, g: Group) -> None:
     """Which locks this filesystem needs now."""
     state = s.state
     needs = frozenset[NodeIdentity]()
@@ -279,17 +287,17 @@ def _need(s: Step, fs: str, local: Local, g: Group) -> None:
         s.needs_changed = True
 
 
-def refused(s: Step, word: Refuse) -> None:
+def handle_refusal(s: Step, word: Refuse) -> None:
     """A member cannot link this node: its own mount, if it is the joiner, is answered with the reason."""
     if word.joiner == s.state.me:
         # A peer's word, which may be anything: what no STATUS can carry is not handed on to our client (law 13).
-        code = word.errno if 0 < word.errno <= LARGEST_ERRNO else EPERM
+        code = word.errno if 0 < word.errno <= MAX_ERRNO else EPERM
         reason = word.reason or f"a member of {title(s.state, word.fs)} cannot link this node, and does not say why"
         s.do(log(Event.JOIN_UNDONE, "warning", fs=word.fs, life=str(word.joiner), cause=reason))
         s.state.driver.mount_event(s, MountEvent.REFUSED, word.fs, Details(code=code, text=reason))
 
 
-def timers(s: Step) -> None:
+def run_timers(s: Step) -> None:
     """What the passing of time brings to the filesystems of this node."""
     for fs, local in s.state.locals.items():
         if local.retry_at is not None and local.retry_at <= s.now:

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
 from ocfs2_controld.core.fencing import FENCING_MINOR
-from ocfs2_controld.core.table import advance, settled
+from ocfs2_controld.core.table import advance, pruned
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.group import (
@@ -158,7 +158,7 @@ def _claims(statements: Iterable[Statement]) -> dict[str, dict[Life, Claim]]:
     return found
 
 
-def _speakers(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tuple[Statement, GroupTable]]:
+def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tuple[Statement, GroupTable]]:
     """One statement for each table, since after a failure nearly all state the same one: that of the lowest node.
 
     About a group that it does not claim a statement says what its table says. If the lowest node of a table claims the
@@ -211,7 +211,7 @@ def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap
     return FrozenMap({x: min(found & {*view.members}, default=NOBODY) for x, found in by.items()})
 
 
-def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life], list[Life]]:  # noqa: C901 (one arm a fate)
+def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life], list[Life]]:  # noqa: C901 (one arm a fate)
     """Members, lost and away, of those that the group had."""
     members: list[Life] = []
     lost: set[Life] = set()
@@ -247,7 +247,7 @@ def _sort_lives(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life]
     return members, lost, away
 
 
-def _void(
+def _stale_claims(
     g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: _Known
 ) -> tuple[tuple[Life, ...], list[Life]]:
     """Of those who claim to be members and are none: whose claim is void, and who was only not seen yet.
@@ -279,7 +279,7 @@ def _still_writing(g: Group, void: Sequence[Life], known: _Known) -> set[Life]:
     return {x for x in void if Life(x.node, UNKNOWN_BOOT) in g.lost}
 
 
-def _first_rules(table: GroupTable) -> GroupTable:
+def _as_version_1_0(table: GroupTable) -> GroupTable:
     """The table as a daemon of version 1.0 reads it, where one is here: all must make the same of it."""
     newer = {
         fs: replace(g, away=g.away if g.phase is Phase.RECOVER else (), unstopped=())
@@ -317,8 +317,8 @@ def _stopping(g: Group, after: Group, fs: str, known: _Known) -> Group:
 
 def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple[Group, tuple[Life, ...]]:
     claims = known.claims.get(fs, {})
-    members, lost, away = _sort_lives(g, fs, known)
-    out, unseen = _void(g, claims, members, known)
+    members, lost, away = _classify_members(g, fs, known)
+    out, unseen = _stale_claims(g, claims, members, known)
     members += unseen
     lost |= _still_writing(g, out, known)
     if g.members or g.lost or g.queue or members:
@@ -373,7 +373,7 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
     return after, out
 
 
-def _unheard_of(table: GroupTable, fs: str, known: _Known) -> Group:
+def _missing_group(table: GroupTable, fs: str, known: _Known) -> Group:
     """What a table says of a group that it does not have.
 
     Rule `unseen`: A alone has F. Both daemons are updated at once, and B's is back first: its table has no F, and A as
@@ -407,7 +407,7 @@ def _without_tables(fs: str, known: _Known, name: StartName, *, sole: bool) -> G
     return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=members if known.minor >= RUNS_ON else ())
 
 
-def _spoken(statements: Iterable[Statement]) -> int:
+def _common_minor(statements: Iterable[Statement]) -> int:
     """The minor version of the group protocol that all who make these statements speak."""
     try:
         return Handshake(()).lowest(s.blocks for s in statements)
@@ -433,13 +433,13 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     configured = {n for s in statements for n in s.configured}
     absent = configured - set(at)
     claims = _claims(statements)
-    minor = _spoken(statements)
+    minor = _common_minor(statements)
     tables = [(s, s.table) for s in statements if s.table is not None]
     if minor < RUNS_ON:
-        read = {id(t): _first_rules(t) for _, t in tables}
+        read = {id(t): _as_version_1_0(t) for _, t in tables}
         tables = [(s, read[id(t)]) for s, t in tables]
     stated = {s.life: (s, t) for s, t in tables}
-    speakers = _speakers(tables)
+    speakers = _distinct_tables(tables)
     if tables:
         knows = {s.life: _newest(s) for s, _ in tables}
         unseen = _unseen(tables, knows, absent)
@@ -475,7 +475,7 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         if tables:
             asked = [*speakers, *(stated[x] for x in claims.get(fs, ()) if x in stated)]
             winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _stake(x[0], fs), -x[0].life.node))
-            old = winner[1].groups.get(fs) or _unheard_of(winner[1], fs, known)
+            old = winner[1].groups.get(fs) or _missing_group(winner[1], fs, known)
             sure = not alone.contested and _missed_nobody(winner[0], old, fs, known)
             seen = replace(known, away=frozenset(winner[0].away), doubted=set() if sure else doubted)
             g, out = _reconcile_group(old, fs, seen, named.following(view.ring))
@@ -490,4 +490,4 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         named = max(named, groups[fs].start)
         newest = max(newest, groups[fs].made)
     table = GroupTable(FrozenMap(groups), dead, tuple(sorted(unseen)), newest, named, begun)
-    return Outcome(name_of(statements), settled(table), tuple(sorted(void)), minor)
+    return Outcome(name_of(statements), pruned(table), tuple(sorted(void)), minor)

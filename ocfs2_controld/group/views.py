@@ -179,7 +179,7 @@ def send_statement(s: Step) -> None:
         keyless=tuple(sorted(state.fencing.keyless or ())),
     )
     state.channel = replace(channel, told=True, count=channel.count + 1)
-    s.words.append(statement)
+    s.messages.append(statement)
     s.do(log(Event.STATED, "debug", ring=str(view.ring), life=str(state.me)))
 
 
@@ -255,7 +255,7 @@ def _complete_change(s: Step, view: View) -> None:
         return
     outcome = reconcile(view, list(state.channel.statements.values()), state.driver.rules, _alone(state, view))
     if state.driver.rules.locks_per_boot:
-        node_locks.arrived(s, {x.life for x in statements} - {p.life for p in state.present.values()})
+        node_locks.release_for_new_boots(s, {x.life for x in statements} - {p.life for p in state.present.values()})
     old, state.table, state.minor = state.table, outcome.table, outcome.minor
     state.present = FrozenMap(
         {m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())},

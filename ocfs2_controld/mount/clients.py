@@ -12,7 +12,7 @@ from typing import TypeAlias
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import Answer, Exit
-from ocfs2_controld.core.events import Acknowledged, ClientClosed, ClientGarbled, ClientOpened, ClientSaid
+from ocfs2_controld.core.events import Acknowledged, BadClientRequest, ClientClosed, ClientOpened, ClientRequest
 from ocfs2_controld.core.filesystem import Details, MountEvent, Role, Session
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -31,7 +31,7 @@ REPLACED = "replaced"
 """Why a daemon ends that was told REPLACE."""
 
 
-class Cue(Enum):
+class RequestKind(Enum):
     """What a client may send, or do."""
 
     MOUNT = auto()
@@ -45,27 +45,36 @@ class Cue(Enum):
     CLOSED = auto()  # the connection has ended, or an answer could not be delivered
 
 
-_REQUESTS: dict[type[ClientMessage], Cue] = {
-    Mount: Cue.MOUNT,
-    MountResult: Cue.RESULT,
-    Unmount: Cue.UNMOUNT,
-    Fence: Cue.FENCE,
-    Fenced: Cue.FENCED,
-    Replace: Cue.REPLACE,
+_REQUESTS: dict[type[ClientMessage], RequestKind] = {
+    Mount: RequestKind.MOUNT,
+    MountResult: RequestKind.RESULT,
+    Unmount: RequestKind.UNMOUNT,
+    Fence: RequestKind.FENCE,
+    Fenced: RequestKind.FENCED,
+    Replace: RequestKind.REPLACE,
 }
-_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCE, Cue.FENCED, Cue.REPLACE})
+_CHANGES = frozenset(
+    {
+        RequestKind.MOUNT,
+        RequestKind.RESULT,
+        RequestKind.UNMOUNT,
+        RequestKind.FENCE,
+        RequestKind.FENCED,
+        RequestKind.REPLACE,
+    }
+)
 """Requests that change something, and need root (law 14)."""
 
 
-Said: TypeAlias = ClientSaid | ClientGarbled | ClientClosed
+ClientEvent: TypeAlias = ClientRequest | BadClientRequest | ClientClosed
 
 
-def _message(event: Said) -> ClientMessage:
-    assert isinstance(event, ClientSaid)  # noqa: S101 (a rule that asks for it is only for words)
+def _message(event: ClientEvent) -> ClientMessage:
+    assert isinstance(event, ClientRequest)  # noqa: S101 (a rule that asks for it is only for words)
     return event.message
 
 
-def _wrong(s: Step, event: Said, code: int, text: str) -> None:
+def _reject(s: Step, event: ClientEvent, code: int, text: str) -> None:
     """Send STATUS for a request that breaks the rules, and count it."""
     pid = s.state.sessions[event.connection].peer.pid
     s.count("violations")
@@ -80,7 +89,7 @@ def _check_uuid(uuid: str) -> tuple[int, str] | None:
     return None
 
 
-def _refuse_mount(state: State, event: ClientSaid, m: Mount) -> tuple[int, str] | None:
+def _refuse_mount(state: State, event: ClientRequest, m: Mount) -> tuple[int, str] | None:
     ours = state.engine.cluster
     if m.fstype != FSTYPE:
         return EINVAL, f"Invalid filesystem type: {m.fstype}"
@@ -95,9 +104,9 @@ def _refuse_mount(state: State, event: ClientSaid, m: Mount) -> tuple[int, str] 
     return no_room(state, m.uuid.upper(), m.service)
 
 
-def _mount(s: Step, event: Said) -> None:
+def _mount(s: Step, event: ClientEvent) -> None:
     m, session = _message(event), s.session(event.connection)
-    if not isinstance(m, Mount) or not isinstance(event, ClientSaid) or session is None:
+    if not isinstance(m, Mount) or not isinstance(event, ClientRequest) or session is None:
         return
     peer, uuid, service = session.peer, m.uuid.upper(), m.service
     s.do(
@@ -125,29 +134,29 @@ def _mount(s: Step, event: Said) -> None:
     s.state.driver.mount_event(s, MountEvent.MOUNT, uuid, details)
 
 
-def _mount_twice(s: Step, event: Said) -> None:
+def _mount_twice(s: Step, event: ClientEvent) -> None:
     s.do(Answer(event.connection, EBUSY, "Another mount is in progress"))
 
 
-def _not_attached(s: Step, event: Said) -> None:
-    _wrong(s, event, EINVAL, "Client is not attached to a mountgroup")
+def _not_attached(s: Step, event: ClientEvent) -> None:
+    _reject(s, event, EINVAL, "Client is not attached to a mountgroup")
 
 
-def _too_early(s: Step, event: Said) -> None:
-    _wrong(s, event, EINVAL, "MRESULT before the answer to MOUNT")
+def _too_early(s: Step, event: ClientEvent) -> None:
+    _reject(s, event, EINVAL, "MRESULT before the answer to MOUNT")
 
 
-def _result(s: Step, event: Said) -> None:
+def _result(s: Step, event: ClientEvent) -> None:
     """An MRESULT that does not fit leaves the operation open: the right one may follow."""
     m, session = _message(event), s.state.sessions[event.connection]
     if not isinstance(m, MountResult):
         return
     if m.fstype != FSTYPE:
-        _wrong(s, event, EINVAL, f"Invalid filesystem type: {m.fstype}")
+        _reject(s, event, EINVAL, f"Invalid filesystem type: {m.fstype}")
     elif m.uuid.upper() != session.fs:
-        _wrong(s, event, EINVAL, f"MRESULT for {m.uuid}, but this client mounts {session.fs}")
+        _reject(s, event, EINVAL, f"MRESULT for {m.uuid}, but this client mounts {session.fs}")
     elif m.service != session.service:
-        _wrong(s, event, ENOENT, f"Unknown service {m.service} for filesystem {session.fs}")
+        _reject(s, event, ENOENT, f"Unknown service {m.service} for filesystem {session.fs}")
     else:
         if (mine := s.session(event.connection)) is not None:
             mine.role, mine.since = Role.FREE, s.now
@@ -157,7 +166,7 @@ def _result(s: Step, event: Said) -> None:
         s.do(Answer(event.connection, 0, "OK"))
 
 
-def _unmount(s: Step, event: Said) -> None:
+def _unmount(s: Step, event: ClientEvent) -> None:
     m, peer = _message(event), s.state.sessions[event.connection].peer
     if not isinstance(m, Unmount):
         return
@@ -171,7 +180,7 @@ def _unmount(s: Step, event: Said) -> None:
         s.state.driver.mount_event(s, MountEvent.UNMOUNT, uuid, details)
 
 
-def _fence(s: Step, event: Said) -> None:
+def _fence(s: Step, event: ClientEvent) -> None:
     if isinstance(m := _message(event), Fence):
         fence_now(s, event.connection, m.node)
 
@@ -192,7 +201,7 @@ def _lost_lives(state: State, node: str, life: str) -> list[Life]:
     return lives if life in ("", "-", "*") else [x for x in lives if life in (str(x), x.boot)]
 
 
-def _fenced(s: Step, event: Said) -> None:
+def _fenced(s: Step, event: ClientEvent) -> None:
     """An operator says that a node is off. Believed for what is asked for, and for nothing else (law 11)."""
     m, uid = _message(event), s.state.sessions[event.connection].peer.uid
     if not isinstance(m, Fenced):
@@ -221,10 +230,10 @@ def acknowledged(s: Step, event: Acknowledged) -> None:
 def _acknowledge(s: Step, lives: list[Life], uid: int) -> None:
     for life in lives:
         s.do(log(Event.ACKNOWLEDGED, "warning", life=str(life), uid=uid))
-        s.say(FencedWord(life, f"acknowledged by uid {uid}"))
+        s.send(FencedWord(life, f"acknowledged by uid {uid}"))
 
 
-def _replace(s: Step, event: Said) -> None:
+def _replace(s: Step, event: ClientEvent) -> None:
     s.state.ending = REPLACED
     s.do(
         log(Event.REPLACED, "warning"),
@@ -233,20 +242,20 @@ def _replace(s: Step, event: Said) -> None:
     )
 
 
-def _not_a_clients(s: Step, event: Said) -> None:
-    _wrong(s, event, EINVAL, f"{_message(event).word} is not for a client to say")
+def _not_a_request(s: Step, event: ClientEvent) -> None:
+    _reject(s, event, EINVAL, f"{_message(event).word} is not for a client to say")
 
 
-def _garbled(s: Step, event: Said) -> None:
-    if isinstance(event, ClientGarbled):
-        _wrong(s, event, event.code, event.why)
+def _malformed(s: Step, event: ClientEvent) -> None:
+    if isinstance(event, BadClientRequest):
+        _reject(s, event, event.code, event.why)
 
 
-def _forget(s: Step, event: Said) -> None:
+def _forget(s: Step, event: ClientEvent) -> None:
     s.state.sessions = s.state.sessions.without(event.connection)
 
 
-def _abandon(s: Step, event: Said) -> None:
+def _abandon(s: Step, event: ClientEvent) -> None:
     """The client ended in the midst of its MOUNT; its session is still there for the rule to look at."""
     s.state.driver.mount_event(
         s, MountEvent.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection)
@@ -254,21 +263,21 @@ def _abandon(s: Step, event: Said) -> None:
     _forget(s, event)
 
 
-Rule: TypeAlias = Callable[[Step, Said], None]
+Rule: TypeAlias = Callable[[Step, ClientEvent], None]
 _F, _W, _T = Role
-SESSIONS: Table[Role, Cue, Rule] = Table.of(
+SESSIONS: Table[Role, RequestKind, Rule] = Table.of(
     "A client's connection",
     Role,
     {
-        Cue.MOUNT: Row(_mount_twice, {_F: to(_mount, _W, _T)}),
-        Cue.RESULT: Row(_not_attached, {_W: to(_too_early), _T: to(_result, _F)}),
-        Cue.UNMOUNT: Row(_unmount),
-        Cue.FENCE: Row(_fence),
-        Cue.FENCED: Row(_fenced),
-        Cue.REPLACE: Row(_replace),
-        Cue.WRONG: Row(_not_a_clients),
-        Cue.GARBLED: Row(_garbled),
-        Cue.CLOSED: Row(_abandon, {_F: to(_forget)}),
+        RequestKind.MOUNT: Row(_mount_twice, {_F: to(_mount, _W, _T)}),
+        RequestKind.RESULT: Row(_not_attached, {_W: to(_too_early), _T: to(_result, _F)}),
+        RequestKind.UNMOUNT: Row(_unmount),
+        RequestKind.FENCE: Row(_fence),
+        RequestKind.FENCED: Row(_fenced),
+        RequestKind.REPLACE: Row(_replace),
+        RequestKind.WRONG: Row(_not_a_request),
+        RequestKind.GARBLED: Row(_malformed),
+        RequestKind.CLOSED: Row(_abandon, {_F: to(_forget)}),
     },
 )
 
@@ -278,19 +287,19 @@ def opened(s: Step, event: ClientOpened) -> None:
     s.state.sessions = s.state.sessions.put(event.connection, Session(event.peer, since=s.now))
 
 
-def said(s: Step, event: Said) -> None:
+def handle_event(s: Step, event: ClientEvent) -> None:
     """A client has sent a record, or its connection has ended."""
     session = s.state.sessions.get(event.connection)
     if session is None:
         return
     match event:
-        case ClientSaid(message=message):
-            request = _REQUESTS.get(type(message), Cue.WRONG)
+        case ClientRequest(message=message):
+            request = _REQUESTS.get(type(message), RequestKind.WRONG)
             if request in _CHANGES and not session.peer.trusted:
-                _wrong(s, event, EPERM, f"Only root may say {message.word}")
+                _reject(s, event, EPERM, f"Only root may say {message.word}")
                 return
-        case ClientGarbled():
-            request = Cue.GARBLED
+        case BadClientRequest():
+            request = RequestKind.GARBLED
         case ClientClosed():
-            request = Cue.CLOSED
+            request = RequestKind.CLOSED
     SESSIONS[session.role, request].rule(s, event)

@@ -3,7 +3,7 @@
 from errno import ENOSPC
 
 from ocfs2_controld.core.state import State
-from ocfs2_controld.core.table import MOST_GROUPS
+from ocfs2_controld.core.table import MAX_GROUPS
 from ocfs2_controld.mount.requests import MAX_FILESYSTEMS, MAX_SERVICES
 
 
@@ -18,9 +18,9 @@ def no_room(state: State, fs: str, service: str) -> tuple[int, str] | None:
         return ENOSPC, f"This node uses {len(state.locals)} filesystems, {MAX_FILESYSTEMS} at most: unmount one first"
     # Counted with what is on its way. Each node counts for itself, so several at once may come to a few more.
     groups = {*state.table.groups, *state.locals} if state.table is not None else set(state.locals)
-    if fs not in groups and len(groups) >= MOST_GROUPS:
+    if fs not in groups and len(groups) >= MAX_GROUPS:
         return (
             ENOSPC,
-            f"The cluster uses {len(groups)} filesystems, {MOST_GROUPS} at most: unmount one everywhere first",
+            f"The cluster uses {len(groups)} filesystems, {MAX_GROUPS} at most: unmount one everywhere first",
         )
     return None

@@ -33,8 +33,8 @@ MOST_WAITING: Final = 64
 FLUSH_SECONDS: Final = 2.0
 """For the clients to have read their last answers when the daemon ends."""
 
-Request: TypeAlias = told.ClientSaid | told.ClientGarbled
-ClientEvent: TypeAlias = told.ClientOpened | told.ClientSaid | told.ClientGarbled | told.ClientClosed
+Request: TypeAlias = told.ClientRequest | told.BadClientRequest
+ClientEvent: TypeAlias = told.ClientOpened | told.ClientRequest | told.BadClientRequest | told.ClientClosed
 
 
 def _reading_of(mount: client.Mount) -> client.Mount | None:
@@ -106,7 +106,7 @@ class Clients:
     def taken(self, events: Iterable[told.Event]) -> None:
         """The mind has dealt with these: what stood behind them in line may go on."""
         for event in events:
-            if isinstance(event, told.ClientSaid | told.ClientGarbled) and event.connection in self._lines:
+            if isinstance(event, told.ClientRequest | told.BadClientRequest) and event.connection in self._lines:
                 line = self._lines[event.connection]
                 line.told -= 1
                 if line.requests and not line.told:
@@ -157,9 +157,9 @@ class Clients:
             connection.close_after_flush()
             return
         try:
-            line.requests.append(told.ClientSaid(connection.id, client.parse(text)))
+            line.requests.append(told.ClientRequest(connection.id, client.parse(text)))
         except BadMessage as error:
-            line.requests.append(told.ClientGarbled(connection.id, error.code, str(error)))
+            line.requests.append(told.BadClientRequest(connection.id, error.code, str(error)))
         self._go_on(line)
 
     def _go_on(self, line: "_Line") -> None:
@@ -167,7 +167,7 @@ class Clients:
         connection = line.connection
         while line.requests and not line.looking:
             request = line.requests[0]
-            said = request.message if isinstance(request, told.ClientSaid) else None
+            said = request.message if isinstance(request, told.ClientRequest) else None
             if asks(said):
                 if line.told:
                     return
@@ -199,7 +199,7 @@ class Clients:
             found = Looked(None, (error.errno or EBUSY, f"cannot look at the device: {error.strerror}"))
         if connection in self._lines:
             line.looking = False
-            self._tell_of(line, told.ClientSaid(connection, mount, found.device, found.problem, found.label))
+            self._tell_of(line, told.ClientRequest(connection, mount, found.device, found.problem, found.label))
             self._go_on(line)
 
     def _look_at(self, mount: client.Mount) -> tuple[client.Mount, Looked]:

@@ -128,7 +128,7 @@ class Daemon(Shell[told.Event, Deed]):
 
     def signalled(self, name: str) -> told.Event:
         """A signal."""
-        return told.SignalCame(name)
+        return told.SignalReceived(name)
 
     def _of_client(self, event: told.Event) -> None:
         if isinstance(event, told.ClientOpened):
@@ -159,7 +159,7 @@ class Daemon(Shell[told.Event, Deed]):
         events: list[told.Event] = []
         while self.inbox:
             events.append(self.inbox.popleft())
-            if isinstance(events[-1], told.OrderingSaid) and events[-1].descriptor:
+            if isinstance(events[-1], told.OrderingReceived) and events[-1].descriptor:
                 self._neighbour.taken()
                 self.stir()
                 break

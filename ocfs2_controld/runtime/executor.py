@@ -102,7 +102,7 @@ class Doing:
                 return parts.voice.leave()
             case do.Answer(connection, code, text):
                 parts.clients.status(connection, code, text)
-            case do.SayOrdering(message):
+            case do.SendOrdering(message):
                 parts.neighbour.say(message)
             case do.KeepLock(key):
                 parts.neighbour.keep(key)

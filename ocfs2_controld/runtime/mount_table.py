@@ -347,6 +347,6 @@ class Mounted:
 
 def _ends_use(event: told.Event) -> bool:
     """Whether the mind judges this event by the mount table."""
-    if isinstance(event, told.ClientSaid):
+    if isinstance(event, told.ClientRequest):
         return isinstance(event.message, _RESULTS_OF_USE)
     return isinstance(event, told.ClientClosed)

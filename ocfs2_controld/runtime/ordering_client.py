@@ -11,7 +11,7 @@ from libo2cb.daemon.stream import StreamEnd
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.wording import shortage
-from ocfs2_controld.core.events import OrderingDown, OrderingSaid, OrderingUp
+from ocfs2_controld.core.events import OrderingDown, OrderingReceived, OrderingUp
 from protocol import ordering
 from protocol.framing import BadMessage
 from protocol.ordering import Locked, OrderingMessage
@@ -37,7 +37,7 @@ class Neighbour:
         self,
         name: str,
         trusted: frozenset[int],
-        tell: Callable[[OrderingUp | OrderingDown | OrderingSaid], None],
+        tell: Callable[[OrderingUp | OrderingDown | OrderingReceived], None],
         note: Callable[[Log], None],
     ) -> None:
         self.client = RecordClient(self, name, trusted=trusted)
@@ -124,7 +124,7 @@ class Neighbour:
         if isinstance(message, Locked) and descriptor is None:
             self._came_alone(message)
         elif message is not None:
-            self._tell(OrderingSaid(message, granted))
+            self._tell(OrderingReceived(message, granted))
 
     def _came_alone(self, message: Locked) -> None:
         """A grant without its descriptor: the kernel drops one that this process has no number for.
@@ -133,4 +133,4 @@ class Neighbour:
         """
         cause = f"a lock came without its descriptor: this process may have none left; {shortage(errno.EMFILE)}"
         self._note(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
-        asyncio.get_running_loop().call_later(AGAIN_SECONDS, self._tell, OrderingSaid(message, False))
+        asyncio.get_running_loop().call_later(AGAIN_SECONDS, self._tell, OrderingReceived(message, False))

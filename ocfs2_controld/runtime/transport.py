@@ -4,13 +4,13 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered
-from ocfs2_controld.core.events import Garbled, Heard
+from ocfs2_controld.core.events import BadMessageDelivered, MessageDelivered
 from protocol.group import Assembler, BadEnvelope, Envelope, ViewMember, encode
 
 MOST_EVENTS: Final = 100_000
 """Events that may wait for the mind."""
 
-ChannelSaid: TypeAlias = ChannelMembers | ChannelRing | ChannelDown | Heard | Garbled
+ChannelSaid: TypeAlias = ChannelMembers | ChannelRing | ChannelDown | MessageDelivered | BadMessageDelivered
 
 
 class Voice:
@@ -88,7 +88,7 @@ class Voice:
         try:
             envelope = self._assemblers.setdefault(sender, Assembler()).feed(payload)
         except BadEnvelope as error:
-            self._tell(Garbled(sender, str(error)))
+            self._tell(BadMessageDelivered(sender, str(error)))
             return
         if envelope is not None:
-            self._tell(Heard(sender, envelope))
+            self._tell(MessageDelivered(sender, envelope))

@@ -22,25 +22,25 @@ from protocol.group.messages import (
     Join,
     Leave,
     Lost,
+    Message,
     Refuse,
     Started,
     Statement,
     Stopped,
     View,
     Withdraw,
-    Word,
 )
 from protocol.group.table import Group, GroupTable, Phase, StartName, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring, life
 
 MAJOR, MINOR = 1, 3
-PIECE = 64 * 1024
+MAX_PIECE = 64 * 1024
 """Size of an envelope in bytes, at most."""
-MOST = 64 * 1024 * 1024
+MAX_DOCUMENT = 64 * 1024 * 1024
 """Size of a document in bytes, at most: bounds what a broken sender can make us keep."""
-MOST_GROUPS = 4096
+MAX_GROUPS = 4096
 """Groups of a table, or claims of a statement, at most. Nodes refuse mounts long before."""
-MOST_LIVES = 1024
+MAX_LIVES = 1024
 """Lives in one list of a table, nodes of a configuration, members of a view, at most."""
 _MAGIC = b"o2gm"
 _HEAD = struct.Struct("<4sBBHHI")
@@ -112,7 +112,7 @@ def _packed(t: GroupTable) -> str:
     return json.dumps(_table(t), separators=(",", ":"), sort_keys=True)
 
 
-def _word(w: Word) -> dict[str, Json]:  # noqa: C901, PLR0912 (one case a word, each a line)
+def _message(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one case a word, each a line)
     match w:
         case Statement():
             return {
@@ -205,7 +205,7 @@ def _few(value: Json, what: str, most: int) -> Json:
 
 
 def _to_lives(value: Json) -> tuple[Life, ...]:
-    return tuple(_to_life(x) for x in _few(_is_list(value), "lives", MOST_LIVES))
+    return tuple(_to_life(x) for x in _few(_is_list(value), "lives", MAX_LIVES))
 
 
 def _to_start(value: Json) -> StartName:
@@ -221,7 +221,7 @@ def _to_member(value: Json) -> ViewMember:
 def _to_view(value: Json) -> View:
     sequence, representative, members = _is_list(value, 3)
     ring = Ring(_is_int(sequence), _is_int(representative))
-    return View(ring, tuple(_to_member(m) for m in _few(_is_list(members), "members", MOST_LIVES)))
+    return View(ring, tuple(_to_member(m) for m in _few(_is_list(members), "members", MAX_LIVES)))
 
 
 def _to_group(value: Json) -> Group:
@@ -243,14 +243,14 @@ def _to_group(value: Json) -> Group:
 
 def _to_table(value: Json) -> GroupTable:
     v = _is_map(value)
-    groups = {fs: _to_group(g) for fs, g in _few(_is_map(v["groups"]), "groups", MOST_GROUPS).items()}
+    groups = {fs: _to_group(g) for fs, g in _few(_is_map(v["groups"]), "groups", MAX_GROUPS).items()}
     return GroupTable(
         groups=FrozenMap(groups),
         fenced=_to_lives(v["fenced"]),
         unseen=_to_lives(v["unseen"]),
         newest=_to_start(v["newest"]),
         named=_to_start(v["named"]),
-        begun=FrozenMap(dict(_to_begun(x) for x in _few(_is_list(v["begun"]), "fences", MOST_LIVES))),
+        begun=FrozenMap(dict(_to_begun(x) for x in _few(_is_list(v["begun"]), "fences", MAX_LIVES))),
     )
 
 
@@ -277,17 +277,17 @@ def _to_statement(v: Mapping[str, Json]) -> Statement:
         nonce=_is_text(v["nonce"]),
         identity=_to_identity(v["identity"]),
         blocks=bytes.fromhex(_is_text(v["blocks"])),
-        configured=tuple(_is_int(n) for n in _few(_is_list(v["configured"]), "nodes", MOST_LIVES)),
+        configured=tuple(_is_int(n) for n in _few(_is_list(v["configured"]), "nodes", MAX_LIVES)),
         table=None if v["table"] is None else _unpacked(_is_text(v["table"])),
-        claims=FrozenMap({fs: _to_claim(c) for fs, c in _few(_is_map(v["claims"]), "claims", MOST_GROUPS).items()}),
-        away=tuple(_is_int(n) for n in _few(_is_list(v["away"]), "nodes", MOST_LIVES)),
+        claims=FrozenMap({fs: _to_claim(c) for fs, c in _few(_is_map(v["claims"]), "claims", MAX_GROUPS).items()}),
+        away=tuple(_is_int(n) for n in _few(_is_list(v["away"]), "nodes", MAX_LIVES)),
         doubt=_is_bool(v["doubt"]),
         minority=_is_bool(v.get("minority", False)),
-        keyless=tuple(_is_int(n) for n in _few(_is_list(v.get("keyless", [])), "nodes", MOST_LIVES)),
+        keyless=tuple(_is_int(n) for n in _few(_is_list(v.get("keyless", [])), "nodes", MAX_LIVES)),
     )
 
 
-_READERS: dict[str, Callable[[Mapping[str, Json]], Word]] = {
+_READERS: dict[str, Callable[[Mapping[str, Json]], Message]] = {
     "statement": _to_statement,
     "expel": lambda v: Expel(_to_view(v["view"]), _to_member(v["member"]), _is_text(v["cause"])),
     "join": lambda v: Join(_is_text(v["fs"])),
@@ -315,13 +315,13 @@ def encode(envelope: Envelope, serial: int) -> Iterator[bytes]:
         serial: tells the sender's envelopes apart; 32 bits of it count.
 
     Raises:
-        BadEnvelope: the document is larger than MOST.
+        BadEnvelope: the document is larger than MAX_DOCUMENT.
     """
-    words = [{"word": type(w).__name__.lower(), **_word(w)} for w in envelope.words]
+    words = [{"word": type(w).__name__.lower(), **_message(w)} for w in envelope.words]
     body = json.dumps({"change": envelope.change, "words": words}, separators=(",", ":")).encode()
-    if len(body) > MOST:
-        raise BadEnvelope(f"{len(body)} bytes are more than a document may have ({MOST})")
-    room = PIECE - _HEAD.size
+    if len(body) > MAX_DOCUMENT:
+        raise BadEnvelope(f"{len(body)} bytes are more than a document may have ({MAX_DOCUMENT})")
+    room = MAX_PIECE - _HEAD.size
     pieces = max(1, -(-len(body) // room))
     for i in range(pieces):
         head = _HEAD.pack(_MAGIC, MAJOR, MINOR, i, pieces, serial & 0xFFFFFFFF)
@@ -332,7 +332,7 @@ def _decode(body: bytes) -> Envelope:
     try:
         document = _is_map(json.loads(body))
         change = document["change"]
-        words: list[Word] = []
+        words: list[Message] = []
         for value in _is_list(document["words"]):
             v = _is_map(value)
             reader = _READERS.get(_is_text(v["word"]))
@@ -360,7 +360,7 @@ class Assembler:
         """The envelope that this piece completes, if it completes one.
 
         Raises:
-            BadEnvelope: bytes that are not of this protocol, or more than MOST of them.
+            BadEnvelope: bytes that are not of this protocol, or more than MAX_DOCUMENT of them.
         """
         if len(payload) < _HEAD.size:
             raise BadEnvelope(f"{len(payload)} bytes are too few for a head")
@@ -377,9 +377,9 @@ class Assembler:
             self._serial = None
             return None
         self._size += len(payload) - _HEAD.size
-        if self._size > MOST:
+        if self._size > MAX_DOCUMENT:
             self._serial, self._bodies = None, []
-            raise BadEnvelope(f"a document of more than {MOST} bytes")
+            raise BadEnvelope(f"a document of more than {MAX_DOCUMENT} bytes")
         self._bodies.append(payload[_HEAD.size :])
         if len(self._bodies) < pieces:
             return None

@@ -206,7 +206,7 @@ class Goodbye:
     """The sender is in no group and is about to go: a clean departure."""
 
 
-Word: TypeAlias = (
+Message: TypeAlias = (
     Statement
     | Expel
     | Join
@@ -224,7 +224,7 @@ Word: TypeAlias = (
     | Identify
     | Goodbye
 )
-GroupWord: TypeAlias = Join | Withdraw | Leave | HaveLock | Refuse | Stopped | Started
+GroupMessage: TypeAlias = Join | Withdraw | Leave | HaveLock | Refuse | Stopped | Started
 """A word that speaks of one group."""
 
 
@@ -237,4 +237,4 @@ class Envelope:
     """
 
     change: str | None
-    words: tuple[Word, ...]
+    words: tuple[Message, ...]

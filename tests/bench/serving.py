@@ -17,7 +17,7 @@ from libo2cb.kernel.node_tree import O2cbTree
 from libo2cb.sandbox.engine.model import Cluster
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from o2cb_controld.runtime import daemon as o2cb
-from o2cb_controld.runtime.kernel import Hands as O2cbHands
+from o2cb_controld.runtime.kernel import KernelExecutor as O2cbHands
 from ocfs2_controld.drivers.links.port import LinksPort
 from ocfs2_controld.runtime import daemon as ocfs2
 from ocfs2_controld.runtime.mount_table import SandboxVolumes

@@ -38,11 +38,11 @@ class Caller:
                 return [(found.code, found.why)]
             self.lists.append(found)
             return []
-        return self._tell(told.ClientSaid(self.connection, message, device, problem, label))
+        return self._tell(told.ClientRequest(self.connection, message, device, problem, label))
 
     def garble(self, code: int, why: str) -> list[tuple[int, str]]:
         """Send what the shell cannot read."""
-        return self._tell(told.ClientGarbled(self.connection, code, why))
+        return self._tell(told.BadClientRequest(self.connection, code, why))
 
     def mount(
         self, service: str = "ocfs2", *, fs: str = "F", device: str | None = None, cluster: str = CLUSTER

@@ -15,7 +15,7 @@ CALLS = (
 
 def carry_out(
     kernel: KernelModel, action: do.Action, mounts: Iterable[str] = (), *, refusal: int = 0
-) -> tuple[KernelModel, told.MindEvent | None]:
+) -> tuple[KernelModel, told.ControllerEvent | None]:
     """The kernel after a call, and the answer to it.
 
     Args:
@@ -38,7 +38,7 @@ def carry_out(
         raise
 
 
-def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[KernelModel, told.MindEvent | None]:
+def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[KernelModel, told.ControllerEvent | None]:
     match action:
         case do.ReadKernel(cluster):
             return k, told.KernelRead((k.cluster,) if k.cluster else (), k.nodes if k.cluster == cluster else ())

@@ -260,7 +260,7 @@ class Judged(Lawful):
                     self.quorate[number] = False
                 case ChannelMembers(left=left):
                     self._judge_stop(node, {m.node for m, why in left if why is Reason.NODEDOWN})
-        self._judge_table(number, [e for e in taken if isinstance(e, told.Heard)])
+        self._judge_table(number, [e for e in taken if isinstance(e, told.MessageDelivered)])
         for fs, local in node.ocfs2.locals.items():
             if local.running and not self.quorate.get(number) and not self.may_run_without_quorum(node):
                 raise Broken(f"law 6: {fs} runs on n{number}, which was told that it has no quorum")
@@ -284,7 +284,7 @@ class Judged(Lawful):
             if local.running and lost and node.ocfs2.channel.change is None:
                 raise Broken(f"law 6: {fs} runs on n{node.number}, which was told that n{min(lost)} is gone")
 
-    def _judge_table(self, number: int, words: list[told.Heard]) -> None:
+    def _judge_table(self, number: int, words: list[told.MessageDelivered]) -> None:
         """Who has heard the same words in the same change has the same table, whoever it is."""
         state = self.nodes[number].ocfs2
         assert state is not None

@@ -88,7 +88,7 @@ class SimNode:
     ocfs2_inbox: list[ocev.Event] = field(default_factory=list)
     ocfs2_pid: int = 0
     paused: set[str] = field(default_factory=set)
-    o2cb_inbox: list[o2ev.MindEvent] = field(default_factory=list)
+    o2cb_inbox: list[o2ev.ControllerEvent] = field(default_factory=list)
     connection: int = 0
     """Between the daemons. Below 0: o2cb_controld has died, and ocfs2_controld has not read its end yet."""
     to_o2cb: deque[ordering.OrderingMessage] = field(default_factory=deque)
@@ -226,7 +226,7 @@ class Machines:
         self.connections += 1
         self.nodes[number].clients[self.connections] = Client(number, "the operator", "", mounts=False, mounted=True)
         peer = ocev.Peer(1000 + self.connections, 0, float(self.connections), "ocfs2_ctl", True)
-        request = ocev.ClientSaid(self.connections, Fence(f"n{target}"))
+        request = ocev.ClientRequest(self.connections, Fence(f"n{target}"))
         self.ocfs2(number, ocev.ClientOpened(self.connections, peer), request)
 
     def evict(self, number: int, target: int) -> None:
@@ -352,7 +352,7 @@ class Machines:
         peer = ocev.Peer(1000 + connection, 0, float(connection), "mount.ocfs2", True)
         message = Mount("ocfs2", uuid(fs), CLUSTER, f"/dev/{fs}", service)
         self.ocfs2(
-            number, ocev.ClientOpened(connection, peer), ocev.ClientSaid(connection, message, f"dev{fs}", None, fs)
+            number, ocev.ClientOpened(connection, peer), ocev.ClientRequest(connection, message, f"dev{fs}", None, fs)
         )
         return connection
 
@@ -373,7 +373,7 @@ class Machines:
         peer = ocev.Peer(1000 + connection, 0, float(connection), "ocfs2_hb_ctl", True)
         node.clients[connection] = Client(number, fs, service, mounts=False, hold=True)
         message = Unmount("ocfs2", uuid(fs), service)
-        self.ocfs2(number, ocev.ClientOpened(connection, peer), ocev.ClientSaid(connection, message))
+        self.ocfs2(number, ocev.ClientOpened(connection, peer), ocev.ClientRequest(connection, message))
 
     def client_dies(self, number: int, connection: int) -> None:
         """A client's process ends."""
@@ -418,14 +418,14 @@ class Machines:
 
     def _say_result(self, node: SimNode, connection: int, client: Client) -> None:
         message = MountResult("ocfs2", uuid(client.fs), 0, client.service)
-        node.ocfs2_inbox.append(ocev.ClientSaid(connection, message))
+        node.ocfs2_inbox.append(ocev.ClientRequest(connection, message))
 
     def _mount_table(self, node: SimNode) -> ocev.MountsRead:
         return ocev.MountsRead(FrozenMap({uuid(fs): tuple(p) for fs, p in node.mounts.items() if p}))
 
     # minds
 
-    def o2cb(self, number: int, event: o2ev.MindEvent) -> None:
+    def o2cb(self, number: int, event: o2ev.ControllerEvent) -> None:
         """One step of o2cb_controld."""
         node = self.nodes[number]
         if node.o2cb is None:
@@ -459,7 +459,7 @@ class Machines:
                     return
                 self._ocfs2_act(node)
 
-    def _o2cb_step(self, state: O2State, event: o2ev.MindEvent) -> tuple[O2State, Sequence[o2do.Action]]:
+    def _o2cb_step(self, state: O2State, event: o2ev.ControllerEvent) -> tuple[O2State, Sequence[o2do.Action]]:
         return o2mind.step(state, self.now, event)
 
     def _ocfs2_step(self, state: OcState, taken: list[ocev.Event]) -> tuple[OcState, Sequence[ocdo.Action]]:

@@ -116,7 +116,7 @@ class Shells(Machines):
                 node.ocfs2_inbox.append(self._call_kernel(node, call, fs, n))
             case ocdo.Answer(connection, code, text):
                 self._answered(node, connection, code, text)
-            case ocdo.SayOrdering(message):
+            case ocdo.SendOrdering(message):
                 if node.connection > 0 and node.o2cb is not None:
                     node.to_o2cb.append(message)
             case ocdo.KeepLock(key):

@@ -135,7 +135,7 @@ class World(Shells):
         if fd is not None:
             node.kernel = node.kernel.hand_over(str(fd), "socket", "reading")
             node.reading = fd
-        self.ocfs2(node.number, ocev.OrderingSaid(message, fd is not None))
+        self.ocfs2(node.number, ocev.OrderingReceived(message, fd is not None))
 
     def _deliver(self, number: int, listener: str, stream: Stream) -> None:
         node = self.nodes[number]
@@ -152,10 +152,10 @@ class World(Shells):
             try:
                 envelope = self._read(node, sender, event.payload)
             except BadEnvelope as e:
-                self.ocfs2(number, ocev.Garbled(sender, str(e)))
+                self.ocfs2(number, ocev.BadMessageDelivered(sender, str(e)))
                 return
             if envelope is not None:
-                self.ocfs2(number, ocev.Heard(sender, envelope))
+                self.ocfs2(number, ocev.MessageDelivered(sender, envelope))
             return
         self.ocfs2(number, event)
 

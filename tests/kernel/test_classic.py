@@ -16,7 +16,7 @@ from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
-from o2cb_controld.runtime.kernel import Hands
+from o2cb_controld.runtime.kernel import KernelExecutor
 from protocol.identity import NodeIdentity
 
 F, G = "F" * 32, "A" * 32
@@ -31,7 +31,7 @@ class Lab:
         self.kernel = TreeKernel(SandboxFs(home))
         self.debugfs = home / "debug"
         tree = O2cbTree(self.kernel, DiskHeartbeat(self.debugfs))
-        self.hands = Hands(tree, SandboxMounts(home / "mounts"), LockDirectory(home / "run"))
+        self.hands = KernelExecutor(tree, SandboxMounts(home / "mounts"), LockDirectory(home / "run"))
         o2cb_create_cluster(self.kernel, "prod")
         for number in (1, 2, 12):
             identity = NodeIdentity(number, f"10.0.0.{number}", 7777, f"n{number}")
@@ -46,7 +46,7 @@ class Lab:
         else:
             file.write_text(text)
 
-    def pins(self, number: int) -> told.MindEvent | None:
+    def pins(self, number: int) -> told.ControllerEvent | None:
         return self.hands.carry_out(do.ListLinks(number, f"n{number}"))
 
 

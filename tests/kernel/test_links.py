@@ -10,7 +10,7 @@ from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.links import PROBE, WHY_NOT, LinksProbe, takes_links
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_fault, set_fault
-from ocfs2_controld.drivers.links.kernel import Hands
+from ocfs2_controld.drivers.links.kernel import RegionCalls
 from protocol.frozen import FrozenMap
 from tests.kernel.conftest import CLUSTER, Lab
 
@@ -48,7 +48,7 @@ def test_with_links_each_mount_is_refused_by_name_until_the_kernel_takes_them(
 ) -> None:
     probe = LinksProbe(stock)
     assert probe.refusal() == (errno.EPERM, WHY_NOT)
-    assert Hands(stock).found().regions == FrozenMap({})
+    assert RegionCalls(stock).found().regions == FrozenMap({})
     clear_fault(tmp_path, "symlink", NO_LINKS)
     assert probe.refusal() is None
 
@@ -70,5 +70,5 @@ def test_any_other_refusal_says_nothing_of_links(stock: TreeKernel, tmp_path: Pa
 
 def test_without_the_module_the_words_say_what_to_load(tmp_path: Path) -> None:
     with pytest.raises(ModuleNotLoaded) as caught:
-        Hands(TreeKernel(RealFs(str(tmp_path / "no")))).found()
+        RegionCalls(TreeKernel(RealFs(str(tmp_path / "no")))).found()
     assert "modprobe ocfs2_nodemanager" in caught.value.sentence()

@@ -4,6 +4,7 @@ from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import OF_FENCING
 
+KERNEL_CALLS = "ocfs2_controld/group/kernel_calls.py"
 DRIVER = "ocfs2_controld/drivers/links/driver.py"
 MOUNTS = "ocfs2_controld/drivers/links/mounts.py"
 VIEWS = "ocfs2_controld/group/views.py"
@@ -57,8 +58,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "take-a-busy-lock-for-ours",
         "law 1",
         NODES,
-        "            tell(s, number, Cue.BUSY)",
-        "            tell(s, number, Cue.TAKEN)",
+        "            dispatch(s, number, Cue.BUSY)",
+        "            dispatch(s, number, Cue.TAKEN)",
     ),
     _m(
         "grant-before-the-node-stands",
@@ -114,7 +115,10 @@ MUTATIONS: tuple[Mutation, ...] = (
         "law 5",
         O2MIND,
         'state.engine = replace(state.engine, up=False, members=None, quorate=False, ring=None, reason=reason, do="")',
-        "state.engine = replace(state.engine, members=(), quorate=False, ring=None, reason=reason)\n    _want(s)",
+        (
+            "state.engine = replace(state.engine, members=(), quorate=False, ring=None, reason=reason)\n"
+            "    _update_wanted(s)"
+        ),
     ),
     _m(
         "end-under-a-live-mount",
@@ -141,7 +145,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "o2cb-waits-in-silence",
         "law 17",
         O2MIND,
-        "if wait.named != reason and s.now >= _named_at(wait, s.state.patience):",
+        "if wait.named != reason and s.now >= _log_due_at(wait, s.state.patience):",
         "if False:",
     ),
     _m(
@@ -198,8 +202,8 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "no-hint",
         "law 3",
-        "ocfs2_controld/group/kernel_calls.py",
-        "            node_locks.hint(s, number)\n            s.needs_changed = True",
+        KERNEL_CALLS,
+        "            node_locks.notify_unlinked(s, number)\n            s.needs_changed = True",
         "            s.needs_changed = True",
     ),
     _m(
@@ -509,7 +513,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "who-is-stopped-alone-says-nothing",
         "rule restart",
         GROUPWORK,
-        "            s.say(Stopped(fs, g.start))\n        case _:\n",
+        "            s.send(Stopped(fs, g.start))\n        case _:\n",
         "            pass\n        case _:\n",
     ),
     _m(
@@ -707,8 +711,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "anybody-may-mount",
         "law 14",
         SESSIONS,
-        "_CHANGES = frozenset({Cue.MOUNT, Cue.RESULT, Cue.UNMOUNT, Cue.FENCE, Cue.FENCED, Cue.REPLACE})",
-        "_CHANGES = frozenset({Cue.REPLACE})",
+        "        RequestKind.MOUNT,\n        RequestKind.RESULT,\n        RequestKind.UNMOUNT,\n",
+        "",
     ),
     _m(
         "a-signal-ends-it",
@@ -750,8 +754,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-leave-waits-for-the-recovery",
         "law 18",
         TABLE,
-        "Said.LEAVE: dict.fromkeys(_ALL, (_leave, ())),",
-        "Said.LEAVE: {**dict.fromkeys(_ALL, (_leave, ())), Phase.RECOVER: (_stale, ())},",
+        "MessageKind.LEAVE: dict.fromkeys(_ALL, (_leave, ())),",
+        "MessageKind.LEAVE: {**dict.fromkeys(_ALL, (_leave, ())), Phase.RECOVER: (_stale, ())},",
     ),
     _m(
         "the-put-out-stay-up",

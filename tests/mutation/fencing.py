@@ -64,7 +64,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "proved = event.proof in (Proof.SELF_FENCED, ",
     ),
     Mutation(
-        "all-wait-for-a-node-that-cannot-fence", "law 3", COORDINATOR, "        s.say(CanFence(able))", "        pass"
+        "all-wait-for-a-node-that-cannot-fence", "law 3", COORDINATOR, "        s.send(CanFence(able))", "        pass"
     ),
     Mutation("older-peers-are-sent-can-fence", "law 13", COORDINATOR, "state.minor >= FENCING_MINOR and able", "able"),
     Mutation(

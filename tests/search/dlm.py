@@ -10,7 +10,7 @@ from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
 from ocfs2_controld.core import actions as ocdo
-from ocfs2_controld.core.events import Call, SignalCame, Tick
+from ocfs2_controld.core.events import Call, SignalReceived, Tick
 from ocfs2_controld.drivers.dlm.state import dlm_state
 from protocol import ordering
 from protocol.identity import NodeIdentity
@@ -80,7 +80,7 @@ class DlmSearchWorld(SearchWorld, DlmLawful):
             case "umount":
                 self.umount(n, FS, silent=True)
             case "down":
-                self.ocfs2(n, SignalCame("SIGTERM"))
+                self.ocfs2(n, SignalReceived("SIGTERM"))
                 self.power_off(n)
             case "client dies":
                 self.kill_mount(n, self.scene.wanted)

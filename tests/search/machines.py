@@ -48,7 +48,7 @@ class Complete:
 
 
 _QUIET = (
-    *(Log, ocdo.Ready, ocdo.WatchProcess, ocdo.KeepRefs, ocdo.SayOrdering, ocdo.KeepLock, ocdo.DropLock),
+    *(Log, ocdo.Ready, ocdo.WatchProcess, ocdo.KeepRefs, ocdo.SendOrdering, ocdo.KeepLock, ocdo.DropLock),
     *(o2do.Ready, o2do.NotReady, o2do.WakeAt, o2do.Say),
 )
 """Actions that nobody else can see, or that go into a queue that dies with their daemon."""
@@ -127,7 +127,7 @@ class Machines(JudgedWorld):
     # A mind is a pure function, and a search asks it the same again and again: each answer is kept, with the question,
     # whose objects so keep their ids.
 
-    def _o2cb_step(self, state: O2State, event: o2ev.MindEvent) -> tuple[O2State, Sequence[o2do.Action]]:
+    def _o2cb_step(self, state: O2State, event: o2ev.ControllerEvent) -> tuple[O2State, Sequence[o2do.Action]]:
         key = id(state), event
         known: Any = self._steps.get(key)
         if known is None:
@@ -137,7 +137,7 @@ class Machines(JudgedWorld):
         return known[0], known[1]
 
     def _ocfs2_step(self, state: OcState, taken: list[ocev.Event]) -> tuple[OcState, Sequence[ocdo.Action]]:
-        key = id(state), *[(e.sender, id(e.envelope)) if isinstance(e, ocev.Heard) else e for e in taken]
+        key = id(state), *[(e.sender, id(e.envelope)) if isinstance(e, ocev.MessageDelivered) else e for e in taken]
         known: Any = self._steps.get(key)
         if known is None:
             known = ocmind.step(state, self.now, taken)
@@ -171,7 +171,7 @@ class Machines(JudgedWorld):
                 self.audible |= self._is_heard(node)
             case ocdo.KeepRefs():
                 node.ocfs2_todo.popleft()
-            case ocdo.SayOrdering(message) if node.number not in self.scene.full:
+            case ocdo.SendOrdering(message) if node.number not in self.scene.full:
                 node.ocfs2_todo.popleft()
                 self._hear_ordering(node, message)
             case _:
@@ -222,7 +222,7 @@ class Machines(JudgedWorld):
         known = id(state), sender, id(said)
         if known in self._passed_over:
             return
-        after, todo = self._ocfs2_step(state, [ocev.Heard(sender, said.envelope)])
+        after, todo = self._ocfs2_step(state, [ocev.MessageDelivered(sender, said.envelope)])
         if after != state or any(not isinstance(x, Log) for x in todo):
             words = ", ".join(type(w).__name__ for w in said.envelope.words)
             raise Broken(f"law 7: n{number} heeds what n{sender.node} said in another view: {words}")
@@ -264,7 +264,7 @@ class Machines(JudgedWorld):
             self.o2cb(number, event)  # type: ignore[arg-type]  # the membership's
         elif isinstance(event, Delivered):
             sender = ViewMember(event.sender.node, event.sender.pid)
-            self.ocfs2(number, ocev.Heard(sender, event.payload.envelope))  # type: ignore[attr-defined]  # what was said
+            self.ocfs2(number, ocev.MessageDelivered(sender, event.payload.envelope))  # type: ignore[attr-defined]  # what was said
         else:
             self.ocfs2(number, event)
 

@@ -96,12 +96,12 @@ def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_a_removal_that_does_not_look_at_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    real = changes.tell
+    real = changes.dispatch
 
     def blind(s: Any, number: int, cue: changes.Cue, *cause: Any) -> None:
         real(s, number, changes.Cue.FREE if cue is changes.Cue.LINKED else cue, *cause)
 
-    monkeypatch.setattr(changes, "tell", blind)
+    monkeypatch.setattr(changes, "dispatch", blind)
     assert "law 1" in _first("ordering-c-killed")
 
 

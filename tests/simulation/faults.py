@@ -100,7 +100,7 @@ class Faults:
         words += [Unmount("ocfs2", uuid(fs), "ocfs2"), *(Fenced(x, "") for x in others)]
         word = words[what % len(words)]
         before = node.ocfs2.locals, node.ocfs2.table
-        w.ocfs2(n, told.ClientOpened(connection, peer), told.ClientSaid(connection, word, f"dev{fs}", None, fs))
+        w.ocfs2(n, told.ClientOpened(connection, peer), told.ClientRequest(connection, word, f"dev{fs}", None, fs))
         after = node.ocfs2
         assert after is not None
         if (after.locals, after.table) != before:
@@ -120,7 +120,7 @@ class Faults:
         w.connections += 1
         peer = told.Peer(1000 + w.connections, 0, float(w.connections), "noise", True)
         node.clients[w.connections] = Client(n, "F", "", mounts=False)
-        w.ocfs2(n, told.ClientOpened(w.connections, peer), told.ClientGarbled(w.connections, EINVAL, "no such word"))
+        w.ocfs2(n, told.ClientOpened(w.connections, peer), told.BadClientRequest(w.connections, EINVAL, "no such word"))
         return True
 
     # fences
@@ -167,7 +167,7 @@ class Faults:
         w.connections += 1
         node.clients[w.connections] = Client(n, "the operator", "", mounts=False, hold=True)
         peer = told.Peer(1000 + w.connections, 0, float(w.connections), "ocfs2_hb_ctl", True)
-        w.ocfs2(n, told.ClientOpened(w.connections, peer), told.ClientSaid(w.connections, Fenced(f"n{target}", "-")))
+        w.ocfs2(n, told.ClientOpened(w.connections, peer), told.ClientRequest(w.connections, Fenced(f"n{target}", "-")))
         return True
 
     def on_fence_now(self, n: int, target: int) -> bool:
@@ -240,7 +240,7 @@ class Faults:
         if daemon == O2CB:
             self.world.o2cb(n, o2ev.Signal(name))
         else:
-            self.world.ocfs2(n, told.SignalCame(name))
+            self.world.ocfs2(n, told.SignalReceived(name))
         return True
 
     # network and engine

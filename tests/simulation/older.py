@@ -86,7 +86,7 @@ class Compared:
     changes: int = 0
     words: int = 0
 
-    def _read(self, word: group.Word) -> Any:
+    def _read(self, word: group.Message) -> Any:
         """What an old daemon reads when today's says this."""
         assembler, found = self.old["protocol.group"].Assembler(), None
         for piece in group.encode(group.Envelope("c", (word,)), 1):

@@ -6,7 +6,7 @@ from typing import Final
 
 from libo2cb.engine.port import ConfiguredNode
 from o2cb_controld.events import Signal
-from ocfs2_controld.core.events import ClientOpened, ClientSaid, Peer, SignalCame
+from ocfs2_controld.core.events import ClientOpened, ClientRequest, Peer, SignalReceived
 from ocfs2_controld.core.settings import FencingKind
 from protocol.client import Fenced
 from protocol.handshake import Version
@@ -162,7 +162,7 @@ class Story:
         if words[1] == "o2cb":
             self.world.o2cb(number, Signal(words[2]))
         else:
-            self.world.ocfs2(number, SignalCame(words[2]))
+            self.world.ocfs2(number, SignalReceived(words[2]))
 
     def _do_shutdown(self, words: list[str]) -> None:
         self.world.engine.ask_shutdown(_number(words[0]))
@@ -315,7 +315,7 @@ class Story:
         w.connections += 1
         w.nodes[number].clients[w.connections] = Client(number, "the operator", "", mounts=False, hold=True)
         peer = Peer(1000 + w.connections, 0, float(w.connections), "ocfs2_hb_ctl", trusted=True)
-        w.ocfs2(number, ClientOpened(w.connections, peer), ClientSaid(w.connections, Fenced(words[1], "-")))
+        w.ocfs2(number, ClientOpened(w.connections, peer), ClientRequest(w.connections, Fenced(words[1], "-")))
 
     def _do_lie(self, words: list[str]) -> None:
         self.world.lied.add(self.world.life(_number(words[1])))

@@ -100,7 +100,7 @@ class World:
         self._over = False
         self._dies_in_mkdir = False
         self._ring = 0
-        self._inbox: deque[told.MindEvent] = deque()
+        self._inbox: deque[told.ControllerEvent] = deque()
         self._slow = False
         self._line: deque[do.Action] = deque()
         self._ended: set[int] = set()
@@ -131,7 +131,7 @@ class World:
             raise StoryError(f"no node {name}")
         return NodeIdentity(node.number, address or node.address, PORT, name)
 
-    def tell(self, event: told.MindEvent) -> None:
+    def tell(self, event: told.ControllerEvent) -> None:
         """Give o2cb_controld an event, and let it do all that follows."""
         self._inbox.append(event)
         self._over = self.state is None
@@ -390,7 +390,7 @@ class World:
         if answer is not None:
             self._inbox.append(answer)
 
-    def _line_of(self, action: do.Action, answer: told.MindEvent | None) -> str:
+    def _line_of(self, action: do.Action, answer: told.ControllerEvent | None) -> str:
         match action, answer:
             case do.MakeCluster(cluster), _:
                 return f"mkdir cluster {cluster}"

@@ -64,7 +64,7 @@ class Node:
         self.causes: list[str] = []  # of each line of the log
         self.standing: dict[int, StandingNode] | None = None  # the nodes, once there is a tree
 
-    def tell(self, *events: told.MindEvent) -> "Node":
+    def tell(self, *events: told.ControllerEvent) -> "Node":
         """Events, and all that follows from them."""
         todo = deque(events)
         while todo:
@@ -78,7 +78,7 @@ class Node:
                     todo.append(answer)
         return self
 
-    def _answer(self, action: do.Action) -> told.MindEvent | None:
+    def _answer(self, action: do.Action) -> told.ControllerEvent | None:
         match action:
             case do.ReadKernel() if self.standing is not None:
                 return told.KernelRead(("prod",), tuple(self.standing.values()))

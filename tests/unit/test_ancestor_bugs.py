@@ -378,7 +378,7 @@ def test_21_two_answers_at_once_are_two_and_a_link_that_fails_makes_no_member() 
     desk = Desk()
     f, g = desk.call(), desk.call()
     said = [
-        told.ClientSaid(c.connection, Mount("ocfs2", uuid(fs), CLUSTER, f"/dev/{fs}", "ocfs2"), fs)
+        told.ClientRequest(c.connection, Mount("ocfs2", uuid(fs), CLUSTER, f"/dev/{fs}", "ocfs2"), fs)
         for c, fs in ((f, "F"), (g, "G"))
     ]
     desk.ocfs2(1, *said)
@@ -453,7 +453,7 @@ def test_24_nothing_is_logged_in_a_signal_handler_and_errors_have_their_own_errn
 
 def test_25_a_clean_end_by_sigterm_is_exit_0() -> None:
     desk = Desk()
-    desk.ocfs2(1, told.SignalCame("SIGTERM"))
+    desk.ocfs2(1, told.SignalReceived("SIGTERM"))
     assert [a.code for a in desk.done if isinstance(a, do.Exit)] == [0]
     world = story("signal SIGTERM", "wait 1")
     assert "o2cb: exit 0" in world.lines

@@ -30,7 +30,7 @@ from o2cb_controld import events as o2told
 from o2cb_controld.controller import step as o2step
 from o2cb_controld.state import Ending
 from ocfs2_controld.core import events as told
-from ocfs2_controld.core.table import MOST_GROUPS
+from ocfs2_controld.core.table import MAX_GROUPS
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.runtime.ordering_client import Neighbour
 from ocfs2_controld.runtime.queries import Sightings
@@ -67,7 +67,7 @@ def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
     ("page", "words", "constant"),
     [
         ("docs/operations.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MAX_FILESYSTEMS"),
-        ("docs/operations.md", "a cluster {},", "ocfs2_controld.core.table.MOST_GROUPS"),
+        ("docs/operations.md", "a cluster {},", "ocfs2_controld.core.table.MAX_GROUPS"),
         ("docs/operations.md", "have {} references", "ocfs2_controld.mount.requests.MAX_SERVICES"),
         ("docs/fencing.md", "last {} bytes of output", "libo2cb.fence.running.KEPT_BYTES"),
         ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MOST_NODES"),
@@ -97,7 +97,7 @@ def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.
 
 
 def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.mount.limits.MOST_GROUPS", 2)
+    monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_GROUPS", 2)
     desk = Desk(2)
     for fs in "FG":
         desk.client(2, fs)
@@ -185,10 +185,10 @@ def test_a_long_life_leaves_nothing_in_either_mind() -> None:
 @pytest.mark.parametrize("number", [0, 255, 2**31 - 1])
 def test_a_hint_about_a_number_that_no_node_has_is_counted_and_not_kept(number: int) -> None:
     desk = Desk()
-    desk.ocfs2(1, told.OrderingSaid(ordering.Waiting(number, "why"), descriptor=False))
+    desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(number, "why"), descriptor=False))
     assert dict(desk.state.locks.waiting) == {}
     assert desk.state.counts["violations"] == 1
-    desk.ocfs2(1, told.OrderingSaid(ordering.Waiting(254, "why"), descriptor=False))
+    desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(254, "why"), descriptor=False))
     assert dict(desk.state.locks.waiting) == {254: "why"}
 
 
@@ -207,7 +207,7 @@ def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: py
         for request in (1, 2, 3):
             granter.send(to, ordering.Locked(request), request)
         came = [await asyncio.wait_for(heard.get(), DEADLINE) for _ in range(3)]
-        assert [e.descriptor for e in came if isinstance(e, told.OrderingSaid)] == [True, True, False]
+        assert [e.descriptor for e in came if isinstance(e, told.OrderingReceived)] == [True, True, False]
         assert [granter.is_free(n) for n in (1, 2, 3)] == [False, False, True]
         assert [n.event for n in notes] == [Event.VIOLATION]
         neighbour.close()
@@ -218,7 +218,7 @@ def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: py
 
 
 def test_more_processes_than_descriptors_are_watched_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.MOST_DESCRIPTORS", 1)
+    monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.MAX_DESCRIPTORS", 1)
     monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.POLL_SECONDS", 0.01)
 
     async def scene() -> None:
@@ -266,14 +266,14 @@ def _reread(statement: Statement) -> Envelope | None:
 
 def test_a_statement_with_too_many_groups_claims_or_lives_expels_its_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     most = _statement(3)
-    monkeypatch.setattr(codec, "MOST_GROUPS", 3)
+    monkeypatch.setattr(codec, "MAX_GROUPS", 3)
     assert _reread(most) == Envelope(None, (most,))
     with pytest.raises(BadEnvelope, match="4 groups are more than 3"):
         _reread(_statement(4))
     bare = _statement(4)
     with pytest.raises(BadEnvelope, match="4 claims are more than 3"):
         _reread(Statement(**{**{f: getattr(bare, f) for f in bare.__slots__}, "table": None}))
-    monkeypatch.setattr(codec, "MOST_LIVES", 2)
+    monkeypatch.setattr(codec, "MAX_LIVES", 2)
     with pytest.raises(BadEnvelope, match="3 nodes are more than 2"):
         _reread(Statement(**{**{f: getattr(most, f) for f in most.__slots__}, "configured": (1, 2, 3)}))
 
@@ -285,8 +285,8 @@ def test_the_largest_table_that_mounts_can_make_fits_a_statement() -> None:
     one = len(next(words.encode(Envelope(None, (_with(group, 1),)), 1)))
     two = len(b"".join(words.encode(Envelope(None, (_with(group, 2),)), 1)))
     assert two - one > len(lives) * 40
-    assert MOST_GROUPS * (two - one) < words.MOST
-    assert MOST_GROUPS < words.MOST_GROUPS
+    assert MAX_GROUPS * (two - one) < words.MAX_DOCUMENT
+    assert MAX_GROUPS < words.MAX_GROUPS
 
 
 def _with(group: words.Group, count: int) -> Statement:
@@ -327,7 +327,7 @@ def test_half_an_envelope_goes_with_its_sender() -> None:
         port.sink(Delivered(b, second))
         assert heard == [], "the rest of an envelope whose beginning is forgotten is skipped"
         port.sink(Delivered(a, second))
-        assert [type(e) for e in heard] == [told.Heard], "another's is untouched"
+        assert [type(e) for e in heard] == [told.MessageDelivered], "another's is untouched"
 
     asyncio.run(scene())
 
@@ -355,19 +355,19 @@ def test_a_daemon_that_cannot_follow_leaves_the_channel(monkeypatch: pytest.Monk
 
 def _big() -> words.Expel:
     view = View(Ring(1, 1), (ViewMember(1, 1),))
-    return words.Expel(view, ViewMember(1, 1), "x" * words.PIECE)
+    return words.Expel(view, ViewMember(1, 1), "x" * words.MAX_PIECE)
 
 
 def test_statements_are_kept_of_members_only() -> None:
     desk = Desk(2)
     before = desk.state.channel
     stranger = ViewMember(9, 999)
-    desk.ocfs2(1, told.Heard(stranger, Envelope(None, (_statement(0),))))
-    desk.ocfs2(1, told.Heard(stranger, Envelope("no change", (Goodbye(),))))
+    desk.ocfs2(1, told.MessageDelivered(stranger, Envelope(None, (_statement(0),))))
+    desk.ocfs2(1, told.MessageDelivered(stranger, Envelope("no change", (Goodbye(),))))
     assert desk.state.channel.statements == before.statements
     assert desk.state.channel.early == before.early
     desk.ocfs2(1, ChannelRing(Ring(99, 1), (1, 2)))
-    desk.ocfs2(1, told.Heard(stranger, Envelope(None, (_statement(0),))))
+    desk.ocfs2(1, told.MessageDelivered(stranger, Envelope(None, (_statement(0),))))
     assert stranger not in {**desk.state.channel.statements, **desk.state.channel.early}
 
 
@@ -392,7 +392,7 @@ def test_who_says_more_than_the_mind_can_take_is_told_and_closed(
     async def scene(lab: Lab, peer: Peer) -> None:
         other = Peer(lab.path)
         with monkeypatch.context() as patch:
-            patch.setattr("o2cb_controld.runtime.ordering_server.MOST_EVENTS", 0)
+            patch.setattr("o2cb_controld.runtime.ordering_server.MAX_EVENTS", 0)
             await other.say(ordering.Unlocked(2))
             message, _ = await other.hear()
             assert message == client.Status(errno.EBUSY, "0 events wait here already; ask again later")

@@ -159,6 +159,8 @@ def top(name: str) -> str:
 def upward(module: str, names: frozenset[str]) -> list[str]:
     """What a module of this name may not import of ours."""
     mine = top(module)
+    if module == "protocol":
+        names -= {"libo2cb", FINDER}
     return sorted(
         name for name in names if (rank := RANK.get(top(name))) is not None and top(name) != mine and rank >= RANK[mine]
     )

@@ -19,7 +19,7 @@ from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.sandbox.ask import HubAway, ask
 from libo2cb.sandbox.engine.ports import SandboxMembership
 from libo2cb.status.schema import O2cbReport
-from ocfs2_controld.core.events import OrderingDown, OrderingSaid, OrderingUp
+from ocfs2_controld.core.events import OrderingDown, OrderingReceived, OrderingUp
 from ocfs2_controld.runtime import ordering_client as neighbour_module
 from ocfs2_controld.runtime.ordering_client import Neighbour
 from protocol import ordering
@@ -67,7 +67,7 @@ def test_a_lock_that_this_process_has_no_descriptor_for_is_asked_for_again_after
         handler.answer = grant
         server = RecordServer(handler, str(tmp_path / "s"), descriptors=True)
         server.listen()
-        told: list[OrderingUp | OrderingDown | OrderingSaid] = []
+        told: list[OrderingUp | OrderingDown | OrderingReceived] = []
         notes: list[object] = []
         taken: list[int] = []
         neighbour = Neighbour(server.name, frozenset({os.geteuid()}), told.append, notes.append)
@@ -78,7 +78,7 @@ def test_a_lock_that_this_process_has_no_descriptor_for_is_asked_for_again_after
             await until(lambda: notes)
             assert DO in str(notes)
             assert told == [OrderingUp()]
-        await until(lambda: told[1:] == [OrderingSaid(ordering.Locked(7), False)])
+        await until(lambda: told[1:] == [OrderingReceived(ordering.Locked(7), False)])
         neighbour.close()
         server.close()
         os.close(taken.pop())

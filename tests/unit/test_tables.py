@@ -409,11 +409,11 @@ def test_every_request_leads_a_connection_where_the_table_says(spies: dict[str, 
         connection = r.choice((1, 2))
         match r.randrange(10):
             case 0:
-                clients.said(s, told.ClientClosed(connection))
+                clients.handle_event(s, told.ClientClosed(connection))
             case 1:
-                clients.said(s, told.ClientGarbled(connection, 22, "no word"))
+                clients.handle_event(s, told.BadClientRequest(connection, 22, "no word"))
             case _:
-                clients.said(s, told.ClientSaid(connection, message, r.choice(("dev", "other"))))
+                clients.handle_event(s, told.ClientRequest(connection, message, r.choice(("dev", "other"))))
     assert not spies["SESSIONS"].unseen
     assert {(s, e) for s, e, _ in spies["SESSIONS"].seen} == {(s, e) for s, e, _ in spies["SESSIONS"].table}
 
@@ -471,7 +471,7 @@ def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[st
                     directory = r.choice(("n2", "n3"))
                     cause = r.choice((None, o2.Cause(o2.Pin.LOCK)))
                     s.state.slots = FrozenMap({2: o2.Slot(phase, directory, cause)})
-                changes.tell(s, 2, cue, o2.Cause(o2.Pin.KERNEL, ("F",), r.choice((EBUSY, 5))))
+                changes.dispatch(s, 2, cue, o2.Cause(o2.Pin.KERNEL, ("F",), r.choice((EBUSY, 5))))
     assert not spies["NODE"].unseen
 
 
@@ -483,20 +483,20 @@ def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, S
                 request = o2.Request(1, 1, NodeIdentity(2, "10.0.0.2", 7777, "n2"), phase, "as before")
                 if phase is not o2.LockState.GONE:  # a request that is over is in no list
                     s.state.requests = o2.Requests({(1, 1): request})
-                lock_requests.tell(s, request, cue, reason, 5)
+                lock_requests.dispatch(s, request, cue, reason, 5)
     assert not spies["REQUEST"].unseen
 
 
 def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(6)  # noqa: S311 (a seed is a situation)
-    wishes = (o2.Wish(signal="SIGTERM"), o2.Wish(signal=making_way.SIGNAL), o2.Wish(question=1))
+    wishes = (o2.ExitRequest(signal="SIGTERM"), o2.ExitRequest(signal=making_way.SIGNAL), o2.ExitRequest(question=1))
     for state in o2.Ending:
         for cue in shutdown.Cue:
             for _ in range(20):
                 s = o2.Step(a_tree(r), 10.0)
                 s.state.ending, s.state.wishes = state, some(r, wishes)
                 s.state.tree = r.choice((o2.Tree.STANDS, o2.Tree.UNREAD))
-                shutdown.tell(s, cue, "a reason")
+                shutdown.dispatch(s, cue, "a reason")
     assert not spies["ENDING"].unseen
 
 

@@ -34,14 +34,14 @@ def settle(s: Step) -> None:
     state = s.state
     for connection, mounter in dlm_state(state).mounters.items():
         fs = state.sessions[connection].fs
-        if (answer := _judge(s, fs, mounter)) is None:
+        if (answer := _decide(s, fs, mounter)) is None:
             _have_unseen_fenced(s, fs)
         else:
             update(state, mounters=dlm_state(state).mounters.without(connection))
             answer_mount(s, fs, connection, *answer, role=Role.TOLD if answer[0] in (0, ALREADY) else Role.FREE)
 
 
-def _judge(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
+def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
     state = s.state
     if state.engine.cluster not in ("", mounter.cluster):
         return EINVAL, wrong_cluster(mounter.cluster, state.engine.cluster)
@@ -62,5 +62,5 @@ def _have_unseen_fenced(s: Step, fs: str) -> None:
     """A node that was never seen is fenced once a group waits for it. A join that is taken back leaves such a group."""
     state = s.state
     unseen = state.complete and state.good and state.barred is None and state.table and state.table.unseen
-    if unseen and state.group(fs).idle and fs not in state.locals and s.say(Join(fs)):
-        s.say(Withdraw(fs))
+    if unseen and state.group(fs).idle and fs not in state.locals and s.send(Join(fs)):
+        s.send(Withdraw(fs))

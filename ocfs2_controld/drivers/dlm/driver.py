@@ -13,7 +13,15 @@ from collections.abc import Iterable, Iterator
 
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.driver import Condition, Driver, PendingMount, Rules
-from ocfs2_controld.core.events import Call, Event, KernelDone, KernelFound, LockspaceWaits, MountsRead, OrderingSaid
+from ocfs2_controld.core.events import (
+    Call,
+    Event,
+    KernelDone,
+    KernelFound,
+    LockspaceWaits,
+    MountsRead,
+    OrderingReceived,
+)
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -55,7 +63,7 @@ class DlmDriver(Driver):
                 lockspaces.kernel_done(s, event)
             case LockspaceWaits():
                 lockspaces.handle_uevent(s, event.fs, event.waits, clean=event.clean)
-            case OrderingSaid(Forgotten() as answer):
+            case OrderingReceived(Forgotten() as answer):
                 recovery.handle_forgotten(s, answer)
             case _:
                 return False
@@ -121,7 +129,7 @@ class DlmDriver(Driver):
         if not lockspaces.takes_part(s.state, fs):
             return False
         if s.state.local(fs).started == g.start:
-            s.say(Started(fs, g.start))
+            s.send(Started(fs, g.start))
             return False
         return True
 

@@ -24,7 +24,7 @@ _DONE_ALREADY: Final = {
 """The refusals that say of a call that its effect stands."""
 
 
-class DlmHands:
+class LockspaceCalls:
     """fs/dlm, as the mind's actions speak of it.
 
     Args:

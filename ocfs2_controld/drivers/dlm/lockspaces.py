@@ -151,7 +151,7 @@ def _started(s: Step, fs: str) -> None:
 
     So it is answered at once. The mounter hears last all the same (law 10): its kernel waits until all have started.
     """
-    kernel_calls.run(s, fs, s.state.group(fs))
+    kernel_calls.mark_running(s, fs, s.state.group(fs))
     s.local(fs).driver_state = None
     if s.state.local(fs).usage is Usage.JOINING:
         set_usage(s, fs, Usage.USED)

@@ -25,11 +25,11 @@ from ocfs2_controld.core.events import LockspaceWaits
 
 MONITOR, SERVICE, CLAIM = "dlm-monitor", "service-lock", "dlm_controld-lock"
 """Names of the parked descriptors. A successor of a later release looks for them."""
-AGAIN: Final = 0.5
+RETRY_SECONDS: Final = 0.5
 """Seconds between two tries."""
 
 
-class Presence:
+class Monitor:
     """From the running loop, but for `pause`.
 
     Args:
@@ -58,7 +58,7 @@ class Presence:
         """
         self._loop = asyncio.get_running_loop()
         while (service := self._locks.hold_service()) is None:  # noqa: ASYNC110 (a flock tells nobody when it is free)
-            await asyncio.sleep(AGAIN)  # o2cb_controld is ending
+            await asyncio.sleep(RETRY_SECONDS)  # o2cb_controld is ending
         self._service = service
         try:
             monitor = self._spaces.hold_monitor()
@@ -93,7 +93,7 @@ class Presence:
         line = log(Event.KERNEL_REFUSED, "error", fs=call.fs, call=what, errno=refusal.errno, cause=str(refusal))
         if self._loop is not None:
             self._loop.call_soon_threadsafe(self._note, line)
-        time.sleep(AGAIN)
+        time.sleep(RETRY_SECONDS)
 
     async def close(self, *, for_good: bool) -> None:
         """Stop hearing.

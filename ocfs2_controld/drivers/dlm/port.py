@@ -14,8 +14,8 @@ from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Event, KernelDone, KernelFound
 from ocfs2_controld.core.port import DriverPort
 from ocfs2_controld.drivers.dlm.driver import DLM
-from ocfs2_controld.drivers.dlm.kernel import DlmHands
-from ocfs2_controld.drivers.dlm.monitor import Presence
+from ocfs2_controld.drivers.dlm.kernel import LockspaceCalls
+from ocfs2_controld.drivers.dlm.monitor import Monitor
 
 
 class DlmPort(DriverPort):
@@ -38,8 +38,8 @@ class DlmPort(DriverPort):
         fs = choose_dlm(config)
         lockspaces = DlmLockspaces(fs, parking.handed_back())
         self.kernel = kernel
-        self._monitor = Presence(lockspaces, locks, write_log, claim)
-        self._calls = DlmHands(lockspaces, DlmNodes(fs), config.cluster.port, self._monitor.pause)
+        self._monitor = Monitor(lockspaces, locks, write_log, claim)
+        self._calls = LockspaceCalls(lockspaces, DlmNodes(fs), config.cluster.port, self._monitor.pause)
 
     async def open(self, _post: Callable[[Event], None], wake: Callable[[], None]) -> None:
         """Hold the monitor device and listen for uevents."""

@@ -11,7 +11,7 @@ finds no link, and the old entry still stands.
 
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
-from ocfs2_controld.core.actions import SayOrdering
+from ocfs2_controld.core.actions import SendOrdering
 from ocfs2_controld.core.events import Call
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
@@ -107,7 +107,7 @@ def prepare(s: Step, fs: str, g: Group) -> None:
         ):
             update(state, forgetting=dlm_state(state).forgetting | {(life, fs)})
             why = "in case it was lost while this daemon was away" if life.unknown else None
-            s.do(SayOrdering(Forget(life, fs)), log(Event.FORGET_ASKED, fs=fs, life=str(life), cause=why))
+            s.do(SendOrdering(Forget(life, fs)), log(Event.FORGET_ASKED, fs=fs, life=str(life), cause=why))
 
 
 def handle_forgotten(s: Step, answer: Forgotten) -> None:

@@ -100,8 +100,8 @@ class LinksDriver(Driver):
         """The links are all that the kernel needs."""
         local = s.state.local(fs)
         if not local.running:  # else it is this START's: an elder one has been stopped for it
-            kernel_calls.run(s, fs, g)
-        s.say(Started(fs, g.start))
+            kernel_calls.mark_running(s, fs, g)
+        s.send(Started(fs, g.start))
 
 
 LINKS = LinksDriver()

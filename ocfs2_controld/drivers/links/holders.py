@@ -35,7 +35,7 @@ def holders(services: FrozenMap[str, Service]) -> FrozenMap[str, Service]:
     return FrozenMap({name: x for name, x in services.items() if x.kind is not ServiceKind.MOUNT})
 
 
-def hands(services: FrozenMap[str, Service]) -> int:
+def count_manual(services: FrozenMap[str, Service]) -> int:
     """How many hold the region by hand."""
     return sum(service.kind is ServiceKind.HAND for service in services.values())
 

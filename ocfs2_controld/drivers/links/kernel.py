@@ -23,7 +23,7 @@ _DONE_ALREADY = {
 """The refusal that says of each call that its effect stands already: what a killed predecessor did is done."""
 
 
-class Hands:
+class RegionCalls:
     """The kernel's tree, as the mind's actions speak of it.
 
     Args:

@@ -6,7 +6,7 @@ The journey of a mount, from the first client to the last:
     joined          every member has linked this node: the client is told to go on
     mount_seen      the kernel's mount table shows it
     result_ok       the client says that it has mounted
-    one_more        another client mounts it as well, or holds it: no join is needed
+    add_user        another client mounts it as well, or holds it: no join is needed
     unmount         a client says that its mount ends: answered at once
     mount_gone      the mount table shows it no more
     release         nobody is known to use it: the kernel is asked whether its device is free
@@ -38,14 +38,14 @@ from ocfs2_controld.core.filesystem import (
     Usage,
 )
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.links.holders import ended, hands, holders, kind_of, mounts
+from ocfs2_controld.drivers.links.holders import count_manual, ended, holders, kind_of, mounts
 from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, set_usage, with_warning
 from ocfs2_controld.status.reasons import why_mount_waits
 from protocol.client import MOUNT_SERVICE
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.group import Join
 
-SECOND_CHANCE = 2.0
+WITHDRAW_SECONDS = 2.0
 """Seconds that a withdrawal may take before its client is answered without it."""
 CHECK_FIRST, CHECK_MAX = 0.05, 1.0
 """Seconds between looks at a device that is to become free."""
@@ -93,7 +93,7 @@ def result_ok(s: Step, fs: str, d: Details) -> None:
     set_usage(s, fs, Usage.USED).connection = None
 
 
-def one_more(s: Step, fs: str, d: Details) -> None:
+def add_user(s: Step, fs: str, d: Details) -> None:
     """A further mount of what is mounted, or a further holder."""
     local = s.state.local(fs)
     known = local.services.get(d.service)
@@ -196,7 +196,7 @@ def _refused(s: Step, fs: str, d: Details) -> None:
 
 def _give_up(s: Step, fs: str, _: Details) -> None:
     client, text = s.state.local(fs).connection, _deadline_over(s, fs)
-    if not _heard_of(s, fs):
+    if not _join_was_sent(s, fs):
         _forget_client(set_usage(s, fs, Usage.IDLE))
         answer_mount(s, fs, client, ETIMEDOUT, text)
     elif not s.state.complete:
@@ -205,7 +205,7 @@ def _give_up(s: Step, fs: str, _: Details) -> None:
         answer_mount(s, fs, client, ETIMEDOUT, text)
     else:
         local = set_usage(s, fs, Usage.WITHDRAWING)
-        local.deadline, local.busy = s.now + SECOND_CHANCE, text
+        local.deadline, local.busy = s.now + WITHDRAW_SECONDS, text
 
 
 def _give_up_late(s: Step, fs: str, _: Details) -> None:
@@ -224,7 +224,7 @@ def _withdrawn(s: Step, fs: str, _: Details) -> None:
 
 def _mounter_gone(s: Step, fs: str, _: Details) -> None:
     s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
-    _forget_client(set_usage(s, fs, Usage.WITHDRAWING if _heard_of(s, fs) else Usage.IDLE))
+    _forget_client(set_usage(s, fs, Usage.WITHDRAWING if _join_was_sent(s, fs) else Usage.IDLE))
 
 
 def _withdrawer_gone(s: Step, fs: str, _: Details) -> None:
@@ -280,7 +280,7 @@ def _mounted_after_all(s: Step, fs: str, _: Details) -> None:
     local.waiting = local.deadline = local.check_at = None
     if waiting is not None:
         session = s.state.sessions.get(waiting)
-        one_more(s, fs, Details(waiting, session.service if session else MOUNT_SERVICE))
+        add_user(s, fs, Details(waiting, session.service if session else MOUNT_SERVICE))
 
 
 def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
@@ -338,7 +338,7 @@ def _forget_client(local: Local) -> None:
     local.connection = local.deadline = None
 
 
-def _heard_of(s: Step, fs: str) -> bool:
+def _join_was_sent(s: Step, fs: str) -> bool:
     """Whether the channel has, or may yet have, our wish to join."""
     state = s.state
     g = state.group(fs)
@@ -356,9 +356,9 @@ def _deadline_over(s: Step, fs: str) -> str:
 def _put_services(s: Step, fs: str, services: FrozenMap[str, Service]) -> None:
     """Change who uses the filesystem. The kernel counts a holder by hand before its client hears that it is one."""
     local = s.local(fs)
-    before, local.services = hands(local.services), services
-    if hands(services) != before:
-        s.do(KeepRefs(fs, hands(services)))
+    before, local.services = count_manual(local.services), services
+    if count_manual(services) != before:
+        s.do(KeepRefs(fs, count_manual(services)))
 
 
 def _add_service(s: Step, fs: str, service: str, session: Session | None) -> None:
@@ -377,24 +377,24 @@ def _release_if_unused(s: Step, fs: str) -> None:
 
 Rule: TypeAlias = Callable[[Step, str, Details], None]
 _I, _J, _W, _T, _U, _A, _R, _L = Usage
-_H = MountEvent
+_E = MountEvent
 USAGE: Table[Usage, MountEvent, Rule] = Table.of(
     "Usage of a filesystem on this node",
     Usage,
     {
-        _H.MOUNT: Row(
+        _E.MOUNT: Row(
             _busy,
             {
                 _I: to(begin_join, _J),
-                _U: to(one_more, _A),
+                _U: to(add_user, _A),
                 _R: to(_wait_for_leave),
                 _L: to(_wait_for_leave),
             },
         ),
-        _H.JOINED: Row(_surprise, {_J: to(joined, _T), _W: to(joined, _T, _L)}),
-        _H.REFUSED: Row(_ignore, {_J: to(_refused, _I), _W: to(_refused, _I)}),
-        _H.WITHDRAWN: Row(_ignore, {_W: to(_withdrawn, _I)}),
-        _H.DEADLINE: Row(
+        _E.JOINED: Row(_surprise, {_J: to(joined, _T), _W: to(joined, _T, _L)}),
+        _E.REFUSED: Row(_ignore, {_J: to(_refused, _I), _W: to(_refused, _I)}),
+        _E.WITHDRAWN: Row(_ignore, {_W: to(_withdrawn, _I)}),
+        _E.DEADLINE: Row(
             _surprise,
             {
                 _J: to(_give_up, _W, _I),
@@ -403,7 +403,7 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
                 _L: to(_waiter_gives_up),
             },
         ),
-        _H.CLIENT_GONE: Row(
+        _E.CLIENT_GONE: Row(
             _surprise,
             {
                 _J: to(_mounter_gone, _W, _I),
@@ -414,9 +414,9 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
                 _L: to(_waiter_gone),
             },
         ),
-        _H.RESULT_OK: Row(_surprise, {_T: to(result_ok, _U, _R), _A: to(result_ok, _U, _R)}),
-        _H.RESULT_FAILED: Row(_surprise, {_T: to(_result_failed, _U, _R), _A: to(_result_failed, _U, _R)}),
-        _H.UNMOUNT: Row(
+        _E.RESULT_OK: Row(_surprise, {_T: to(result_ok, _U, _R), _A: to(result_ok, _U, _R)}),
+        _E.RESULT_FAILED: Row(_surprise, {_T: to(_result_failed, _U, _R), _A: to(_result_failed, _U, _R)}),
+        _E.UNMOUNT: Row(
             _unmount_in_progress,
             {
                 _I: to(_unmount_unknown),
@@ -425,7 +425,7 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
                 _L: to(_unmount_again),
             },
         ),
-        _H.MOUNT_SEEN: Row(
+        _E.MOUNT_SEEN: Row(
             _ignore,
             {
                 _T: to(mount_seen),
@@ -434,12 +434,12 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
                 _L: to(_surprise),
             },
         ),
-        _H.MOUNT_GONE: Row(_ignore, {_T: to(_mount_gone_told), _U: to(mount_gone, _R), _A: to(_mount_gone_told)}),
-        _H.HOLDER_GONE: Row(_ignore, {_U: to(_holder_gone, _R), _A: to(_holder_gone)}),
-        _H.FREE: Row(_ignore, {_R: to(free, _L)}),
-        _H.BUSY: Row(_ignore, {_R: to(_still_busy)}),
-        _H.LEFT: Row(_surprise, {_L: to(left, _I, _J)}),
-        _H.ADOPTED: Row(_ignore, {_I: to(_adopt, _U, _R)}),
+        _E.MOUNT_GONE: Row(_ignore, {_T: to(_mount_gone_told), _U: to(mount_gone, _R), _A: to(_mount_gone_told)}),
+        _E.HOLDER_GONE: Row(_ignore, {_U: to(_holder_gone, _R), _A: to(_holder_gone)}),
+        _E.FREE: Row(_ignore, {_R: to(free, _L)}),
+        _E.BUSY: Row(_ignore, {_R: to(_still_busy)}),
+        _E.LEFT: Row(_surprise, {_L: to(left, _I, _J)}),
+        _E.ADOPTED: Row(_ignore, {_I: to(_adopt, _U, _R)}),
     },
 )
 

@@ -8,8 +8,8 @@ from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Event, KernelDone, KernelFound
 from ocfs2_controld.core.port import DriverPort
 from ocfs2_controld.drivers.links.driver import LINKS
-from ocfs2_controld.drivers.links.kernel import Hands
-from ocfs2_controld.drivers.links.process_watch import ProcessWatch, tools_at_work
+from ocfs2_controld.drivers.links.kernel import RegionCalls
+from ocfs2_controld.drivers.links.process_watch import ProcessWatch, running_tools
 from protocol.frozen import FrozenMap, replace
 
 
@@ -31,7 +31,7 @@ class LinksPort(DriverPort):
         probe: Callable[[], tuple[int, str] | None] | None = None,
     ) -> None:
         self.kernel = kernel
-        self._calls = Hands(kernel)
+        self._calls = RegionCalls(kernel)
         self._refs = NoRefs() if refs is None else refs
         self._probe = probe
         self._watch: ProcessWatch | None = None
@@ -60,7 +60,7 @@ class LinksPort(DriverPort):
         if not found.regions:
             return found
         held = FrozenMap({fs: self._refs.count(fs) for fs in found.regions})
-        return replace(found, hands=held, tools=tools_at_work(found.regions))
+        return replace(found, hands=held, tools=running_tools(found.regions))
 
     def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
         """Create and remove regions and links."""

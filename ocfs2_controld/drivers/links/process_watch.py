@@ -19,13 +19,13 @@ from ocfs2_controld.core.events import ProcessEnded, Tool
 from ocfs2_controld.drivers.links.holders import TOOLS
 from protocol.frozen import FrozenMap
 
-MOST_DESCRIPTORS: Final = 256
+MAX_DESCRIPTORS: Final = 256
 """Processes that are watched by a descriptor each; further ones are looked at, so that clients keep theirs."""
 POLL_SECONDS: Final = 1.0
 """Pause between two looks at a process for which the kernel gives no descriptor."""
 
 
-def tools_at_work(volumes: Collection[str]) -> FrozenMap[str, tuple[Tool, ...]]:
+def running_tools(volumes: Collection[str]) -> FrozenMap[str, tuple[Tool, ...]]:
     """The tools of this machine that have one of these volumes open: UUID to tools. May wait: for threads.
 
     Only those in this process's network namespace: others could not have told us anything.
@@ -73,7 +73,7 @@ class ProcessWatch:
             return
         loop = asyncio.get_running_loop()
         try:
-            descriptor = os.pidfd_open(pid) if len(self._descriptors) < MOST_DESCRIPTORS else None
+            descriptor = os.pidfd_open(pid) if len(self._descriptors) < MAX_DESCRIPTORS else None
         except OSError:
             # It has ended, the kernel is older than 5.3, or there is no descriptor left. Looking at it finds out.
             descriptor = None

@@ -18,7 +18,7 @@ from libo2cb.sandbox.engine.model import State
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.events import Call
-from ocfs2_controld.drivers.dlm.kernel import DlmHands
+from ocfs2_controld.drivers.dlm.kernel import LockspaceCalls
 from protocol.client import MountResult
 from tests.cluster.dlm.kernel import Program, StockKernel
 from tests.cluster.dlm.port import ModelPort
@@ -212,7 +212,7 @@ class DlmWorld(World):
         for connection, client in node.clients.items():
             if client.fs == name and _in_mount(client):
                 client.mounted = True
-                events.append(told.ClientSaid(connection, MountResult("ocfs2", uuid(name), errno, client.service)))
+                events.append(told.ClientRequest(connection, MountResult("ocfs2", uuid(name), errno, client.service)))
         self.ocfs2(node.number, *events)
 
     # what becomes of a lockspace
@@ -239,9 +239,9 @@ class DlmWorld(World):
 
     # the shell of ocfs2_controld
 
-    def _hands(self, node: SimNode) -> DlmHands:
+    def _hands(self, node: SimNode) -> LockspaceCalls:
         port = ModelPort(node)
-        return DlmHands(port, port, PORT, _never)
+        return LockspaceCalls(port, port, PORT, _never)
 
     def _found(self, node: SimNode) -> list[told.Event]:
         """Only the uevent tells a withdraw from an unmount, and a new daemon has missed it."""

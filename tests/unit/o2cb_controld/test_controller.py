@@ -25,7 +25,7 @@ CONNECTIONS = (7, 8)
 STEPS = 400
 
 
-def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -> told.MindEvent | None:
+def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -> told.ControllerEvent | None:
     """What the shell says to an action: mostly that it is done, and at times that it cannot be."""
     fails = r.random() < 0.15
     match action:
@@ -58,7 +58,7 @@ def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -
             return None
 
 
-def surprise(r: random.Random, driver: str) -> told.MindEvent:
+def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
     """Anything else that the daemon can be told."""
     number, connection, request = r.choice(NUMBERS), r.choice(CONNECTIONS), r.randrange(6)
     nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.{r.choice((0, 0, 0, 1))}.{n}") for n in NUMBERS)
@@ -90,7 +90,7 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
     for seed in range(12):
         r = random.Random(seed)  # noqa: S311 (a seed is a walk)
         state, now, tree = State(driver, 7777, lives=DRIVERS[driver].initial_lives()), 0.0, dict[str, StandingNode]()
-        told_next: deque[told.MindEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
+        told_next: deque[told.ControllerEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
         for _ in range(STEPS):
             event = told_next.popleft() if told_next and r.random() < 0.8 else surprise(r, driver)
             now += r.choice((0.0, 0.0, 0.5, 3.0))

@@ -34,7 +34,7 @@ def standing(i: NodeIdentity, *, local: bool = False) -> StandingNode:
     return StandingNode(i.name, i.number, i.address, i.port, local)
 
 
-def run(state: State, *events: told.MindEvent, now: float = 0.0) -> tuple[State, list[do.Action]]:
+def run(state: State, *events: told.ControllerEvent, now: float = 0.0) -> tuple[State, list[do.Action]]:
     all_actions: list[do.Action] = []
     for event in events:
         state, actions = step(state, now, event)
@@ -77,7 +77,7 @@ def test_a_change_ends_where_its_table_says(phase: Node, cue: changes.Cue) -> No
             s.rest(2)
         else:
             s.state.slots = FrozenMap({2: Slot(phase, "n2")})
-        changes.tell(s, 2, cue, Cause(Pin.KERNEL, errno=EBUSY))
+        changes.dispatch(s, 2, cue, Cause(Pin.KERNEL, errno=EBUSY))
         assert s.state.phase(2) in (phase, *changes.NODE[phase, cue].to)
 
 
@@ -192,12 +192,12 @@ def test_one_request_id_twice_ends_the_connection() -> None:
 
 def test_one_connection_cannot_fill_the_memory() -> None:
     s = Step(State("links", 7777), 0.0)
-    for i in range(lock_requests.MOST_REQUESTS):
+    for i in range(lock_requests.MAX_REQUESTS):
         lock_requests.ask(s, told.Asked(7, i, N2))
     lock_requests.ask(s, told.Asked(8, 0, N2))
     assert not any(isinstance(a, do.Drop) for a in s.actions), "another connection has its own"
     lock_requests.ask(s, told.Asked(7, -1, N2))
-    assert len(s.state.requests) == lock_requests.MOST_REQUESTS + 1
+    assert len(s.state.requests) == lock_requests.MAX_REQUESTS + 1
     assert any(isinstance(a, do.Drop) for a in s.actions)
 
 
@@ -223,8 +223,8 @@ def test_nothing_is_removed_before_the_first_membership() -> None:
 
 
 @pytest.mark.parametrize("answer", [told.KernelRead(("other",), ()), told.ClusterRefused(ENOSPC)])
-def test_another_cluster_in_the_kernel_is_left_alone_and_named(answer: told.MindEvent) -> None:
-    events: list[told.MindEvent] = [EngineUp("prod", 1, CONFIGURED)]
+def test_another_cluster_in_the_kernel_is_left_alone_and_named(answer: told.ControllerEvent) -> None:
+    events: list[told.ControllerEvent] = [EngineUp("prod", 1, CONFIGURED)]
     if isinstance(answer, told.ClusterRefused):
         events.append(told.KernelRead((), ()))
     state, actions = run(State("links", 7777), *events, answer)
@@ -256,7 +256,7 @@ def test_a_signal_before_the_engine_has_answered_leaves_the_tree_alone() -> None
 
 
 def test_while_it_ends_locks_are_refused_and_it_gives_up_in_time() -> None:
-    ask: list[told.MindEvent] = [told.Signal("SIGTERM"), told.ServiceLock(True), told.UseFound(())]
+    ask: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.ServiceLock(True), told.UseFound(())]
     state, actions = run(settled(), *ask)
     assert do.TryLock(2) in actions
     assert do.TryLock(1) not in actions
@@ -274,7 +274,7 @@ def test_while_it_ends_locks_are_refused_and_it_gives_up_in_time() -> None:
 
 @pytest.mark.parametrize("when", ["group is live", "something is mounted", "node is held"])
 def test_the_service_managers_stop_of_a_daemon_that_is_needed_makes_way_for_a_successor(when: str) -> None:
-    stop: list[told.MindEvent] = [told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(4)]
+    stop: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(4)]
     match when:
         case "group is live":
             state, actions = run(settled(), *stop, told.ServiceLock(False))

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.group import (
     MAJOR,
+    MAX_PIECE,
     NO_START,
-    PIECE,
     Assembler,
     BadEnvelope,
     CanFence,
@@ -144,18 +144,18 @@ def large(size: int) -> Envelope:
     return Envelope("c", (Fenced(Life(1, "b"), "x" * size),))
 
 
-@pytest.mark.parametrize("size", [0, PIECE - 200, PIECE, PIECE + 1, 5 * PIECE])
+@pytest.mark.parametrize("size", [0, MAX_PIECE - 200, MAX_PIECE, MAX_PIECE + 1, 5 * MAX_PIECE])
 def test_a_large_document_travels_in_pieces(size: int) -> None:
     assembler = Assembler()
     pieces = list(encode(large(size), 7))
-    assert all(len(p) <= PIECE for p in pieces)
+    assert all(len(p) <= MAX_PIECE for p in pieces)
     assert [assembler.feed(p) for p in pieces[:-1]] == [None] * (len(pieces) - 1)
     assert assembler.feed(pieces[-1]) == large(size)
 
 
 def test_who_joins_in_the_middle_of_a_document_waits_for_the_next() -> None:
     assembler = Assembler()
-    first, second, *_ = list(encode(large(3 * PIECE), 1))
+    first, second, *_ = list(encode(large(3 * MAX_PIECE), 1))
     assert first
     assert assembler.feed(second) is None
     (whole,) = list(encode(Envelope("c", (Join("F"),)), 2))
@@ -164,10 +164,10 @@ def test_who_joins_in_the_middle_of_a_document_waits_for_the_next() -> None:
 
 def test_pieces_of_two_documents_are_not_mixed() -> None:
     assembler = Assembler()
-    one, two = list(encode(large(3 * PIECE), 1)), list(encode(large(3 * PIECE), 2))
+    one, two = list(encode(large(3 * MAX_PIECE), 1)), list(encode(large(3 * MAX_PIECE), 2))
     assert assembler.feed(one[0]) is None
     assert all(assembler.feed(p) is None for p in two[1:])
-    assert [assembler.feed(p) for p in two][-1] == large(3 * PIECE)
+    assert [assembler.feed(p) for p in two][-1] == large(3 * MAX_PIECE)
 
 
 @given(st.binary(max_size=200))

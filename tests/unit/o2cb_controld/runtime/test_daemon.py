@@ -23,8 +23,8 @@ from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from libo2cb.status.schema import O2cbReport
 from libo2cb.status.schema import parse as parse_report
 from o2cb_controld.runtime.daemon import Daemon, Ports
-from o2cb_controld.runtime.kernel import Hands
-from o2cb_controld.runtime.queries import MOST_WAITING
+from o2cb_controld.runtime.kernel import KernelExecutor
+from o2cb_controld.runtime.queries import MAX_WAITING
 from protocol import client, ordering
 from protocol.framing import encode
 from protocol.identity import NodeIdentity, Ring
@@ -130,7 +130,7 @@ class Lab:
         )
         self.null = os.open(os.devnull, os.O_WRONLY)
         self.logger = Logger(Origin("o2cb_controld", "1"), descriptor=self.null)
-        hands = Hands(O2cbTree(self.kernel), SandboxMounts(home / "mounts"), self.locks)
+        hands = KernelExecutor(O2cbTree(self.kernel), SandboxMounts(home / "mounts"), self.locks)
         self.daemon = Daemon(config, Ports(self.engine, hands, trusted), self.logger)
 
     def names(self) -> list[str]:
@@ -339,12 +339,12 @@ def test_who_asks_for_reports_without_end_is_told_and_closed_and_delays_nobody(t
         table.parent.mkdir(exist_ok=True)
         os.mkfifo(table)  # the first look waits for who writes it, and the others' questions come meanwhile
         greedy, crowd = Peer(lab.path), Peer(lab.path)
-        for _ in range(MOST_WAITING + 1):
+        for _ in range(MAX_WAITING + 1):
             await greedy.say(client.Report())
         refused, _got = await greedy.hear()
         assert isinstance(refused, client.Status)
         assert refused.code == errno.EBUSY
-        for _ in range(MOST_WAITING):
+        for _ in range(MAX_WAITING):
             await crowd.say(client.Report())
         assert (await peer.report()).violations == {"too_many_requests": 1}
         assert lab.daemon._documents._asked, "the crowd still waits: connections take turns"

@@ -8,7 +8,7 @@ from libo2cb.engine.votes import Votes
 from ocfs2_controld import controller
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import Answer, RunFence
-from ocfs2_controld.core.events import ClientOpened, ClientSaid, FencingReadiness, Peer
+from ocfs2_controld.core.events import ClientOpened, ClientRequest, FencingReadiness, Peer
 from protocol.client import Fence
 from protocol.handshake import Version
 from protocol.identity import Ring
@@ -53,7 +53,7 @@ def test_quorum_from_a_device_holds_no_fence():
 
 
 def test_only_root_can_have_a_node_fenced():
-    events = [ClientOpened(99, Peer(1, 1000, 0.0, "user", trusted=False)), ClientSaid(99, Fence("n2"))]
+    events = [ClientOpened(99, Peer(1, 1000, 0.0, "user", trusted=False)), ClientRequest(99, Fence("n2"))]
     _, actions = controller.step(mounted().nodes[1].ocfs2, 10.0, events)
     assert [action.code for action in actions if isinstance(action, Answer)] == [EPERM]
     assert not any(isinstance(action, RunFence) for action in actions)

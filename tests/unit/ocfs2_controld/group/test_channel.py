@@ -21,7 +21,15 @@ from ocfs2_controld import controller
 from ocfs2_controld.controller import begin, step
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core.cluster import Present
-from ocfs2_controld.core.events import Call, Event, Garbled, Heard, KernelFound, MountsRead, OrderingUp
+from ocfs2_controld.core.events import (
+    BadMessageDelivered,
+    Call,
+    Event,
+    KernelFound,
+    MessageDelivered,
+    MountsRead,
+    OrderingUp,
+)
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
@@ -66,7 +74,7 @@ def told(state: State, *events: Event) -> tuple[State, list[do.Action]]:
     return state, done
 
 
-def statement(number: int, view: View, *, blocks: bytes = BLOCKS, table: GroupTable | None = None) -> Heard:
+def statement(number: int, view: View, *, blocks: bytes = BLOCKS, table: GroupTable | None = None) -> MessageDelivered:
     node = NODES[number - 1]
     said = Statement(
         view=view,
@@ -81,7 +89,7 @@ def statement(number: int, view: View, *, blocks: bytes = BLOCKS, table: GroupTa
         away=(),
         doubt=False,
     )
-    return Heard(ViewMember(number, 100 + number), Envelope(None, (said,)))
+    return MessageDelivered(ViewMember(number, 100 + number), Envelope(None, (said,)))
 
 
 def view(ring: Ring, *numbers: int) -> View:
@@ -193,7 +201,7 @@ def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:
     # n1 is of another major version than n2 and n3. Were it to put them out of its view, it would be alone with the
     # engine's quorum, and have both switched off before its first mount.
     state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
-    state, done = told(state, Garbled(ViewMember(2, 102), OTHER))
+    state, done = told(state, BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert not any(isinstance(w, Expel) for w in spoken(done))
     assert do.LeaveChannel() in done
     why = f"this daemon cannot talk to the running cluster: what n2 says cannot be understood: {OTHER}"
@@ -203,10 +211,12 @@ def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:
 
 
 def test_who_has_a_table_puts_out_whom_it_does_not_understand() -> None:
-    _, done = told(running(), Garbled(ViewMember(2, 102), OTHER))
+    _, done = told(running(), BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert [w.member for w in spoken(done) if isinstance(w, Expel)] == [ViewMember(2, 102)]
     assert not any(isinstance(a, do.Exit) for a in done)
-    _, done = told(running(), Garbled(ViewMember(1, 101), OTHER), Garbled(ViewMember(9, 109), OTHER))
+    _, done = told(
+        running(), BadMessageDelivered(ViewMember(1, 101), OTHER), BadMessageDelivered(ViewMember(9, 109), OTHER)
+    )
     assert not spoken(done), "neither itself, nor who is not there"
 
 
@@ -219,9 +229,9 @@ def test_a_newcomer_cannot_put_out_who_has_a_table() -> None:
     state, _ = told(running(), left, ChannelMembers(members, ((members[2], Reason.JOIN),), ()))
     assert state.view == now
     expelled = Envelope(None, (Expel(now, ViewMember(2, 102), "it says what cannot be understood"),))
-    state, _ = told(state, Heard(new, expelled))
+    state, _ = told(state, MessageDelivered(new, expelled))
     assert not state.channel.expelled
-    state, _ = told(state, Heard(ViewMember(1, 101), expelled))
+    state, _ = told(state, MessageDelivered(ViewMember(1, 101), expelled))
     assert state.channel.expelled == {ViewMember(2, 102)}, "who has a table may"
 
 

@@ -43,7 +43,7 @@ def test_what_no_lock_can_name_is_refused_here_and_everything_that_is_said_can_b
     identity: NodeIdentity, why: str
 ) -> None:
     turn = asked_for(identity)
-    said = [a.message for a in turn.actions if isinstance(a, do.SayOrdering)]
+    said = [a.message for a in turn.actions if isinstance(a, do.SendOrdering)]
     assert [ordering.parse(ordering.encode(m).rstrip(b"\0")) for m in said] == said == [ordering.Lock(1, GOOD)]
     ((key, (errno, text)),) = turn.state.locks.refused.items()
     assert (key, errno) == (identity.key, EINVAL)

@@ -155,7 +155,7 @@ def test_a_peer_that_refuses_the_join_cannot_make_an_answer_that_no_client_reads
         desk.do(desk.choices()[0])
     word = Refuse(F, desk.state.me, errno, reason)
     peer = desk.state.present[2].member
-    desk.ocfs2(1, told.Heard(peer, Envelope(desk.state.channel.change, (word,))))
+    desk.ocfs2(1, told.MessageDelivered(peer, Envelope(desk.state.channel.change, (word,))))
     code, text = caller.statuses[0]
     assert parse(encode(Status(code, text)).rstrip(b"\0")) == Status(code, text)
     assert code == (errno if errno in (1, 108) else EPERM)
@@ -332,7 +332,7 @@ def test_no_signal_ends_the_daemon_while_a_group_is_live_and_none_is_remembered(
     if when == "releasing":
         desk.here.busy.add("F")
         desk.mounted()
-    desk.ocfs2(1, told.SignalCame(name))
+    desk.ocfs2(1, told.SignalReceived(name))
     assert desk.state.counts["signals_refused"] == 1
     assert any(isinstance(a, Log) and a.event is Event.SIGNAL_REFUSED for a in desk.done)
     desk.here.busy.clear()
@@ -352,7 +352,7 @@ def test_the_service_managers_stop_under_a_live_group_makes_way_for_a_successor(
     desk.settle()
     desk.mounted("/mnt")
     caller.result()
-    desk.ocfs2(1, told.SignalCame(making_way.SIGNAL))
+    desk.ocfs2(1, told.SignalReceived(making_way.SIGNAL))
     [end] = exits(desk)
     assert end.code == making_way.MADE_WAY
     assert "unmount first" in end.why
@@ -364,7 +364,7 @@ def test_the_service_managers_stop_under_a_live_group_makes_way_for_a_successor(
 def test_a_signal_ends_an_idle_daemon_with_0_after_its_goodbye(name: str) -> None:
     desk = Desk()
     desk.done.clear()
-    desk.ocfs2(1, told.SignalCame(name))
+    desk.ocfs2(1, told.SignalReceived(name))
     kinds = [type(a) for a in desk.done if not isinstance(a, Log)]
     assert kinds == [do.Multicast, do.LeaveChannel, do.Exit]
     assert exits(desk)[0].code == 0
@@ -395,7 +395,7 @@ def test_replace_ends_the_daemon_and_leaves_everything_standing_for_its_successo
     links = desk.here.kernel.links
     caller = desk.call("ocfs2_hb_ctl")
     desk.done.clear()
-    desk.ocfs2(1, told.ClientSaid(caller.connection, Replace()))
+    desk.ocfs2(1, told.ClientRequest(caller.connection, Replace()))
     assert caller.codes == [0]
     assert exits(desk)[0].code == 0
     assert not [a for a in desk.done if isinstance(a, do.CallKernel | do.LeaveChannel | do.Multicast)]

@@ -36,7 +36,7 @@ from libo2cb.sandbox.kernel.tree import SandboxFs
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone, ProcessEnded
-from ocfs2_controld.drivers.links.kernel import Hands
+from ocfs2_controld.drivers.links.kernel import RegionCalls
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.runtime import client_server as clients_module
 from ocfs2_controld.runtime import mount_table
@@ -55,7 +55,7 @@ US = frozenset({os.geteuid()})
 
 
 @pytest.fixture
-def hands(tmp_path: Path) -> Hands:
+def hands(tmp_path: Path) -> RegionCalls:
     """A kernel with two complete nodes and one that has no attributes."""
     boot(tmp_path)
     kernel = TreeKernel(SandboxFs(tmp_path))
@@ -64,7 +64,7 @@ def hands(tmp_path: Path) -> Hands:
         identity = NodeIdentity(number, f"10.0.0.1{number}", 7777, f"node {number}")
         o2cb_add_node(kernel, "demo", identity, number == 1)
     kernel.make_node("demo", "bare")
-    return Hands(kernel)
+    return RegionCalls(kernel)
 
 
 def codes(done: list[KernelDone]) -> list[int]:
@@ -75,7 +75,7 @@ LINKED = (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), CallKern
 UNLINKED = (CallKernel(Call.UNLINK, F, 1), CallKernel(Call.UNLINK, F, 2), CallKernel(Call.REMOVE_REGION, F))
 
 
-def test_calls_are_made_in_order_and_found_again(hands: Hands) -> None:
+def test_calls_are_made_in_order_and_found_again(hands: RegionCalls) -> None:
     assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
     assert hands.kernel.links("demo", F) == ["node 1", "node 2"]
     hands.carry_out("demo", [CallKernel(Call.MAKE_REGION, G)])
@@ -84,14 +84,14 @@ def test_calls_are_made_in_order_and_found_again(hands: Hands) -> None:
     assert hands.kernel.regions("demo") == [G]
 
 
-def test_what_stands_already_is_done(hands: Hands) -> None:
+def test_what_stands_already_is_done(hands: RegionCalls) -> None:
     hands.carry_out("demo", LINKED)
     assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
     hands.carry_out("demo", UNLINKED)
     assert codes(hands.carry_out("demo", UNLINKED)) == [0, 0, 0]
 
 
-def test_a_number_without_a_complete_node_is_refused(hands: Hands) -> None:
+def test_a_number_without_a_complete_node_is_refused(hands: RegionCalls) -> None:
     hands.carry_out("demo", LINKED)
     (done,) = hands.carry_out("demo", [CallKernel(Call.LINK, F, 3)])
     assert done.errno == errno.ENOENT
@@ -99,7 +99,7 @@ def test_a_number_without_a_complete_node_is_refused(hands: Hands) -> None:
     assert (done.call, done.fs, done.number) == (Call.LINK, F, 3)
 
 
-def test_a_number_that_has_moved_is_looked_for_again(hands: Hands) -> None:
+def test_a_number_that_has_moved_is_looked_for_again(hands: RegionCalls) -> None:
     assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
     hands.carry_out("demo", UNLINKED)
     for name in ("node 1", "node 2"):
@@ -113,7 +113,7 @@ def test_a_number_that_has_moved_is_looked_for_again(hands: Hands) -> None:
     assert hands.kernel.links("demo", F) == ["another", "node 1"]
 
 
-def test_a_refusal_is_an_answer_and_the_next_call_is_made(hands: Hands, tmp_path: Path) -> None:
+def test_a_refusal_is_an_answer_and_the_next_call_is_made(hands: RegionCalls, tmp_path: Path) -> None:
     set_fault(tmp_path, "symlink", "*/node 1", errno.EPERM)
     done = hands.carry_out("demo", LINKED)
     assert codes(done) == [0, errno.EPERM, 0]
@@ -122,7 +122,7 @@ def test_a_refusal_is_an_answer_and_the_next_call_is_made(hands: Hands, tmp_path
     assert full.errno == errno.ENOTEMPTY
 
 
-def test_a_link_of_another_name_is_not_called_gone(hands: Hands, tmp_path: Path) -> None:
+def test_a_link_of_another_name_is_not_called_gone(hands: RegionCalls, tmp_path: Path) -> None:
     hands.carry_out("demo", LINKED[:1])
     SandboxFs(tmp_path).symlink("demo/node/node 1", f"demo/heartbeat/{F}/alias")
     assert hands.found().regions[F] == (1,)
@@ -131,7 +131,7 @@ def test_a_link_of_another_name_is_not_called_gone(hands: Hands, tmp_path: Path)
     assert "by hand" in done.why
 
 
-def test_a_tree_that_cannot_be_read_is_not_empty(hands: Hands, tmp_path: Path) -> None:
+def test_a_tree_that_cannot_be_read_is_not_empty(hands: RegionCalls, tmp_path: Path) -> None:
     hands.carry_out("demo", LINKED)
     set_fault(tmp_path, "listdir", "demo/heartbeat*", errno.EIO)
     with pytest.raises(KernelRefusal):
@@ -423,26 +423,26 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
         key = (3, "10.0.0.13", 7777)
 
         granter.send(to, ordering.Locked(1), 3)
-        assert await following() == told.OrderingSaid(ordering.Locked(1), descriptor=True)
+        assert await following() == told.OrderingReceived(ordering.Locked(1), descriptor=True)
         neighbour.taken()
         neighbour.keep(key)
         neighbour.drop()  # there is no other
         assert not granter.is_free(3)
         granter.send(to, ordering.Locked(2), 4)
-        assert await following() == told.OrderingSaid(ordering.Locked(2), descriptor=True)
+        assert await following() == told.OrderingReceived(ordering.Locked(2), descriptor=True)
         neighbour.taken()
         neighbour.drop()
         assert granter.is_free(4)
         granter.send(to, ordering.Waiting(5, "a change is queued"), 5)
-        assert await following() == told.OrderingSaid(ordering.Waiting(5, "a change is queued"), descriptor=False)
+        assert await following() == told.OrderingReceived(ordering.Waiting(5, "a change is queued"), descriptor=False)
         assert granter.is_free(5)
         granter.send(to, ordering.Locked(3))
-        assert await following() == told.OrderingSaid(ordering.Locked(3), descriptor=False)
+        assert await following() == told.OrderingReceived(ordering.Locked(3), descriptor=False)
         neighbour.close_lock(key)
         assert granter.is_free(3)
         to.send(b"NONSENSE".ljust(RECORD, b"\0"))
         granter.send(to, ordering.Queued(4, "later"))
-        assert await following() == told.OrderingSaid(ordering.Queued(4, "later"), descriptor=False)
+        assert await following() == told.OrderingReceived(ordering.Queued(4, "later"), descriptor=False)
         assert len(notes) == 2  # LOCKED without its lock, and nonsense
 
         granter.send(to, ordering.Locked(5), 3)
@@ -538,10 +538,10 @@ def test_a_mount_is_told_with_its_device_and_what_follows_keeps_its_place(tmp_pa
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, mount(volume), unmount, mount(tmp_path / "none"), client.ListClusters())
         device = str(identify(str(volume)))
-        assert await desk.following() == told.ClientSaid(number, mount(volume), device, None, "demo")
-        assert await desk.following() == told.ClientSaid(number, unmount)
+        assert await desk.following() == told.ClientRequest(number, mount(volume), device, None, "demo")
+        assert await desk.following() == told.ClientRequest(number, unmount)
         failed = await desk.following()
-        assert isinstance(failed, told.ClientSaid)
+        assert isinstance(failed, told.ClientRequest)
         assert failed.problem is not None
         assert failed.device is None
         assert client.Item("the answer to LISTCLUSTERS") in await answers(sock, 3)
@@ -561,9 +561,9 @@ def test_while_the_kernel_can_serve_no_mount_each_is_told_with_the_refusal(tmp_p
         try:
             await send(sock, mount(volume), mount(volume))
             refusal = (errno.EPERM, "this kernel takes no links")
-            assert await desk.following() == told.ClientSaid(number, mount(volume), None, refusal)
+            assert await desk.following() == told.ClientRequest(number, mount(volume), None, refusal)
             device = str(identify(str(volume)))
-            assert await desk.following() == told.ClientSaid(number, mount(volume), device, None, "demo")
+            assert await desk.following() == told.ClientRequest(number, mount(volume), device, None, "demo")
         finally:
             sock.close()
             await desk.clients.finish()
@@ -591,13 +591,13 @@ def test_a_device_that_does_not_answer_keeps_its_own_client_waiting_only(
         sock, number = await desk.connect()
         await send(sock, mount(volume))
         said = await desk.following()
-        assert isinstance(said, told.ClientSaid)
+        assert isinstance(said, told.ClientRequest)
         assert said.connection == number
         dead_sock.close()
         assert await desk.following() == told.ClientClosed(dead_number)
         go.set()
         said = await desk.following()
-        assert isinstance(said, told.ClientSaid)
+        assert isinstance(said, told.ClientRequest)
         assert (said.connection, said.message.word) == (slow_number, "MOUNT")
         assert client.Item("the answer to LISTCLUSTERS") in await answers(slow_sock, 3)
         assert desk.told.empty()  # of the client that went nothing is told any more
@@ -622,7 +622,7 @@ def test_a_stranger_is_not_trusted_and_gets_no_device_looked_at(
         assert opened.peer.started == float(Process.current().started)
         sock.setblocking(False)
         await send(sock, mount(volume))
-        assert await desk.following() == told.ClientSaid(opened.connection, mount(volume))
+        assert await desk.following() == told.ClientRequest(opened.connection, mount(volume))
         sock.close()
 
     at_desk(tmp_path, scene, trusted=frozenset({os.geteuid() + 1}))
@@ -638,7 +638,7 @@ def test_reports_are_answered_at_once_and_behind_what_waits_in_their_place(tmp_p
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, unmount, client.Report(), client.ListClusters())
         said = await asyncio.wait_for(desk.told.get(), DEADLINE)
-        assert said == told.ClientSaid(number, unmount)
+        assert said == told.ClientRequest(number, unmount)
         desk.clients.status(number, 0, "the answer to UNMOUNT")
         desk.clients.taken([said])
         found = await answers(sock, 7)
@@ -659,7 +659,7 @@ def test_lists_are_answered_at_once_also_while_the_mind_waits_for_the_kernel(tmp
         await send(sock, *asked)
         texts = [m.text for m in await answers(sock, 9) if isinstance(m, client.Item)]
         assert texts == [f"the answer to {each.word}" for each in asked]
-        assert await desk.following() == told.ClientSaid(number, unmount)
+        assert await desk.following() == told.ClientRequest(number, unmount)
         assert desk.told.empty()
         for each in (busy, sock):
             each.close()
@@ -681,7 +681,7 @@ def test_who_asks_without_end_while_the_mind_is_busy_is_told_and_closed(tmp_path
         await send(other, unmount)
         seen = [await desk.following() for _ in range(MOST_WAITING + 2)]
         assert told.ClientClosed(number) in seen
-        assert seen[-1] == told.ClientSaid(other_number, unmount)
+        assert seen[-1] == told.ClientRequest(other_number, unmount)
         for each in (sock, other):
             each.close()
 
@@ -693,7 +693,7 @@ def test_bytes_that_are_no_request_are_told_as_such(tmp_path: Path) -> None:
         sock, number = await desk.connect()
         await asyncio.get_running_loop().sock_sendall(sock, b"\xff\xfe nonsense".ljust(RECORD, b"\0"))
         garbled = await desk.following()
-        assert isinstance(garbled, told.ClientGarbled)
+        assert isinstance(garbled, told.BadClientRequest)
         assert (garbled.connection, garbled.code) == (number, errno.EINVAL)
         sock.close()
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from libo2cb.kernel.locks import Descriptor, LockDirectory
-from ocfs2_controld.core.events import OrderingDown, OrderingSaid, OrderingUp
+from ocfs2_controld.core.events import OrderingDown, OrderingReceived, OrderingUp
 from ocfs2_controld.runtime.ordering_client import Neighbour
 from protocol import framing, ordering
 
@@ -28,7 +28,7 @@ def free(locks: LockDirectory, number: int) -> bool:
 
 
 def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_path: Path) -> None:
-    told: list[OrderingUp | OrderingDown | OrderingSaid] = []
+    told: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
     neighbour = Neighbour(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
 
@@ -54,7 +54,7 @@ def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_
 
 
 def test_what_the_mind_does_not_keep_is_closed(tmp_path: Path) -> None:
-    told: list[OrderingUp | OrderingDown | OrderingSaid] = []
+    told: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
     neighbour = Neighbour(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
     come(neighbour, locks, 1)
@@ -65,5 +65,5 @@ def test_what_the_mind_does_not_keep_is_closed(tmp_path: Path) -> None:
     neighbour.taken()
     neighbour.taken()  # nothing more has come: what was judged, and not kept, goes
     assert free(locks, 2)
-    assert all(isinstance(event, OrderingSaid) and event.descriptor for event in told)
+    assert all(isinstance(event, OrderingReceived) and event.descriptor for event in told)
     neighbour.close()

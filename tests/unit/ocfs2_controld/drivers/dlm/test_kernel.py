@@ -7,7 +7,7 @@ import pytest
 from libo2cb.kernel.dlm.port import Running, Waits
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call
-from ocfs2_controld.drivers.dlm.kernel import DlmHands
+from ocfs2_controld.drivers.dlm.kernel import LockspaceCalls
 from tests.kernel.dlm_lab import CLUSTER, PORT, dlm_lab
 
 
@@ -19,7 +19,7 @@ def lab(tmp_path):
 
 
 def hands(lab, pause=lambda call, refusal: pytest.fail(f"{call}: {refusal}")):
-    return DlmHands(lab.lockspaces, lab.nodes, PORT, pause)
+    return LockspaceCalls(lab.lockspaces, lab.nodes, PORT, pause)
 
 
 def errnos(of, *calls):

@@ -7,14 +7,14 @@ from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.kernel.locks import LockDirectory
 from ocfs2_controld.core.events import LockspaceWaits
-from ocfs2_controld.drivers.dlm.monitor import Presence
+from ocfs2_controld.drivers.dlm.monitor import Monitor
 from tests.kernel.dlm_lab import PATIENCE, dlm_lab
 
 
 def test_a_join_that_comes_while_the_daemon_ends_for_good_is_refused(tmp_path):
     async def live():
         stirred = asyncio.Event()
-        presence = Presence(lockspaces, locks, print, claim=0)
+        presence = Monitor(lockspaces, locks, print, claim=0)
         await presence.open(stirred.set)
         assert locks.claim_service() is None
         program = lab.join("F")

@@ -22,7 +22,7 @@ from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.filesystem import ServiceKind, Usage
 from ocfs2_controld.drivers.links import holders
-from ocfs2_controld.drivers.links.process_watch import tools_at_work
+from ocfs2_controld.drivers.links.process_watch import running_tools
 from protocol.frozen import EMPTY
 from tests.cluster.desk import Desk, F
 from tests.process.node import until
@@ -163,10 +163,10 @@ def program(name: str, directory: Path, volume: Path) -> Iterator[Process]:
 def test_tools_are_found_by_what_they_have_open(tmp_path: Path) -> None:
     uuid = read_superblock(str(VOLUME)).uuid
     with program("fsck.ocfs2", tmp_path, VOLUME) as fsck, program("vi", tmp_path, VOLUME):
-        found = {fs: [t for t in tools if t.pid == fsck.pid] for fs, tools in tools_at_work([uuid]).items()}
+        found = {fs: [t for t in tools if t.pid == fsck.pid] for fs, tools in running_tools([uuid]).items()}
         assert found == {uuid: [told.Tool("fsck.ocfs2", fsck.pid, float(fsck.started))]}
-        assert tools_at_work(["0" * 32]) == EMPTY
-    assert not any(t.pid == fsck.pid for t in tools_at_work([uuid]).get(uuid, ()))
+        assert running_tools(["0" * 32]) == EMPTY
+    assert not any(t.pid == fsck.pid for t in running_tools([uuid]).get(uuid, ()))
 
 
 # the sandbox's counts
