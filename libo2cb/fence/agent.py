@@ -123,7 +123,7 @@ class FenceAgent:
     @property
     def aim(self) -> Outlet:
         """What the device switches."""
-        return Outlet.of(self.kind, self._current_options, self.metadata)
+        return Outlet.of(self._program, self._current_options, self.metadata)
 
     @property
     def timing(self) -> Timing:

@@ -36,14 +36,14 @@ class Outlet:
 
     @classmethod
     def of(cls, agent: str, options: Mapping[str, str], metadata: Metadata) -> Self:
-        """From an agent's name and the options that it is called with, under their current names."""
+        """From an agent's program and the options that it is called with, under their current names."""
         given = {name: value for name, value in options.items() if value != metadata.defaults.get(name)}
         plug = next((given[name] for name in (*_INSTEAD_OF_PLUG, "plug", "nodename") if name in given), "")
         if "port_as_ip" in given:
             given["ip"], plug = plug, ""
         elif "port_as_ip" in metadata.options:
             plug = ""  # a machine's own controller ignores the plug
-        if metadata.given and (plug or "ip" in given):
+        if metadata.given and (plug or ("ip" in given and "port_as_ip" in metadata.options)):
             controller = {name: value for name, value in given.items() if name in _ADDRESS}
         else:  # we do not know which options address the node
             controller = {name: value for name, value in given.items() if not _IRRELEVANT.fullmatch(name)}

@@ -119,6 +119,14 @@ def test_two_nodes_that_share_a_controller_or_a_plug_are_found(agents, name, our
     assert one.overlaps(other) is shared
 
 
+def test_an_agent_with_options_of_its_own_is_told_apart_by_them(tmp_path):
+    names = "".join(f'<parameter name="{name}"/>' for name in ("ip", "outlet", "username"))
+    program = script(tmp_path / "own", f"echo '<resource-agent>{names}</resource-agent>'")
+    first = device("n1", program, ip="pdu", outlet=1)
+    assert trial(tmp_path, first, device("n2", program, ip="pdu", outlet=2)).ok
+    assert not trial(tmp_path, first, device("n2", program, ip="pdu", outlet=1, username="u")).ok
+
+
 def test_a_device_that_would_switch_this_node_is_not_used(agents, tmp_path):
     tool = script(tmp_path / "tool", f"touch {tmp_path}/called")
     table = device("*", agents["ipmilan"], ip="127.0.0.1", ipmitool_path=tool)
