@@ -64,7 +64,8 @@ class LockDevice:
 
     Attributes:
         reads_allowed: how many requests may be read before the next `maintain`.
-        drained: the last `serve` found no more requests.
+        drained: the last read found no request.
+        next_check: when `check` is due.
         paused: `serve` reads nothing while this count is above zero.
         no_room: why the journal cannot grow; empty while it can.
     """
@@ -79,8 +80,9 @@ class LockDevice:
         self._file = file
         self._journal = journal
         self._max_slots = max(SPARE_SLOTS, journal.max_slots())
+        self._shrink_below = 0
         self._compacted = 0  # entries after the last compaction; another one is useless until there are more
-        self._checked_at = self._grow_failed_at = -inf
+        self.next_check = self._grow_failed_at = -inf
         self.table.quota.fit_into((self._max_slots - SPARE_SLOTS // 2) // 3)
 
     def create(self) -> Steps:
@@ -109,32 +111,45 @@ class LockDevice:
         yield from self._compact()
 
     def check(self, now: float) -> Steps:
-        """Rewrite the journal from memory if somebody has removed or truncated it."""
-        if now - self._checked_at >= CHECK_SECONDS:
-            self._checked_at = now
-            self._users.clear()
-            if not self._journal.is_intact():
-                yield from self._journal.create(self._journal.slots, self.table.snapshot())
-                yield from self.table.renumber()
-                self._compacted = self._journal.used
+        """Rewrite the journal from memory if somebody has removed or truncated it. Due at `next_check`."""
+        self.next_check = now + CHECK_SECONDS
+        self._users.clear()
+        if not self._journal.is_intact():
+            yield from self._journal.create(self._journal.slots, self.table.snapshot())
+            yield from self.table.renumber()
+            self._compacted = self._journal.used
+
+    def may_read(self) -> bool:
+        """Return whether a request may be read now."""
+        return bool(self.reads_allowed) and not self.table.full and not self.paused
+
+    def read_one(self, manager: LockManager, now: float) -> bytes | None:
+        """Read a request, and answer it if the fast path can. Otherwise return it, for `LockManager.handle_request`."""
+        raw = self._journal.read_request(self._file.readinto)
+        self.drained = raw is None
+        if raw is None:
+            return None
+        self.reads_allowed -= 1
+        granted = manager.try_fast_path(raw, now)
+        self._journal.commit_request(granted=granted)
+        if not granted:
+            return raw
+        if not raw[FLAGS_AT] & CLOSE:
+            self._file.write(raw)
+        return None
 
     def serve(self, manager: LockManager, now: float) -> Steps:
         """Read requests and handle them, as many as are there and allowed."""
-        journal, read_into, write, table = self._journal, self._file.readinto, self._file.write, self.table
         self.drained = False
-        while self.reads_allowed and not table.full and not self.paused:
-            if (raw := journal.read_request(read_into)) is None:
-                self.drained = True
-                return
-            self.reads_allowed -= 1
-            granted = manager.try_fast_path(raw, now)
-            journal.commit_request(granted=granted)
-            if not granted:
+        while not self.drained and self.may_read():
+            if raw := self.read_one(manager, now):
                 yield from manager.handle_request(raw, now)
                 yield from self.flush()
-            elif not raw[FLAGS_AT] & CLOSE:
-                write(raw)
             yield
+
+    def needs_maintenance(self) -> bool:
+        """Return whether `maintain` is due."""
+        return not self.reads_allowed or self.table.quota.total < self._shrink_below or bool(self.no_room)
 
     def flush(self) -> Steps:
         """Store what was decided, and then tell the kernel."""
@@ -165,6 +180,7 @@ class LockDevice:
         if oversized:
             journal.resize(4 * bound + SPARE_SLOTS)
             yield from manager.drop_idle_files()
+        self._shrink_below = table.quota.total // 2 if journal.slots > SPARE_SLOTS else 0
         table.quota.room_for_locks = not self.no_room
         table.quota.room_for_splits = 2 * journal.slots >= 5 * bound + SPARE_SLOTS // 2
         self.reads_allowed = max(0, min(MAX_READS, (journal.slots - journal.used - reserved) // _SLOTS_PER_READ))

@@ -39,6 +39,16 @@ class JobQueue:
             if len(self._jobs) == 1:
                 self._run()
 
+    @property
+    def idle(self) -> bool:
+        """Whether work may be done outside the queue, in the caller's own step."""
+        return not self._jobs and not self._closed
+
+    def fail(self, error: Exception) -> None:
+        """Report an exception of such work."""
+        self.close()
+        self._on_error(error)
+
     def close(self) -> None:
         """Abandon all jobs where they are. The journal makes that as safe as a crash."""
         self._closed = True
@@ -60,8 +70,7 @@ class JobQueue:
                             return
                 jobs.popleft()
         except Exception as error:  # noqa: BLE001 (handed on)
-            self.close()
-            self._on_error(error)
+            self.fail(error)
 
     def _pause(self) -> None:
         self._worked = 0.0

@@ -25,11 +25,12 @@ LIST_SECONDS: Final = 2.0
 """How long to wait for the lists of other nodes."""
 WORDS_PER_MESSAGE: Final = 512
 """Fewer than fit, so that encoding or decoding one message is a short step."""
-MAX_CATCH_UP: Final = 16
-"""Batches of requests that are read before another node's F_SETLK is answered."""
+MAX_BATCHES: Final = 16
+"""Batches of requests that one job reads."""
 
 Groups = Mapping[int, tuple[int, ...] | None]
 """See `LockManager.set_groups`."""
+Work = Callable[[LockManager, float], Steps]
 
 
 @dataclass(slots=True)
@@ -137,20 +138,23 @@ class LockService:
 
     # Jobs.
 
-    def _submit(self, work: Callable[[LockManager, float], Steps], *, send: bool = True) -> None:
+    def _submit(self, work: Work, *, send: bool = True) -> None:
         if self.manager:
             self._jobs.submit(self._job(self.manager, work, send=send))
 
-    def _job(self, manager: LockManager, work: Callable[[LockManager, float], Steps], *, send: bool) -> Steps:
-        device, table, now = self.device, manager.table, monotonic()
-        yield from device.check(now)
+    def _job(self, manager: LockManager, work: Work, *, send: bool = True, now: float = 0) -> Steps:
+        """Do some work, then store, reply and send. A caller that has read a request passes the time of that read."""
+        device, table, now = self.device, manager.table, now or monotonic()
+        if now >= device.next_check:
+            yield from device.check(now)
         yield from work(manager, now)
         if table.entries:
             yield from device.flush()
         if manager.out.due and send:
             yield from self._send(manager.out.take())
-        yield from device.maintain(manager, now)
-        self._watch_device(wanted=bool(device.reads_allowed and not table.full and not device.paused))
+        if manager.needs_snapshot or device.needs_maintenance():
+            yield from device.maintain(manager, now)
+        self._watch_device(wanted=device.may_read())
         if manager.turns and self._turn_timer is None:
             self._turn_timer = self._loop.call_later(GAP, self._submit, self._end_turns)
         if table.undecided or manager.out.due or device.no_room or table.quota.exceeded:
@@ -180,14 +184,37 @@ class LockService:
         self._watching = wanted
 
     def _on_readable(self) -> None:
-        if self._read_queued or self._failure.done():
+        device, now = self.device, monotonic()
+        if self.manager and self._jobs.idle and now < device.next_check and device.reads_allowed > 1:
+            self._read_one(self.manager, now)
+        elif self._read_queued or self._failure.done():
             self._watch_device(wanted=False)  # or the loop would spin until the job has run
         else:
             self._read_queued = True
-            self._submit(self._read)
+            self._submit(self._read_queue)
+
+    def _read_one(self, manager: LockManager, now: float) -> None:
+        """Serve the usual case, a single request, without a job if possible: that would cost more than the lock."""
+        try:
+            raw = self.device.read_one(manager, now)
+        except Exception as error:  # noqa: BLE001 (handed on)
+            self._jobs.fail(error)
+            return
+        if raw:
+            self._jobs.submit(self._job(manager, lambda *_: manager.handle_request(raw, now), now=now))
+        elif self.device.needs_maintenance():
+            self.poll()
 
     def _read(self, manager: LockManager, now: float) -> Steps:
-        yield from self.device.serve(manager, now)
+        """Read what is there. A flood spends nearly all its time here, where it is sliced and gives way to recovery."""
+        for _ in range(MAX_BATCHES):
+            yield from self.device.serve(manager, now)
+            if self.device.drained or self.device.reads_allowed:
+                break
+            yield from self.device.maintain(manager, now)
+
+    def _read_queue(self, manager: LockManager, now: float) -> Steps:
+        yield from self._read(manager, now)
         self._read_queued = False
 
     # The channel.
@@ -218,11 +245,7 @@ class LockService:
             return
         if any(word.verb == Verb.ASK and not word.wait for word in words):
             # close(2) waits for no reply. A closes its file and tells B, whose F_SETLK must find the lock gone.
-            for _ in range(MAX_CATCH_UP):
-                yield from self.device.serve(manager, now)
-                if self.device.drained:
-                    break
-                yield from self.device.maintain(manager, now)
+            yield from self._read(manager, now)
         yield from manager.handle_message(node, words, now)
         for word in words:
             if word.verb >= Verb.LIST and word.to == manager.local_node:

@@ -16,7 +16,7 @@ from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.status.schema import Ocfs2Report
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.plugins import registry
-from ocfs2_controld.plugins.plocks import device, plugin, service
+from ocfs2_controld.plugins.plocks import device, jobs, plugin, service
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol.frozen import FrozenMap
@@ -248,4 +248,23 @@ def test_processes_get_an_answer_even_if_the_plugin_itself_fails(monkeypatch):
             assert [await a.call("w", 13), await b.call("w", 20)] == [ENOLCK, EAGAIN]
             assert "ZeroDivisionError" in a.failure()
 
+    asyncio.run(story())
+
+
+def test_one_unlock_that_wakes_many_waiters_leaves_the_loop_to_others(monkeypatch):
+    async def story():
+        async with pair() as (a, _):
+            assert await a.call("w", 1) == 0
+            for owner in range(2, 102):
+                a.ask("R", owner)
+            assert await a.call("g", 999) == 1
+            table, seen = a.plugin._service.device.table, set()
+            a.ask("u", 1)
+            while table.undecided:
+                seen.add(len(table.undecided))
+                await asyncio.sleep(0)
+            assert len(seen) > 10
+
+    monkeypatch.setattr(jobs, "SLICE", 0)
+    monkeypatch.setattr(jobs, "RECOVERY_PAUSE", 0)
     asyncio.run(story())
