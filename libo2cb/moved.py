@@ -155,6 +155,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Word": "Message",
         "GroupWord": "GroupMessage",
     },
+    "libo2cb.tools.mount_options": {"strange": "unknown_option"},
 }
 """Present module to {old name: new name}. A new name that is in another module is written "module:name"."""
 
