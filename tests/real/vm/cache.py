@@ -144,7 +144,10 @@ def _mirror() -> str:
 
 
 def _show(name: str, suite: str) -> Package | None:
-    text = _apt("apt-cache", *_lists(suite), "show", "--no-all-versions", name, check=False)
+    # Container images turn apt's index off, and then every call parses all package lists.
+    place = entry(f"apt-index-{suite or 'host'}", lambda _: None)
+    index = ("-o", f"Dir::Cache::pkgcache={place}/pkgcache.bin")
+    text = _apt("apt-cache", *_lists(suite), *index, "show", "--no-all-versions", name, check=False)
     fields = dict(re.findall(r"^(Package|Version|Depends): (.*)$", text, re.MULTILINE))
     if fields.get("Package") != name:
         return None
