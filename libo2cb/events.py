@@ -98,6 +98,10 @@ class Event(StrEnum):
     FORGOTTEN = "forgotten"  # fs, life
     REFRESHED = "refreshed"  # volume, peer, size, cause: a logical volume was read anew, for ocfs2_grow
     RIVAL = "rival"  # peer, cause: dlm_controld runs in this cluster
+    KERNEL_PROBLEM = "kernel_problem"  # kind, fs, peer, cause: I/O cannot proceed; the kinds are in protocol/health.py
+    KERNEL_PROBLEM_ENDED = "kernel_problem_ended"  # kind, fs, peer, cause
+    JOURNAL_REPLAY_BEGUN = "journal_replay_begun"  # fs, name: of the failed node; a quick replay has no such line
+    JOURNAL_REPLAYED = "journal_replayed"  # fs, name, journal, seconds: by this node or by another
 
     # its clients
     MOUNT_ASKED = "mount_asked"  # fs, pid, uid, program, device, service

@@ -51,6 +51,8 @@ MOVED: Final = {
     "libo2cb.tools.human": "libo2cb.status.human",
     "libo2cb.tools.screens": "libo2cb.status.screens",
     "libo2cb.tools.verdict": "libo2cb.status.verdict",
+    "libo2cb.check.knock": "libo2cb.check.syn_probe",
+    "libo2cb.check.words": "libo2cb.check.messages",
     "libo2cb.config_fencing": "libo2cb.config.fencing",
     "libo2cb.config_problems": "libo2cb.config.problems",
     "libo2cb.config_syntax": "libo2cb.config.syntax",
@@ -147,6 +149,8 @@ SPLIT: Final = {
 """Old module to the modules that share its contents now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
+    "libo2cb.check.messages": {"CheckWord": "CheckMessage", "has_witness": "answers_peer_check"},
+    "libo2cb.check.syn_probe": {"Knocker": "SynProbe", "KNOCKS": "TRIES"},
     "protocol.group": {
         "MOST": "MAX_DOCUMENT",
         "MOST_GROUPS": "MAX_GROUPS",

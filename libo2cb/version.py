@@ -1,9 +1,9 @@
 """The release and the versions of its protocols, for --version and bug reports."""
 
-from libo2cb.check import words
+from libo2cb.check import messages
 from libo2cb.daemon.cli import VERSION
 from libo2cb.status.schema import SCHEMA
-from protocol import dlm_tool, group, grow, handshake, plocks, reservations
+from protocol import dlm_tool, group, grow, handshake, health, plocks, reservations
 
 
 def protocols() -> dict[str, str]:
@@ -13,8 +13,9 @@ def protocols() -> dict[str, str]:
         "group": f"{group.MAJOR}.{group.MINOR}",
         "POSIX locks": f"{plocks.MAJOR}.{plocks.MINOR}",
         "grow": str(grow.VERSION),
+        "health": str(health.VERSION),
+        "peer check": str(messages.VERSION),
         "reservation keys": str(reservations.VERSION),
-        "peer check": str(words.VERSION),
         "dlm_tool": f"{dlm_tool.VERSION >> 16}.{dlm_tool.VERSION & 0xFFFF}",
     }
 

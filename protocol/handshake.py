@@ -106,7 +106,11 @@ that differ the lowest magic is named, and this is it.
 PROGRAM: Final = magic_of(Mode.OPTIONAL, 1)
 """The version of the daemon's program, for people: UTF-8, no longer than LONGEST_PROGRAM bytes."""
 
+STARTED: Final = magic_of(Mode.OPTIONAL, 2)
+"""When the daemon started, for status: seconds since the epoch, u64."""
+
 LONGEST_PROGRAM: Final = 32
+_STARTED_BYTES: Final = 8
 PROTOCOL_VERSION: Final = Version(1, 0)
 GROUP_VERSION: Final = Version(1, 3)
 _DLM_NEEDS: Final = Version(1, 2)
@@ -380,6 +384,14 @@ def program_of(raw: bytes) -> str:
     return _printable(data)
 
 
+def started_of(raw: bytes) -> int:
+    """When the sender of these blocks started, in seconds since the epoch; 0 if they do not say."""
+    try:
+        return int.from_bytes(decode(raw).get(STARTED, b"")[:_STARTED_BYTES], "little")
+    except BadMessage:
+        return 0
+
+
 def _printable(data: bytes) -> str:
     """Text that a peer says, fit to be shown."""
     text = data[:LONGEST_PROGRAM].decode("utf-8", "replace")
@@ -393,18 +405,20 @@ def _compatible(one: bytes, other: bytes) -> bool:
         return False
 
 
-def standard(port: int, program: str = "", dlm: str = "") -> Handshake:
+def standard(port: int, program: str = "", dlm: str = "", started: int = 0) -> Handshake:
     """The blocks of this version of the daemons.
 
     Args:
         port: the o2cb port of this node's configuration, 1 to 65534.
         program: the version of the program, cut where it is too long; not told when empty.
         dlm: with the driver dlm, the protocol by which the kernels' lock managers talk, such as "tcp"; else empty.
+        started: when the daemon started, in seconds since the epoch; not sent if 0.
 
     Raises:
         ValueError: no such port.
     """
     told = Subsystem(PROGRAM, "program version", Mode.OPTIONAL, generate=lambda: program.encode()[:LONGEST_PROGRAM])
+    since = Subsystem(STARTED, "start time", Mode.OPTIONAL, generate=lambda: started.to_bytes(_STARTED_BYTES, "little"))
     if not 1 <= port <= _MAX_PORT:
         raise ValueError(f"the o2cb port must be from 1 to {_MAX_PORT}, not {port}")
 
@@ -440,5 +454,6 @@ def standard(port: int, program: str = "", dlm: str = "") -> Handshake:
                 show=lambda data: str(_PORT.unpack(data)[0]),
             ),
             *((told,) if program else ()),
+            *((since,) if started else ()),
         ]
     )

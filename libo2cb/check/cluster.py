@@ -1,10 +1,10 @@
-"""The cluster as its engine tells it, also where no daemon runs; and what the daemons say."""
+"""Checks the cluster as corosync reports it, which needs no daemon, and then the daemons' status."""
 
 import asyncio
 from collections.abc import Collection, Iterator
 
 from libo2cb import choose
-from libo2cb.check import words
+from libo2cb.check import messages
 from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
 from libo2cb.config import Config
 from libo2cb.drivers import traits
@@ -20,17 +20,17 @@ from protocol.identity import NodeIdentity
 
 
 async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
-    """Configuration and members, or why the engine does not tell them."""
+    """Configuration and members, or why they cannot be read."""
     setup = choose.choose_setup(config)
     events: asyncio.Queue[MembershipEvent] = asyncio.Queue()
     try:
-        port = choose.membership(config, words.CHANNEL)
+        port = choose.membership(config, messages.CHANNEL)
     except O2cbError as error:
         return wrong("engine", error.head(), error.do)
     await port.start(events.put_nowait)
     engine = None
     try:
-        async with asyncio.timeout(words.ANSWER_SECONDS):
+        async with asyncio.timeout(messages.ANSWER_SECONDS):
             while True:
                 match event := await events.get():
                     case EngineDown():
@@ -43,7 +43,7 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
                         port.answer_shutdown(event.question, True, "")
     except TimeoutError:
         return wrong(
-            "engine", f"{config.engine.kind} gives no answer in {words.ANSWER_SECONDS:g} s", setup.revive_engine
+            "engine", f"{config.engine.kind} does not answer within {messages.ANSWER_SECONDS:g} s", setup.revive_engine
         )
     finally:
         await port.close()
@@ -58,7 +58,7 @@ def of_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
         what = f"{kind} serves cluster {engine.cluster}, and cluster.name is {config.cluster.name}"
         found.append(wrong("names", what, f"correct cluster.name in controld.toml, or {remedies.cluster_key}"))
     if all(node.number != engine.local for node in engine.nodes):
-        found.append(wrong("names", f"this node, id {engine.local}, is not in the nodelist", "write it there"))
+        found.append(wrong("names", f"this node, id {engine.local}, is not in the nodelist", "add it to the nodelist"))
     for node in engine.nodes:
         try:
             check_identity(NodeIdentity(node.number, node.address, config.cluster.port, node.name), remedies)
@@ -66,13 +66,13 @@ def of_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
             found.append(wrong("names", f"{error.head()}: {error.why}", error.do))
         if node.unreached:
             found.append(wrong("names", f"other nodes do not reach {node.name}: {node.unreached}", node.do))
-    me = words.nodelist(engine.nodes).get(str(engine.local))
+    me = messages.nodelist(engine.nodes).get(str(engine.local))
     yield from found or [fine("names", f"this is {me} in cluster {engine.cluster}")]
-    yield from (note("names", said) for said in engine.notes)
+    yield from (note("names", text) for text in engine.notes)
 
 
 def of_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
-    """Whether enough nodes are here, and all."""
+    """Whether the cluster has quorum, and all its nodes."""
     missing = " ".join(node.name for node in engine.nodes if node.number not in members.members)
     here = f"{len(members.members)} of {len(engine.nodes)} nodes" + (f", missing: {missing}" if missing else "")
     if members.quorate:
@@ -92,19 +92,19 @@ def of_quorum_device(engine: EngineUp, members: Members, with_vote: Collection[i
 
 
 def of_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
-    """What status finds, without what other lines of the check say.
+    """The findings of status, except those that other lines of the check report.
 
     Args:
         facts: the daemons' reports.
-        engine_told: a line has said that the engine is away, or without quorum.
+        engine_told: a line has reported that corosync is unavailable, or has no quorum.
     """
-    told = {*of_unreached(facts), *(of_engine(facts) if engine_told else ())}
-    found = [finding for finding in findings(facts) if finding not in told]
+    reported = {*of_unreached(facts), *(of_engine(facts) if engine_told else ())}
+    found = [finding for finding in findings(facts) if finding not in reported]
     for finding in found:
-        said = dict(reversed(finding.lines))
-        what = f"{finding.head}: {said['why']}" if "why" in said else finding.head
+        lines = dict(reversed(finding.lines))
+        what = f"{finding.head}: {lines['why']}" if "why" in lines else finding.head
         yield (note if finding.verdict is Verdict.CHANGING else wrong)(
-            "daemons", what, said.get("do", "ocfs2_ctl status")
+            "daemons", what, lines.get("do", "ocfs2_ctl status")
         )
     if not found:
         yield fine("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

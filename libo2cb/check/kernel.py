@@ -37,7 +37,7 @@ def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
         return
     known = _listed("modules.dep")
     if known and (lacking := [m for m in absent if m not in known]):
-        do = "boot a kernel that has OCFS2 (a cloud kernel has not): apt-get install linux-image-generic"
+        do = "boot a kernel that has OCFS2 (cloud kernels do not): apt-get install linux-image-generic"
         yield wrong("kernel", f"kernel {os.uname().release} has no module {', '.join(lacking)}", do)
     else:
         yield wrong("kernel", f"not loaded: {', '.join(absent)}", f"modprobe -a {' '.join(absent)}")
@@ -59,6 +59,8 @@ def _devices() -> Iterator[CheckLine]:
             numbers = Path("/sys/class/misc", name, "dev").read_text("ascii").strip().replace(":", " ")
             yield wrong("devices", f"{path} is missing", f"mknod -m 600 {path} c {numbers}")
         elif name != "dlm-control" and path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH):
-            yield wrong("devices", f"every user can open {path}, and disturb the locks", f"chmod 600 {path}; {_RULES}")
+            yield wrong(
+                "devices", f"every user can open {path}, and interfere with locks", f"chmod 600 {path}; {_RULES}"
+            )
     if not Path("/dev/misc/dlm-control").exists():
         yield wrong("devices", "/dev/misc/dlm-control is missing, which fsck.ocfs2 and LVM need", _RULES)

@@ -10,7 +10,7 @@ EXIT_WRONG: Final = 2
 
 
 class Grade(StrEnum):
-    """A line's first word. Only WRONG changes the exit code."""
+    """A line's result, as JSON has it. Only WRONG changes the exit code."""
 
     FINE = "fine"
     NOTE = "note"
@@ -18,12 +18,15 @@ class Grade(StrEnum):
     WRONG = "wrong"
 
 
+_SHOWN: Final = {Grade.FINE: "ok", Grade.WRONG: "FAIL"}
+
+
 @frozen
 class CheckLine:
-    """What was found of one thing.
+    """The result of checking one thing.
 
     Attributes:
-        grade: how good it is.
+        grade: the result.
         topic: one word, for programs too.
         what: the finding.
         do: what to type, or to change.
@@ -35,25 +38,25 @@ class CheckLine:
     do: str = ""
 
     def __str__(self) -> str:
-        word = self.grade.upper() if self.grade is Grade.WRONG else self.grade
+        word = _SHOWN.get(self.grade, self.grade)
         return f"{word:8}{self.topic:9}{one_line(self.what)}" + (f"; do: {one_line(self.do)}" if self.do else "")
 
 
 def fine(topic: str, what: str) -> CheckLine:
-    """Nothing is against it."""
+    """A line for something that was verified."""
     return CheckLine(Grade.FINE, topic, what)
 
 
 def note(topic: str, what: str, do: str = "") -> CheckLine:
-    """It may be meant, and should be known."""
+    """A line for something that may be intended, but is worth knowing."""
     return CheckLine(Grade.NOTE, topic, what, do)
 
 
 def skipped(topic: str, why: str, do: str = "") -> CheckLine:
-    """It could not be looked at."""
+    """A line for something that could not be checked."""
     return CheckLine(Grade.SKIPPED, topic, why, do)
 
 
 def wrong(topic: str, what: str, do: str) -> CheckLine:
-    """It has to be mended."""
+    """A line for something that has to be fixed."""
     return CheckLine(Grade.WRONG, topic, what, do)

@@ -1,4 +1,4 @@
-"""The other nodes: how they see names and addresses, and whether the kernels' port is reached both ways."""
+"""Checks that the other nodes have the same nodelist and settings, and that the DLM's port is open both ways."""
 
 import asyncio
 import os
@@ -8,17 +8,17 @@ from contextlib import ExitStack, closing, suppress
 import psutil
 
 from libo2cb import choose
-from libo2cb.check import words
-from libo2cb.check.knock import Knocker
+from libo2cb.check import messages
 from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
-from libo2cb.check.words import CheckWord
+from libo2cb.check.messages import CheckMessage
+from libo2cb.check.syn_probe import SynProbe
 from libo2cb.config import Config
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
 from libo2cb.wording import os_words
 
 
 class Inquiry:
-    """The check's end of the channel.
+    """Sends the check's questions to the daemons, and collects their answers.
 
     Args:
         config: the configuration.
@@ -27,32 +27,32 @@ class Inquiry:
     """
 
     def __init__(self, config: Config, local: int, detection: float = 0.0) -> None:
-        self._timeout = words.ANSWER_SECONDS + detection
-        self.channel = choose.channel(config, words.CHANNEL)
+        self._timeout = messages.ANSWER_SECONDS + detection
+        self.channel = choose.channel(config, messages.CHANNEL)
         self._me = (local, os.getpid())
         self._events: asyncio.Queue[ChannelEvent] = asyncio.Queue()
         self._present: set[int] | None = None
 
     async def join(self) -> None:
-        """Join, and learn on which nodes somebody can answer."""
+        """Join the CPG group, and learn which nodes have a daemon in it."""
         await self.channel.start(self._events.put_nowait)
         with suppress(TimeoutError):
             async with asyncio.timeout(self._timeout):
                 while self._present is None:
                     await self._next()
 
-    async def ask(self, word: str, nodes: Collection[int]) -> dict[int, CheckWord]:
-        """The answers of those of these nodes that give one in time."""
+    async def ask(self, word: str, nodes: Collection[int]) -> dict[int, CheckMessage]:
+        """Ask a question; the answers of those of these nodes that reply in time."""
         asker = "/".join(map(str, self._me))
-        answers: dict[int, CheckWord] = {}
-        self.channel.send(CheckWord(word, asker).encode())
+        answers: dict[int, CheckMessage] = {}
+        self.channel.send(CheckMessage(word, asker).encode())
         with suppress(TimeoutError):
             async with asyncio.timeout(self._timeout):
                 while any(n in nodes and n not in answers for n in self._present or ()):
                     if isinstance(event := await self._next(), Delivered):
-                        said = CheckWord.decode(event.payload)
-                        if said and (said.word, said.asker) == (f"{word}!", asker):
-                            answers[event.sender.node] = said
+                        answer = CheckMessage.decode(event.payload)
+                        if answer and (answer.word, answer.asker) == (f"{word}!", asker):
+                            answers[event.sender.node] = answer
         return answers
 
     async def _next(self) -> ChannelEvent:
@@ -63,42 +63,42 @@ class Inquiry:
 
 
 async def of_peers(config: Config, engine: EngineUp, members: Collection[int]) -> list[CheckLine]:
-    """Ask the daemons of all members, and knock at each."""
+    """Ask the daemons of all members, and probe the port of each."""
     nodes = {node.number: node for node in engine.nodes if node.number in members}
     here, port = nodes.get(engine.local), config.cluster.port
     if here is None:
         return [skipped("peers", "this node is not in the nodelist")]
     lines = [*_taken(here, port)]
-    knockers: dict[int, Knocker] = {}
+    probes: dict[int, SynProbe] = {}
     with ExitStack() as stack:
         for peer in (node for node in nodes.values() if node is not here):
             try:
-                knockers[peer.number] = stack.enter_context(closing(Knocker(here.address, peer.address, port)))
+                probes[peer.number] = stack.enter_context(closing(SynProbe(here.address, peer.address, port)))
             except PermissionError:
-                lines.append(skipped("ports", f"to try {peer.name} needs a raw socket", "run the check as root"))
+                lines.append(skipped("ports", f"probing {peer.name} needs a raw socket", "run the check as root"))
             except OSError as error:
-                what = f"no packet goes from {here.address} to {peer.name} at {peer.address}: {os_words(error)}"
+                what = f"cannot send from {here.address} to {peer.name} at {peer.address}: {os_words(error)}"
                 lines.append(wrong("ports", what, "correct the address in corosync.conf, or the route"))
         inquiry = Inquiry(config, engine.local, engine.detection)
         try:
             await inquiry.join()
             views = await inquiry.ask("look", nodes)
-            answered = await asyncio.gather(*(knocker.knock() for knocker in knockers.values()))
+            answered = await asyncio.gather(*(probe.send() for probe in probes.values()))
             heard = await inquiry.ask("heard", views)
         finally:
             await inquiry.channel.close()
-        for (number, knocker), there in zip(knockers.items(), answered, strict=True):
+        for (number, probe), there in zip(probes.items(), answered, strict=True):
             view = views.get(number)
-            if view and number in heard and _can_witness(view, port, here, nodes[number]):
-                lines += _ports(here, nodes[number], port, there and heard[number].yes, view.yes and knocker.heard)
+            if view and number in heard and _probed_same_target(view, port, here, nodes[number]):
+                lines += _ports(here, nodes[number], port, there and heard[number].yes, view.yes and probe.heard)
             else:
                 lines += _ports(here, nodes[number], port, there, None)
-    seen = _views(config, engine, nodes, views) if words.has_witness(config) else ()
+    seen = _views(config, engine, nodes, views) if messages.answers_peer_check(config) else ()
     return [*seen, *lines]
 
 
-def _can_witness(view: CheckWord, port: int, *ends: ConfiguredNode) -> bool:
-    """A peer that has another port or address in mind has knocked elsewhere, and no firewall is to blame."""
+def _probed_same_target(view: CheckMessage, port: int, *ends: ConfiguredNode) -> bool:
+    """A peer with another port or address in its configuration has probed elsewhere, so no firewall is to blame."""
     same = all(str(view.nodes.get(str(end.number))).endswith(f" {end.address}") for end in ends)
     return same and not view.trouble and view.settings.get("cluster.port") == str(port)
 
@@ -108,34 +108,34 @@ def _ports(
 ) -> Iterator[CheckLine]:
     for source, target, reached in ((here, peer, there), (peer, here, back)):
         if reached is False:
-            do = f"let TCP from {source.address} to {target.address} port {port} through the firewalls of both"
+            do = f"allow TCP from {source.address} to {target.address} port {port} in the firewalls of both"
             yield wrong("ports", f"{source.name} does not reach {target.name} at TCP port {port}", do)
     if there and back:
-        yield fine("ports", f"TCP port {port} is reached from here to {peer.name}, and back")
+        yield fine("ports", f"TCP port {port} is open from here to {peer.name}, and back")
     elif there and back is None:
-        what = f"{peer.name}, or its firewall, answers at TCP port {port}; the way back was not tried"
+        what = f"{peer.name}, or its firewall, answers at TCP port {port}; the other direction was not tested"
         yield note("ports", what, f"ocfs2_ctl check on {peer.name}")
 
 
 def _taken(here: ConfiguredNode, port: int) -> Iterator[CheckLine]:
-    """The kernel's own socket belongs to no process."""
+    """Programs that listen on the port. The kernel's own socket belongs to no process."""
     ours = {(address, port) for address in (here.address, "0.0.0.0", "::")}  # noqa: S104 (nothing is bound)
     with suppress(psutil.Error):
         listening = (c for c in psutil.net_connections("tcp") if c.status == psutil.CONN_LISTEN)
         for pid in {c.pid for c in listening if c.pid and tuple(c.laddr) in ours}:
             what = f"{psutil.Process(pid).name()} (pid {pid}) listens at TCP port {port}, which the kernel needs"
-            yield wrong("ports", what, "end that program, or set another cluster.port in controld.toml on all nodes")
+            yield wrong("ports", what, "stop that program, or set another cluster.port in controld.toml on all nodes")
 
 
 def _views(
-    config: Config, engine: EngineUp, nodes: Mapping[int, ConfiguredNode], views: Mapping[int, CheckWord]
+    config: Config, engine: EngineUp, nodes: Mapping[int, ConfiguredNode], views: Mapping[int, CheckMessage]
 ) -> Iterator[CheckLine]:
-    listed, ours = words.nodelist(engine.nodes), words.settings(config, engine.nodes, two_node=engine.two_node)
+    listed, ours = messages.nodelist(engine.nodes), messages.settings(config, engine.nodes, two_node=engine.two_node)
     for number, node in nodes.items():
         view, name = views.get(number), node.name
         if view is None:
             if number != engine.local:
-                do = f"on {name}: systemctl restart ocfs2_controld; update it if it is older than here"
+                do = f"on {name}: systemctl restart ocfs2_controld; update it if it is older than this one"
                 yield wrong("peers", f"ocfs2_controld on {name} does not answer", do)
             continue
         found = [
@@ -159,6 +159,6 @@ def _views(
         ]
         yield from found
         if view.trouble:
-            yield skipped("ports", f"{name} cannot try the way to this node: {view.trouble}")
+            yield skipped("ports", f"{name} cannot probe this node: {view.trouble}")
         if not found and number != engine.local:
             yield fine("peers", f"{name} has the same names, addresses and settings")

@@ -16,11 +16,11 @@ _THEN: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 
 
 def in_the_way(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
-    """Each stack that is found, with the way over.
+    """Each stack that is found, with how to migrate from it.
 
     Args:
         driver: kernel.driver. Only "dlm" takes the place of dlm_controld.
-        root: of the files that are looked at.
+        root: the directory that has /etc, /sys and /var.
     """
     found = [*_o2cb(driver, root)]
     if traits(driver).lockspaces:

@@ -1,4 +1,4 @@
-"""What an operator should know of a cluster before something happens: sentences for the log and for status. Pure."""
+"""Warnings and remedies about quorum and fencing, for the log and for status. Pure."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -10,14 +10,14 @@ from libo2cb.engine.votes import Votes
 TWO: Final = 2
 
 NOT_ALONE: Final = "fencing is manual: the cluster will not recover alone from the loss of a node"
-"""Said to every mount as well."""
+"""Every mount prints this too."""
 UNSAFE: Final = "fencing is none: a lost node that still writes destroys data"
-"""Said to every mount as well."""
+"""Every mount prints this too."""
 
 _IF_OFF: Final = "; only if they are off for certain, go on without them:"
 _CANCEL_WAIT: Final = f"{_IF_OFF} corosync-cmapctl -s quorum.cancel_wait_for_all u8 1"
-BRING_UP: Final = "bring the missing nodes up, or mend the network to them"
-"""What to do where nodes are missing for a quorum. Who is missing here may be well, and have it."""
+BRING_UP: Final = "bring the missing nodes up, or repair the network to them"
+"""What to do if nodes are missing for quorum. They may be running, and have quorum themselves."""
 
 _OPERATOR: Final = "its filesystems stay stopped until an operator has switched it off and said `ocfs2_ctl fence ack`"
 _CUT: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
@@ -84,8 +84,8 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], dri
     frozen = traits(driver).stop_freezes and engine_kind(engine).real_machines
     if votes.together and nodes - members and votes.suffice(members, nodes):
         return (
-            "bring all missing nodes up, or mend the network to them: quorum begins when all nodes have been here at"
-            f" once (wait_for_all){umount}{_CANCEL_WAIT if frozen else ''}"
+            "bring all missing nodes up, or repair the network to them: quorum needs all nodes to have been members"
+            f" at once (wait_for_all){umount}{_CANCEL_WAIT if frozen else ''}"
         )
     device = "see why the quorum device gives no vote (corosync-qdevice-tool -s)" if votes.device else ""
     if nodes - members:
@@ -116,9 +116,9 @@ def device_without_vote(names: Sequence[str]) -> str:
 
 
 def about_cut(name: str, link: int, address: str) -> tuple[str, str, str]:
-    """What is the matter when the DLM's link to a member is down, why, and what to do."""
+    """The finding when the DLM's link to a member is down, why, and what to do."""
     return (
         f"link {link} to {name} is cut: locks and mounts that need {name} wait",
-        f"the DLM talks to {address} only; corosync goes on over another link, so {name} is not lost, and not fenced",
-        f"mend the network to {address} (corosync-cfgtool -n shows the links); or switch off the node that is cut off",
+        f"the DLM talks to {address} only; corosync uses another link, so {name} stays a member and is not fenced",
+        f"repair the network to {address} (corosync-cfgtool -n shows the links); or power off the isolated node",
     )

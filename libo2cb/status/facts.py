@@ -1,6 +1,6 @@
-"""What the tool found out: the daemons' reports, or why there is none, and what stands without their word.
+"""The input of status: the daemons' reports, or why one is missing, and what the kernel shows without them. Pure.
 
-Pure: how it is found out, common.py knows; what is the matter, verdict.py says; how it looks, screens.py.
+tools/common.py collects the facts, verdict.py judges them, and screens.py renders them.
 """
 
 from dataclasses import field
@@ -40,7 +40,7 @@ class KernelNode:
 
 @frozen
 class KernelView:
-    """What the kernel tree and the mount table say by themselves.
+    """What configfs and the mount table show.
 
     Attributes:
         clusters: names of the clusters in the tree.
@@ -59,7 +59,7 @@ class KernelView:
 
 @frozen
 class Facts:
-    """All that the tool found out.
+    """Everything that status knows.
 
     Attributes:
         o2cb: o2cb_controld's report.
@@ -68,7 +68,7 @@ class Facts:
         kernel: read only when a daemon is silent.
         mistakes: what is wrong in the configuration file, a sentence each: no daemon starts with it.
         setup: what the node runs with.
-        lockspaces: with the driver dlm, what the kernel says of each group.
+        lockspaces: with the driver dlm, what the kernel shows of each group.
     """
 
     o2cb: O2cbReport | None = None
@@ -91,7 +91,7 @@ class Facts:
 
     @property
     def classic(self) -> bool:
-        """Whether the kernels say on the disk who lives: without links, quorum and ocfs2_controld."""
+        """Whether liveness comes from the disk heartbeat, without quorum and without ocfs2_controld."""
         return self.o2cb is not None and traits(self.o2cb.driver).disk_heartbeat
 
     @property
@@ -100,7 +100,7 @@ class Facts:
         return traits((self.ocfs2 or self.o2cb or self.setup).driver).lockspaces
 
     def use(self, group: Group) -> LockspaceUse:
-        """What the kernel says of a lockspace; where it was not asked, what the name says."""
+        """What the kernel shows of a lockspace; if it was not read, what the name implies."""
         found = next((use for use in self.lockspaces if use.name == group.fs), None)
         return found or LockspaceUse(group.fs, owner(group.fs), group.mount_points)
 

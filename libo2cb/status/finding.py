@@ -1,4 +1,4 @@
-"""One thing that is the matter, and how bad it is."""
+"""A problem that status reports, and its severity."""
 
 from enum import StrEnum
 
@@ -29,15 +29,16 @@ EXITS = {
 
 @frozen
 class Finding:
-    """One thing that is the matter.
+    """One problem.
 
     Attributes:
-        verdict: how bad.
+        verdict: its severity.
         head: the sentence of line one, after the time.
-        seconds: for how long; None when nobody knows.
+        seconds: for how long; None if that is not known.
         lines: key and text of what follows: why, do, at (the exact time), but, now, then, or a filesystem's name.
         group: UUID, when it is one group's.
         node: number, when it is one node's.
+        other_groups: further groups that it concerns.
     """
 
     verdict: Verdict
@@ -46,7 +47,12 @@ class Finding:
     lines: tuple[tuple[str, str], ...] = ()
     group: str | None = None
     node: int | None = None
+    other_groups: tuple[str, ...] = ()
+
+    def concerns(self, fs: str) -> bool:
+        """Whether it is about this filesystem or lockspace."""
+        return fs == self.group or fs in self.other_groups
 
     def tells(self, text: str) -> bool:
-        """Whether this is said in it."""
-        return text in self.head or any(text in said for _, said in self.lines)
+        """Whether any of its lines contains this text."""
+        return text in self.head or any(text in line for _, line in self.lines)

@@ -1,4 +1,4 @@
-"""Times, counts and columns as people read them."""
+"""Formats times, counts and columns for people."""
 
 import math
 import unicodedata
@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from libo2cb.wording import shown
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
-LINE = 4000  # far above any sentence of ours; a hostile name is cut there
+LINE = 4000  # far longer than any message of ours; a hostile name is truncated there
 
 
 def clean(text: str) -> str:
@@ -44,14 +44,14 @@ def short(seconds: float) -> str:
 
 
 def took(seconds: float) -> str:
-    """How long something took: "3.1 s", or as `since` when the tenth is noise."""
+    """How long something took: "3.1 s", or as `since` when tenths do not matter."""
     return f"{seconds:.1f} s" if seconds < 2 * MINUTE else since(seconds)
 
 
 def moment(utc_text: str, *, whole_seconds: bool = False) -> str:
     """The day and time of a report's UTC text, as a person compares it with a log.
 
-    Returns the text itself when it is no time: status shows what a daemon said.
+    Returns the text itself if it is not a time.
     """
     try:
         at = datetime.fromisoformat(utc_text).astimezone(UTC)
@@ -61,7 +61,7 @@ def moment(utc_text: str, *, whole_seconds: bool = False) -> str:
 
 
 def moment_before(utc_text: str, seconds: float) -> str:
-    """The UTC day and time so many seconds before a report was made; "42 s before" it where the text is no time."""
+    """The UTC day and time so many seconds before a report was made; "42 s before" it if the text is not a time."""
     try:
         at = datetime.fromisoformat(utc_text) - timedelta(seconds=seconds)
     except (ValueError, OverflowError):
@@ -75,7 +75,7 @@ def counted(number: int, one: str, many: str | None = None) -> str:
 
 
 def names(words: Sequence[str], none: str = "-") -> str:
-    """Names in a row; "-" for none, unless said otherwise."""
+    """Names in a row; `none` if there are none."""
     return " ".join(clean(word) for word in words) or none
 
 
@@ -92,7 +92,7 @@ def width(text: str) -> int:
 
 
 def columns(rows: Sequence[Sequence[str]], gap: int = 2) -> list[str]:
-    """Rows as aligned lines without trailing blanks. All rows have as many cells."""
+    """Rows as aligned lines without trailing spaces. All rows have the same length."""
     cells = [[clean(cell) for cell in row] for row in rows]
     widths = [max(width(row[i]) for row in cells) for i in range(len(cells[0]))] if cells else []
     lines = []

@@ -1,4 +1,4 @@
-"""Whose a lockspace is, and its locks in short. Pure."""
+"""The owner of a lockspace, and a count of its locks. Pure."""
 
 import re
 from collections.abc import Iterable
@@ -29,13 +29,13 @@ class LockCount:
 
 @frozen
 class LockspaceUse:
-    """What this node's kernel says of a lockspace.
+    """What this node's kernel shows of a lockspace.
 
     Attributes:
         name: the `fs` of its group.
         owner: see `owner`.
         mount_points: here.
-        locks: None where they cannot be read: it does not stand here, or debugfs is closed to this user.
+        locks: None if they cannot be read: this node is not a member, or this user may not read debugfs.
     """
 
     name: str

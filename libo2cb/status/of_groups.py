@@ -1,4 +1,4 @@
-"""What is the matter with the mount groups, and with nodes that were lost. Pure."""
+"""Findings about mount groups and failed nodes. Pure."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -6,17 +6,17 @@ from typing import Final
 from libo2cb.engine.advice import BRING_UP
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
-from libo2cb.status.human import moment_before, since, until
+from libo2cb.status.human import listed, moment_before, since, until
 from libo2cb.status.schema import Condition, Group, Lost
 from libo2cb.status.setup import START_ENGINE
 
 FOR_QUORUM: Final = f"{BRING_UP}; umount works without quorum"
-"""Said where a daemon does not know better."""
-NO_ENGINE: Final = "the cluster engine cannot be used"
+"""The advice if the daemon gives none."""
+NO_ENGINE: Final = "the membership layer is unavailable"
 
 
 def blocked(facts: Facts, group: Group) -> str | None:
-    """What a group's START waits for, as it follows "waits for"."""
+    """What a group's recovery waits for, worded to follow "waits for"."""
     if group.state == "running":
         return None
     if away := [member for member in group.members if member.phase == "away"]:
@@ -32,13 +32,13 @@ def blocked(facts: Facts, group: Group) -> str | None:
 def _away(facts: Facts, number: int, name: str) -> str:
     peer = facts.peer(number)
     if peer is None or peer.away is None:
-        return f"{name} (ocfs2_controld there is silent)"
+        return f"{name} (its ocfs2_controld does not respond)"
     fence = "" if peer.fenced_in is None else f"; fenced in {until(peer.fenced_in)}"
-    return f"{name} (ocfs2_controld there silent for {since(peer.away)}{fence})"
+    return f"{name} (its ocfs2_controld has not responded for {since(peer.away)}{fence})"
 
 
 def of_group(facts: Facts, group: Group) -> Finding | None:
-    """What is the matter with one group."""
+    """The finding about one group, if there is one."""
     name = facts.fs_name(group.fs)
     failing: dict[str, Condition] = {condition.name: condition for condition in group.conditions if not condition.ok}
     unfenced = [lost for lost in group.lost if not lost.fenced]
@@ -48,7 +48,7 @@ def of_group(facts: Facts, group: Group) -> Finding | None:
         lost = {lost.number for lost in group.lost}
         here = " ".join(member.name for member in group.members if member.number not in lost)
         cause, lines = _why_stopped(facts, group, failing)
-        head = f"{name} on {here or 'no node any more'}: {cause}"
+        head = f"{name} on {here or 'no remaining node'}: {cause}"
         if asked and asked.do and ("do", asked.do) not in lines and not unfenced:
             lines.append(("do", asked.do))
         return Finding(_stopped(facts), head, group.stopped_for, (*lines, *_since(facts, group)), group=group.fs)
@@ -58,9 +58,9 @@ def of_group(facts: Facts, group: Group) -> Finding | None:
         lines = [("why", asked.why), ("do", asked.do or "")]
     seconds = group.stopped_for if group.stopped_for is not None else asked.seconds if asked else None
     if group.state != "running":
-        what = {"joining": "this node joins", "leaving": "this node leaves", "starting": "it is starting"}
+        what = {"joining": "this node is joining", "leaving": "this node is leaving", "starting": "it is starting"}
         head = f"{name}: {what.get(group.state, 'it is stopped')}"
-        if waiting and not asked:  # else the next line says it
+        if waiting and not asked:  # otherwise the next line says it
             head += f", and waits for {waiting}"
         return Finding(verdict, head, seconds, tuple(lines), group=group.fs)
     if group.queue:
@@ -75,42 +75,41 @@ def _stopped(facts: Facts) -> Verdict:
 
 
 def _why_stopped(facts: Facts, group: Group, failing: Mapping[str, Condition]) -> tuple[str, list[tuple[str, str]]]:
-    """Why a group is stopped, as its head says it, and the lines below."""
+    """Why a group is stopped: the first line, and the lines below it."""
     engine = facts.ocfs2.engine if facts.ocfs2 else None
     unfenced = [lost for lost in group.lost if not lost.fenced]
-    names = " ".join(lost.name for lost in unfenced)
+    names = listed([lost.name for lost in unfenced])
     if engine and not engine.up:
         return NO_ENGINE, [("why", engine.reason or "no reason known"), ("do", engine.do or START_ENGINE)]
     if "quorum" in failing:
-        # A is cut off from B and C, which are well and go on. To A both are lost: who did there what a lost node needs
-        # would switch off the healthy side.
-        why = [("why", f"{names} may be well, and have the quorum: switch nobody off")] if unfenced else []
+        # In a minority partition all other nodes look failed. Fencing them would power off the healthy side.
+        why = [("why", f"{names} may still be running with quorum: do not power any node off")] if unfenced else []
         return failing["quorum"].why or "no quorum", [*why, ("do", (engine and engine.do) or FOR_QUORUM)]
     if unfenced:
-        verb = "is" if len(unfenced) == 1 else "are"
-        return f"{names} {verb} lost and not yet fenced", [x for life in unfenced for x in _lost_lines(facts, life)]
-    waiting = blocked(facts, group) or "its START"
+        state = "has failed and is" if len(unfenced) == 1 else "have failed and are"
+        return f"{names} {state} not yet fenced", [x for life in unfenced for x in _lost_lines(facts, life)]
+    waiting = blocked(facts, group) or "its recovery"
     whys = [condition.why or condition.name for condition in failing.values()]
     return f"it waits for {waiting}", [("why", why) for why in whys if why != waiting]
 
 
 def _since(facts: Facts, group: Group) -> Iterator[tuple[str, str]]:
-    """The exact time of the STOP, and what a STOP is not."""
+    """When the group stopped, and what that means for I/O."""
     report = facts.ocfs2
     if report is None:
         return
     if group.stopped_for is not None:
         yield ("at", moment_before(report.made, group.stopped_for))
     if report.freezes:
-        yield ("now", "whatever needs a new lock waits; so does umount")
+        yield ("now", "anything that needs a new lock waits, including umount")
     else:
         unsafe = report.engine.quorate and any(not lost.fenced for lost in group.lost)
-        fence = "; only a fence makes a lost writer safe" if unsafe else ""
-        yield ("but", f"nothing is frozen: its members go on writing{fence}")
+        fence = "; only fencing stops a failed node from writing" if unsafe else ""
+        yield ("but", f"nothing is frozen: its members keep writing{fence}")
 
 
 def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple[str, str]]:
-    """Why a lost life is not fenced yet, and what to do. A node that was not seen may be well, without the daemon."""
+    """Why a failed node is not fenced yet, and what to do. An `unseen` node may be running without the daemon."""
     if lost.held:
         return [("why", lost.held), ("do", lost.do or "nothing yet")]
     if facts.ocfs2 and not facts.ocfs2.engine.quorate:
@@ -119,27 +118,27 @@ def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple
     kind = facts.ocfs2.fencing.kind if facts.ocfs2 else "manual"
     off = facts.setup.switch_off(lost.name, unseen=unseen)
     if kind == "manual":
-        return [("why", f"fencing is manual: an operator must say that {lost.name} is off"), ("do", off)]
+        return [("why", f"fencing is manual: an operator must confirm that {lost.name} is off"), ("do", off)]
     on = f" on {lost.by}" if lost.by else ""
     if lost.last_error is None:
-        state = f"try {lost.attempts} is under way" if lost.attempts else "its first try is due"
-        return [("why", f"fence {kind} for {lost.name}{on}: {state}"), ("do", "nothing yet: fencing is under way")]
-    coming = "" if lost.next_try is None else f"; next try in {until(lost.next_try)}"
-    why = f'fence {kind} for {lost.name}{on}: try {lost.attempts} failed, "{lost.last_error}"{coming}'
+        state = f"attempt {lost.attempts} is in progress" if lost.attempts else "the first attempt is due"
+        return [("why", f"fence {kind} for {lost.name}{on}: {state}"), ("do", "nothing yet: fencing is in progress")]
+    coming = "" if lost.next_try is None else f"; next attempt in {until(lost.next_try)}"
+    why = f'fence {kind} for {lost.name}{on}: attempt {lost.attempts} failed, "{lost.last_error}"{coming}'
     return [("why", why), ("do", off)]
 
 
 def of_unseen(facts: Facts) -> Iterator[Finding]:
-    """Lives that nobody has seen since the cluster came up; or that dlm_controld runs there, and nobody is fenced."""
+    """Nodes that have not been seen since startup; or why joins are blocked, in which case nobody is fenced."""
     if facts.ocfs2 and (bar := facts.ocfs2.barred):
         how = Verdict.ACTION if bar.lasting else Verdict.CHANGING
         yield Finding(how, f"no lockspace can be joined: {bar.why}", bar.seconds)
         return
-    told = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
+    reported = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
-        if not lost.fenced and lost.number not in told:
+        if not lost.fenced and lost.number not in reported:
             lines = _lost_lines(facts, lost, unseen=True)
             by_hand = lost.do or any("fence ack" in text for _, text in lines)
             verdict = Verdict.ACTION if by_hand else Verdict.CHANGING
-            head = f"{lost.name} may still write, since its ocfs2_controld does not answer: the first mounts wait"
+            head = f"{lost.name} has not been seen since startup and may still write: the first mounts wait"
             yield Finding(verdict, head, lines=tuple(lines), node=lost.number)

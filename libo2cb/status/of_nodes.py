@@ -1,24 +1,29 @@
-"""What is the matter with the engine, with a daemon's readiness, and with the nodes of the tree. Pure."""
+"""Findings about corosync, the daemons' readiness, and the nodes' entries in the kernel. Pure."""
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from libo2cb.engine.advice import about_cut
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
-from libo2cb.status.human import moment
+from libo2cb.status.human import counted, moment
 from libo2cb.status.of_groups import FOR_QUORUM, NO_ENGINE, blocked
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, TreeNode, Wait
 from libo2cb.status.setup import START_ENGINE
 
+RELEASED: Final = "released at "
+IN_USE: Final = "in use: "
+"""How the lines about the filesystems of a queued change begin."""
+
 
 def of_engine(facts: Facts) -> Iterator[Finding]:
-    """The engine, once for both daemons when they say the same."""
-    said: set[str] = set()
+    """The membership layer; one finding if both daemons report the same."""
+    shown: set[str] = set()
     stopped = any(group.state == "stopped" for group in facts.groups)
-    told = facts.ocfs2.engine if facts.ocfs2 and stopped else None  # with the group
+    by_group = facts.ocfs2.engine if facts.ocfs2 and stopped else None  # a stopped group's finding reports it
     for report in _reports(facts):
         engine = report.engine
-        if told and not told.up and (engine.up, engine.reason) == (told.up, told.reason):
+        if by_group and not by_group.up and (engine.up, engine.reason) == (by_group.up, by_group.reason):
             continue
         lines: tuple[tuple[str, str], ...]
         if not engine.up:
@@ -29,18 +34,18 @@ def of_engine(facts: Facts) -> Iterator[Finding]:
             lines = (("do", engine.do or FOR_QUORUM),)
         else:
             continue
-        if sentence not in said:
-            said.add(sentence)
+        if sentence not in shown:
+            shown.add(sentence)
             yield Finding(Verdict.ACTION, sentence, lines=lines)
 
 
 def needs_quorum(facts: Facts, report: O2cbReport | Ocfs2Report) -> bool:
-    """Whether a known lack of quorum is the matter: with disk heartbeat the kernels ask nobody for it."""
+    """Whether quorum is missing and needed. With disk heartbeat the kernel does not need it."""
     return not report.engine.quorate and report.engine.ring is not None and not facts.classic
 
 
 def of_readiness(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
-    """Daemons that are not ready, unless the engine or this node itself tells why."""
+    """Daemons that are not ready, unless a finding about corosync or this node explains it."""
     for report in _reports(facts):
         if report.ready or not report.engine.up or needs_quorum(facts, report):
             continue
@@ -59,9 +64,9 @@ def of_readiness(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def of_unreached(facts: Facts) -> Iterator[Finding]:
-    """Nodes at an address at which no other node finds them: before the quorum, which may be missing for that."""
+    """Nodes that the others cannot reach at their address. Shown before quorum, which may be missing because of it."""
     for node in facts.nodes:
-        if node.unreached and node.tree == "ok":  # else its change says what is the matter
+        if node.unreached and node.tree == "ok":  # otherwise its pending change is reported
             head = f"other nodes do not reach {node.name}, and cannot mount what it has mounted"
             yield Finding(Verdict.ACTION, head, lines=(("why", node.unreached), ("do", node.do or "")))
     for cut in facts.o2cb.cut_links if facts.o2cb else ():
@@ -70,23 +75,29 @@ def of_unreached(facts: Facts) -> Iterator[Finding]:
 
 
 def of_nodes(facts: Facts) -> Iterator[Finding]:
-    """Nodes that do not stand as they should. What is under way makes o2cb_controld not ready, and is told there."""
+    """Nodes whose entry differs from the nodelist. A change in progress shows as o2cb_controld not being ready."""
     for node in facts.nodes:
         if node.tree == "unfit":
             yield Finding(
                 Verdict.ACTION,
-                f"{node.name} cannot be a node of the tree",
+                f"{node.name} cannot be added to the kernel",
                 node.queue_seconds,
                 (
                     ("why", node.queue or "o2cb cannot hold it"),
-                    ("do", node.do or f"change {node.name} in the engine's configuration"),
+                    ("do", node.do or f"change {node.name} in the cluster's nodelist"),
                 ),
                 node=node.number,
             )
         elif node.queue is not None:
             yield _queued(facts, node)
         elif node.tree != "ok" and facts.o2cb and facts.o2cb.ready:
-            yield _asked(f"{node.name} is {node.tree} in the node tree", None, [], _waits_of(facts, node), node.number)
+            yield _asked(
+                f"the kernel's entry for {node.name} is not as configured ({node.tree})",
+                None,
+                [],
+                _waits_of(facts, node),
+                node.number,
+            )
 
 
 def _reports(facts: Facts) -> Iterator[O2cbReport | Ocfs2Report]:
@@ -101,18 +112,17 @@ def _waits_of(facts: Facts, node: TreeNode) -> list[Wait]:
 def _asked(
     head: str, seconds: float | None, lines: list[tuple[str, str]], waits: Sequence[Wait], node: int | None = None
 ) -> Finding:
-    """A finding for which somebody is needed if one of its waits says so."""
+    """A finding that needs an operator if one of its waits has a remedy."""
     do = [("do", text) for text in dict.fromkeys(wait.do for wait in waits if wait.do)]
     return Finding(Verdict.ACTION if do else Verdict.CHANGING, head, seconds, (*lines, *do), node=node)
 
 
 def _queued(facts: Facts, node: TreeNode) -> Finding:
-    """A change that waits, link by link."""
-    what = {"missing": "adding", "incomplete": "renewal"}.get(node.tree, "removal")
-    total = len(node.links) + len(node.gone)
+    """A queued change of a node's entry, with a line for each filesystem that refers to it."""
+    what = {"missing": "addition", "incomplete": "renewal"}.get(node.tree, "removal")
     if node.links:
-        holds = "holds" if len(node.links) == 1 else "hold"
-        head = f"{what} of {node.name} is queued: {len(node.links)} of {total} links still {holds} it"
+        refer = "refers" if len(node.links) == 1 else "refer"
+        head = f"{what} of {node.name} is queued: {counted(len(node.links), 'filesystem')} still {refer} to it"
     else:
         # The daemon says "removal of n3: why".
         why = (node.queue or "").partition(": ")
@@ -120,8 +130,8 @@ def _queued(facts: Facts, node: TreeNode) -> Finding:
     stopped = [facts.fs_name(fs) for fs in node.links if (group := facts.group(fs)) and group.state == "stopped"]
     if stopped:
         head += f"; {' '.join(stopped)} {'is' if len(stopped) == 1 else 'are'} stopped"
-    rows = [(facts.fs_name(gone.fs), f"unlinked {moment(gone.at)}") for gone in node.gone]
-    rows += [(facts.fs_name(fs), f"link stays: {_why_linked(facts, fs, node)}") for fs in node.links]
+    rows = [(facts.fs_name(gone.fs), f"{RELEASED}{moment(gone.at)}") for gone in node.gone]
+    rows += [(facts.fs_name(fs), f"{IN_USE}{_why_linked(facts, fs, node)}") for fs in node.links]
     rows.append(("then", _then(facts, node)))
     return _asked(head, node.queue_seconds, rows, _waits_of(facts, node), node.number)
 
@@ -131,19 +141,19 @@ def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
     if group is None:
         return "ocfs2_controld does not answer" if facts.ocfs2 is None else "ocfs2_controld knows no such filesystem"
     if waiting := blocked(facts, group):
-        return f"its START waits for {waiting}"
+        return f"its recovery waits for {waiting}"
     if any(member.number == node.number for member in group.members):
-        return f"{node.name} is a live member there; its change waits until it has unmounted"
+        return f"{node.name} is still a member; it is removed when it unmounts or is fenced"
     return f"{facts.short(fs)} is {group.state}"
 
 
 def _then(facts: Facts, node: TreeNode) -> str:
     wanted = node.wanted
     if wanted is None:
-        return f"rmdir {node.name}" if node.tree != "missing" else f"add {node.name} as {node.address}:{node.port}"
+        return f"remove {node.name}" if node.tree != "missing" else f"add {node.name} as {node.address}:{node.port}"
     steps = f"add {wanted.name} as {wanted.address}:{wanted.port}"
     if node.tree != "missing":
-        steps = f"rmdir {node.name}, {steps}"
+        steps = f"remove {node.name}, {steps}"
     reasons = []
     if node.tree == "differs" and node.member:
         changed = "address" if wanted.address != node.address else "name" if wanted.name != node.name else "port"

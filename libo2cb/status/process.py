@@ -37,7 +37,7 @@ class DaemonRun:
     started: float
 
     def named(self, made: float) -> Named:
-        """What a report says of it.
+        """Its fields in a report.
 
         Args:
             made: when the report is made, seconds since the epoch.

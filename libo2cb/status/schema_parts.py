@@ -1,4 +1,4 @@
-"""What the models of a report are made of."""
+"""The base class and the field types of the reports."""
 
 from typing import Annotated
 
@@ -17,6 +17,6 @@ Seconds = Annotated[float, Field(allow_inf_nan=False)]
 
 
 class Part(BaseModel):
-    """A part of a report: frozen, and a reader of it passes over fields that it does not know."""
+    """A part of a report: immutable; unknown fields are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")

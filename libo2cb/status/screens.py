@@ -1,6 +1,6 @@
-"""The status as an operator reads it: pure functions from facts to text.
+"""Renders status as text. Pure.
 
-A screen begins with what is the matter (verdict.py), worst first, then the nodes and the filesystems. A screen is a
+A screen begins with the findings (verdict.py), worst first, then the nodes and the filesystems. A screen is a
 list of lines without line ends; `paint` adds colour for a terminal that wants it.
 """
 
@@ -12,6 +12,8 @@ from libo2cb.status import screens_dlm
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.human import clean, columns, counted, names, short, since, took, until
 from libo2cb.status.lockspaces import is_volume
+from libo2cb.status.of_kernel import replayed
+from libo2cb.status.of_nodes import IN_USE, RELEASED
 from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings
@@ -19,11 +21,12 @@ from protocol.client import MOUNT_SERVICE
 from protocol.identity import UNKNOWN_BOOT
 
 _DEGRADED = "DEGRADED"
+_NO_ANSWER = "NO ANSWER"
 _COLOURS: Mapping[str, str] = {
     _DEGRADED: "33",
     Verdict.OK: "32",
     Verdict.CHANGING: "33",
-    Verdict.SILENT: "35",
+    _NO_ANSWER: "35",
     Verdict.ACTION: "31",
     Verdict.STOPPED: "1;31",
     Verdict.FROZEN: "1;31",
@@ -37,7 +40,7 @@ def status(facts: Facts) -> list[str]:
     lines = [line for finding in found for line in _finding(finding)] if found else [_healthy(facts)]
     lines += [_change(facts, group) for group in facts.groups if group.change and group.state != "running"]
     if any(finding.verdict in {Verdict.STOPPED, Verdict.FROZEN} for finding in found):
-        lines += _unhurt(facts)
+        lines += _still_running(facts, found)
     if found and facts.ocfs2:
         lines.append(_summary(facts))
     if reasons := degraded(facts):
@@ -51,16 +54,16 @@ def status(facts: Facts) -> list[str]:
 
 
 def headline(facts: Facts) -> str:
-    """Line one of the status without its time, for whoever shows it without asking again: `systemctl status`."""
+    """Line one of the status without its time, as `systemctl status` shows it."""
     worst = next(iter(findings(facts)), None)
     if worst is None:
         return _healthy(facts) + (f"; degraded: {clean('; '.join(reasons))}" if (reasons := degraded(facts)) else "")
     why = next((text for key, text in worst.lines if key == "why" and text not in worst.head), "")
-    return clean(f"{worst.verdict}  {worst.head}" + (f": {why}" if why else ""))
+    return clean(f"{_word(worst.verdict)}  {worst.head}" + (f": {why}" if why else ""))
 
 
 def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
-    """The screen of `ocfs2_ctl status -d|-u`: the line that scripts know, then what it does not say.
+    """The screen of `ocfs2_ctl status -d|-u`: the line of ocfs2-tools that scripts parse, then details.
 
     Args:
         facts: both reports, or what is left of them.
@@ -74,7 +77,7 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
     lines += [f"  {line}" for line in screens_dlm.refused_joins(facts, fs)]
     if group is None:
         region = "lockspace" if facts.dlm else "region"
-        lines += ["  no node here holds it"] if facts.ocfs2 else []
+        lines += ["  no node uses it"] if facts.ocfs2 else []
         if facts.kernel:
             linked = dict(facts.kernel.regions).get(fs)
             lines += _unreadable(facts.kernel)
@@ -83,7 +86,7 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
             elif not facts.kernel.trouble:
                 lines.append(f"  no {region}")
         return lines
-    lines += [line for finding in found if finding.group == group.fs for line in _finding(finding)]
+    lines += [line for finding in found if finding.concerns(group.fs) for line in _finding(finding)]
     rows = [
         ["  label", group.label or "-"],
         ["  state", group.state if group.here else "not on this node"],
@@ -101,7 +104,7 @@ def paint(lines: Sequence[str]) -> list[str]:
     """The lines with colours: the first words by severity, the heads of tables bold."""
     painted = []
     for line in lines:
-        word = line.split(" ", 1)[0]
+        word = _NO_ANSWER if line.startswith(_NO_ANSWER) else line.split(" ", 1)[0]
         if word in _COLOURS:
             painted.append(f"\x1b[{_COLOURS[word]}m{word}\x1b[0m{line[len(word) :]}")
         elif line.startswith(_BOLD):
@@ -122,7 +125,7 @@ def moves_cursor(environment: Mapping[str, str], *, terminal: bool) -> bool:
 
 
 def joining(facts: Facts, fs: str, elapsed: float) -> list[str]:
-    """What a mount that waits shows beneath its first line: what for, how long yet, and the way out.
+    """What a waiting mount shows below its first line: the reason, the time left, and how to cancel.
 
     Args:
         facts: both reports, or what is left of them.
@@ -136,7 +139,7 @@ def joining(facts: Facts, fs: str, elapsed: float) -> list[str]:
 
 
 def wrapped(lines: Sequence[str], columns_: int) -> list[str]:
-    """The lines cut at blanks to the width of a terminal, continued with four blanks."""
+    """The lines wrapped to the width of a terminal, with continuations indented by four spaces."""
     return [
         part
         for line in lines
@@ -172,10 +175,14 @@ def _holder(service: str, pid: int | None, program: str | None) -> str:
     return f"{service}{process}"
 
 
+def _word(verdict: Verdict) -> str:
+    return _NO_ANSWER if verdict is Verdict.SILENT else verdict
+
+
 def _finding(finding: Finding) -> Iterator[str]:
     time = "" if finding.seconds is None else f" {since(finding.seconds)}"
-    yield f"{finding.verdict}{time}  {clean(finding.head)}"
-    table = [(key, text) for key, text in finding.lines if text.startswith(("unlinked ", "link stays: "))]
+    yield f"{_word(finding.verdict)}{time}  {clean(finding.head)}"
+    table = [(key, text) for key, text in finding.lines if text.startswith((RELEASED, IN_USE))]
     yield from (f"  {line}" for line in columns(table))
     yield from (
         f"  {key}  {' ' * (3 - len(key))}{clean(text)}" for key, text in finding.lines if (key, text) not in table
@@ -202,7 +209,7 @@ def _summary(facts: Facts) -> str:
         parts += [counted(others, "other lockspace")] if others else []
         parts.append(f"fencing: {_fencing(facts.ocfs2)}")
     elif facts.classic:
-        parts.append("classic driver: nodes by configuration, who is alive by heartbeat on disk")
+        parts.append("classic driver: nodes from the configuration, liveness from the heartbeat on disk")
     return ", ".join(parts)
 
 
@@ -212,12 +219,14 @@ def _fencing(report: Ocfs2Report) -> str:
     if report.fencing.pacemaker:
         return "Pacemaker"
     if report.fencing.kind == "none":
-        return "none (UNSAFE: a lost node may still write)"
-    return report.fencing.kind if report.fencing.alone else f"{report.fencing.kind} (a lost node waits for an operator)"
+        return "none (UNSAFE: a failed node may still write)"
+    return (
+        report.fencing.kind if report.fencing.alone else f"{report.fencing.kind} (a failed node waits for an operator)"
+    )
 
 
 def _change(facts: Facts, group: Group) -> str:
-    """One line: how far a change has come."""
+    """The progress of a membership change, in one line."""
     change = group.change
     if change is None:
         return ""
@@ -233,7 +242,7 @@ def _change(facts: Facts, group: Group) -> str:
         f"ring {'WAIT' if 'ring' in failing else 'OK'}",
         f"quorum {clean(votes) + ' ' if votes else ''}{'WAIT' if 'quorum' in failing else 'OK'}",
         fencing,
-        *([f"forgotten {'OK' if group.forgotten.ok else 'WAIT'}"] if group.forgotten else []),
+        *([f"node removal {'OK' if group.forgotten.ok else 'WAIT'}"] if group.forgotten else []),
         *(["locks WAIT"] if "locks" in failing else []),
         "start " + _answers(change.start, change.start_owing),
         "finish " + ("OK" if change.finished else "-"),
@@ -246,18 +255,19 @@ def _answers(done: Sequence[str], owing: Sequence[str]) -> str:
     return " ".join(parts) or "-"
 
 
-def _unhurt(facts: Facts) -> list[str]:
-    """The filesystems that run on while another is stopped, and why."""
+def _still_running(facts: Facts, found: Sequence[Finding]) -> list[str]:
+    """The filesystems that keep running while another is stopped, and why."""
     lost = {life.number: life.name for group in facts.groups for life in group.lost}
     lines = []
     for group in facts.groups:
-        if group.state != "running" or not group.here:
+        troubled = any(finding.concerns(group.fs) and finding.verdict is not Verdict.CHANGING for finding in found)
+        if group.state != "running" or not group.here or troubled:
             continue
         outside = [name for number, name in lost.items() if all(member.number != number for member in group.members)]
         note = group.note or (
             f"{' '.join(outside)} {'is' if len(outside) == 1 else 'are'} not in it" if outside else ""
         )
-        lines.append(clean(f"{facts.fs_name(group.fs)} runs on" + (f": {note}" if note else "")))
+        lines.append(clean(f"{facts.fs_name(group.fs)} keeps running" + (f": {note}" if note else "")))
     return lines
 
 
@@ -298,24 +308,24 @@ def _daemon(facts: Facts, number: int) -> str:
         return f"{peer.version or '?'} up {short(peer.up)}{'+' if peer.up_at_least else ''}"
     if peer.away is not None:
         return f"away {short(peer.away)}"
-    # Without the cluster engine nothing is heard of a daemon that was here a moment ago.
+    # Without corosync, the state of a daemon that was seen before is not known.
     return "never seen" if peer.life is None else "unknown"
 
 
 def _queue(facts: Facts, node: TreeNode) -> str:
-    """What a change of the node waits for: its links by name where it has any, else in the daemon's words."""
+    """What a change of the node waits for: the filesystems that refer to it, or else the daemon's reason."""
     if node.queue is None:
         return "-"
     linking = [facts.fs_name(fs) for fs in node.links] if node.tree != "unfit" else []
-    why = f"{' '.join(linking)} still {'links' if len(linking) == 1 else 'link'} it" if linking else node.queue
-    held = f", lock held by {', '.join(node.holders)}" if node.holders else ""
+    why = f"{' '.join(linking)} still {'uses' if len(linking) == 1 else 'use'} it" if linking else node.queue
+    held = f", entry locked by {', '.join(node.holders)}" if node.holders else ""
     return f"{'' if node.queue_seconds is None else since(node.queue_seconds) + ': '}{why}{held}"
 
 
 def _members(group: Group) -> list[str]:
-    """The members, and with an exclamation mark those that are lost, by number.
+    """The members, and with an exclamation mark those that have failed, by number.
 
-    A node without quorum takes each missing node for one that may have joined meanwhile. Those are left out.
+    A node without quorum assumes that any missing node may have joined meanwhile. Those are left out.
     """
     doubts = any(condition.name == "quorum" and not condition.ok for condition in group.conditions)
     lost = {x.number: f"{x.name}!" for x in group.lost if not (doubts and x.life == f"{x.number}/{UNKNOWN_BOOT}")}
@@ -354,20 +364,20 @@ def _lockspaces(facts: Facts) -> list[str]:
 def _foot(facts: Facts) -> list[str]:
     lines = []
     if facts.ocfs2:
-        line = f"{'lockspaces here' if facts.dlm else 'live regions'}: {facts.ocfs2.live_regions}"
+        line = f"{'lockspaces here' if facts.dlm else 'volumes in use here'}: {facts.ocfs2.live_regions}"
         if death := facts.ocfs2.last_death:
-            line += f"     last death: {clean(death.node)}, {since(death.ago)} ago,"
+            line += f"     last failure: {clean(death.node)}, {since(death.ago)} ago,"
             line += f" group stopped for {took(death.stopped_for)}"
-        lines.append(line)
+        lines += [line, *replayed(facts)]
     for report in (facts.o2cb, facts.ocfs2):
         lines += [f"note: {clean(note)}" for note in (report.notes if report else ())]
     for report in (facts.o2cb, facts.ocfs2):
         if report and report.signals_refused:
-            told = ", ".join(f"{clean(name)} {count}" for name, count in sorted(report.signals_refused.items()))
-            lines.append(f"signals refused by {report.daemon}: {told}")
+            counts = ", ".join(f"{clean(name)} {count}" for name, count in sorted(report.signals_refused.items()))
+            lines.append(f"signals refused by {report.daemon}: {counts}")
         if report and report.violations:
-            told = ", ".join(f"{clean(name)} {count}" for name, count in sorted(report.violations.items()))
-            lines.append(f"rules broken towards {report.daemon}: {told}")
+            counts = ", ".join(f"{clean(name)} {count}" for name, count in sorted(report.violations.items()))
+            lines.append(f"protocol violations seen by {report.daemon}: {counts}")
     return lines
 
 
@@ -376,7 +386,7 @@ def _unreadable(view: KernelView) -> list[str]:
 
 
 def _kernel(view: KernelView, region: str) -> list[str]:
-    """What stands without the daemons' word."""
+    """What the kernel shows without the daemons."""
     lines = [f"kernel tree: {f'cluster {names(view.clusters)}' if view.clusters else 'no cluster'}"]
     lines += _unreadable(view)
     if view.nodes:

@@ -7,7 +7,7 @@ from libo2cb.wording import errno_name
 
 
 def locks(facts: Facts, group: Group) -> str:
-    """A lockspace's locks in short: "312, 2 wait; POSIX 4". A plus: there was no time to count all."""
+    """A lockspace's locks in brief: "312, 2 wait; POSIX 4". A plus: there was no time to count all."""
     parts = []
     if count := facts.use(group).locks:
         parts.append(f"{count.granted}{'' if count.whole else '+'}{_waiting(count.waiting)}")
@@ -22,7 +22,7 @@ def _waiting(count: int) -> str:
 
 
 def refused_joins(facts: Facts, only: str | None = None) -> list[str]:
-    """Why joins were refused, of all lockspaces or of one. They are past, so they are no findings."""
+    """Why joins were refused, of all lockspaces or of one. They are in the past, so they are not findings."""
     return [
         clean(
             f"join of {facts.fs_name(join.lockspace)} refused {since(join.ago)} ago,"

@@ -1,4 +1,4 @@
-"""What a node runs with, and what is typed there: each line that an operator is told to type, for its setup. Pure."""
+"""The commands that advice gives, for a node's driver and membership layer. Pure."""
 
 import shlex
 from errno import EACCES, EPERM, EROFS
@@ -13,18 +13,18 @@ _FORBIDDEN: Final = frozenset({EACCES, EPERM, EROFS})
 
 
 START_ENGINE: Final = UNKNOWN.start
-"""Said where the engine is not known."""
+"""The advice if the membership layer is not known."""
 
 
 @frozen
 class Setup:
-    """What a node runs with, as far as what is typed there depends on it.
+    """The parts of a node's configuration on which advice depends.
 
     Attributes:
         driver: kernel.driver of its configuration.
         engine: engine.kind; "" where it is not known.
         node: the node's name in the sandbox.
-        home: the sandbox's directory, where `o2cb_sandbox` has to be told; else empty.
+        home: the sandbox's directory, if `o2cb_sandbox` needs it as an option; otherwise empty.
     """
 
     driver: str = "links"
@@ -66,52 +66,52 @@ class Setup:
         return self._filled(self.kind.revive)
 
     def switch_off(self, name: str, *, unseen: bool) -> str:
-        """What to do about a lost node, as `wording.switch_off` says it; the sandbox has commands for it."""
+        """What to do about a failed node (see `wording.switch_off`); the sandbox has commands for it."""
         if not self.kind.in_sandbox or self.real_kernel:
             return switch_off(name, unseen=unseen)
         return switch_off(name, unseen=unseen, by=self.sandbox("kill", name), start=self.sandbox("start", name))
 
     @property
     def begin_anew(self) -> str:
-        """What to do when the engine serves another cluster than the daemons, which take the old one down as they end.
+        """How to restart the daemons so that they remove the old cluster from the kernel, after its name has changed.
 
-        `ocfs2_ctl replace` would leave it standing, and the kernel has room for one. With the driver dlm the
+        `ocfs2_ctl replace` would keep it, and the kernel holds only one. With the driver dlm the
         same holds for a new address of this node.
         """
         if self.traits.lockspaces:
-            by_hand = "end ocfs2_controld and after it o2cb_controld by SIGTERM, and start them again"
+            by_hand = "stop ocfs2_controld and then o2cb_controld with SIGTERM, and start them again"
             how = "systemctl restart ocfs2_controld o2cb_controld" if self.kind.real_machines else by_hand
             return f"unmount here and leave all other lockspaces, then {how}"
         if not self.kind.real_machines or self.traits.simulated:
-            return "unmount here, then end the daemons of this node by SIGTERM, and start them again"
+            return "unmount here, then stop this node's daemons with SIGTERM, and start them again"
         daemons = " ".join(self.traits.daemons)
         return f"unmount here, then systemctl restart {daemons}"
 
     def for_errno(self, errno: int) -> str:
-        """What to do about a refusal of the kernel that means nothing particular."""
+        """What to do about a kernel error that has no more specific advice."""
         if not self.real_kernel:
-            return "see that this daemon's user may write to kernel.root, and that its disk has room"
+            return "make sure that this daemon's user may write to kernel.root, and that its disk has room"
         if errno in _FORBIDDEN:
             return "run this daemon as root"
-        return shortage(errno) or "see in the kernel's log (dmesg) what the matter is"
+        return shortage(errno) or "look for the cause in the kernel's log (dmesg)"
 
     @property
     def successor(self) -> str:
-        """What follows when a daemon has made room for another run of it."""
+        """What to do after a daemon has exited to be replaced."""
         if self.kind.in_sandbox:
-            return f"Start its successor now: {self.sandbox('start', self.node)}"
-        return "systemd starts its successor, where its unit runs; else start it now."
+            return f"Start it again now: {self.sandbox('start', self.node)}"
+        return "systemd starts it again if it runs as a unit; otherwise start it now."
 
     def start(self, daemon: str) -> str:
-        """The line that starts a daemon of this node, and what holds meanwhile."""
+        """The command that starts a daemon on this node, and what happens until then."""
         if self.kind.in_sandbox:
-            return f"{self.sandbox('start', self.node)}; meanwhile all stays as it stands"
+            return f"{self.sandbox('start', self.node)}; until then nothing changes"
         if self.traits.simulated:
-            return f"{daemon} --config FILE, with the file that is read here; meanwhile all stays as it stands"
+            return f"{daemon} --config FILE, with the file that is read here; until then nothing changes"
         if self.traits.disk_heartbeat:
-            return f"systemctl start {daemon}; meanwhile mounts go on, and no node comes, goes or moves"
-        return f"systemctl start {daemon}; meanwhile mounts stay, and none begins"
+            return f"systemctl start {daemon}; until then mounts keep working, but no node is added, removed or changed"
+        return f"systemctl start {daemon}; until then mounts are kept, but no new one is possible"
 
 
 PLAIN: Final = Setup()
-"""Of a node whose engine is not known."""
+"""For a node whose membership layer is not known."""

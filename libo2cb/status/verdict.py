@@ -1,9 +1,9 @@
-"""What is the matter, why, and what to do: the two daemons' reports judged together.
+"""Judges the two daemons' reports together: what is wrong, why, and what to do.
 
 Pure: facts in, findings out. The first finding is line one of the status: it always answers whether anything is stopped
-or frozen. Severity decides the order; `exit_code` is what `ocfs2_ctl status` ends with.
+or frozen. Severity decides the order; `exit_code` is what `ocfs2_ctl status` exits with.
 
-CHANGING is said only of what goes on by itself. Whatever waits for a person is ACTION or worse, and has a line "do".
+CHANGING is only for what ends by itself. Anything that waits for an operator is ACTION or worse, and has a line "do".
 """
 
 from collections.abc import Iterator
@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict
 from libo2cb.status.of_groups import of_group, of_unseen
+from libo2cb.status.of_kernel import of_kernel
 from libo2cb.status.of_nodes import of_engine, of_nodes, of_readiness, of_unreached
 from libo2cb.status.schema import Wait
 from libo2cb.status.setup import START_ENGINE
@@ -19,7 +20,7 @@ __all__ = ["EXITS", "SEVERITY", "START_ENGINE", "Finding", "Verdict", "exit_code
 
 
 def findings(facts: Facts) -> tuple[Finding, ...]:
-    """All that is the matter, worst first; empty when all is well."""
+    """All findings, worst first; empty if the cluster is healthy."""
     queued = tuple(of_nodes(facts))
     found = [
         *_mistakes(facts),
@@ -43,9 +44,10 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     for report in (facts.o2cb, facts.ocfs2):
         away = None if report is None or report.engine.up else report.engine.reason
         for wait in report.waits if report else ():
-            told = any(finding.tells(wait.why) for finding in found if not finding.group)
-            if wait.fs not in groups and wait.node not in nodes and not told and not (away and away in wait.why):
+            reported = any(finding.tells(wait.why) for finding in found if not finding.group)
+            if wait.fs not in groups and wait.node not in nodes and not reported and not (away and away in wait.why):
                 found.append(_wait(wait))
+    found += of_kernel(facts)
     return tuple(sorted(found, key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
 
 
@@ -56,7 +58,7 @@ def exit_code(found: tuple[Finding, ...]) -> int:
 
 def _mistakes(facts: Facts) -> Iterator[Finding]:
     if facts.mistakes:
-        do = "correct it; a daemon that runs has read it before, and goes on"
+        do = "correct it; running daemons keep the configuration that they have read"
         lines = (*(("why", mistake) for mistake in facts.mistakes), ("do", do))
         yield Finding(Verdict.ACTION, "no daemon can start with this configuration", lines=lines)
 

@@ -91,7 +91,7 @@ def _everything(ask: Callable[[], Facts], *, strict: bool) -> watch.Picture:
 
 def _filesystem(config: Config, fs: str) -> watch.Picture:
     facts = _ask(config)
-    ours = tuple(f for f in findings(facts) if f.group == fs or f.verdict is Verdict.SILENT)
+    ours = tuple(f for f in findings(facts) if f.concerns(fs) or f.verdict is Verdict.SILENT)
     return screens.filesystem(facts, fs, _references(config, fs)), exit_code(ours)
 
 

@@ -35,6 +35,7 @@ class Engine:
         gone_at: node to when it last left, as long as it is gone.
         quorate_since: when quorum was last gained; None without quorum.
         votes: how it counts them.
+        detection: the seconds that it may need to remove a failed node; 0 if that is not known.
         do: what an operator does while it is not up, where that is another thing than to start it.
     """
 
@@ -54,6 +55,7 @@ class Engine:
     gone_at: FrozenMap[int, float] = EMPTY
     quorate_since: float | None = None
     votes: Votes = ONE_EACH
+    detection: float = 0.0
     do: str = ""
 
     def node(self, number: int) -> ConfiguredNode | None:
@@ -84,6 +86,7 @@ class Present:
         identity: as the others lock and link it.
         incarnation: this run of its daemon.
         program: its program's version, for people; empty where it does not say.
+        started: when its daemon started, in seconds since the epoch; 0 if it does not say. Only shown.
     """
 
     member: ViewMember
@@ -91,6 +94,7 @@ class Present:
     identity: NodeIdentity
     incarnation: str
     program: str = ""
+    started: int = 0
 
 
 @frozen

@@ -136,6 +136,10 @@ class Driver(ABC):
     def start(self, s: "Step", fs: str, g: Group) -> None:
         """Start a group whose members are all linked."""
 
+    def untested_join(self, state: "State") -> tuple[str, float] | None:
+        """The filesystem and the deadline of the join that waits for a PortTested."""
+        return None
+
     # Leaves.
 
     def leave_message(self, state: "State", fs: str) -> Leave:

@@ -333,6 +333,22 @@ class Barred:
 
 
 @frozen
+class PortTestsOffered:
+    """Whether a plugin tests the DLM's port before each join. While it does, a join waits for its PortTested."""
+
+    offered: bool
+
+
+@frozen
+class PortTested:
+    """The result of that test: why the join of `fs` would hang and what to do, or nothing if it may go ahead."""
+
+    fs: str
+    why: str = ""
+    do: str = ""
+
+
+@frozen
 class SignalReceived:
     """One of the four signals that ask a daemon to end."""
 
@@ -375,6 +391,8 @@ Event: TypeAlias = (
     | KeysRead
     | Acknowledged
     | Barred
+    | PortTestsOffered
+    | PortTested
     | SignalReceived
     | Tick
 )

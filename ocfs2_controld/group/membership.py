@@ -50,6 +50,7 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
                 two_node=event.two_node,
                 notes=event.notes,
                 votes=event.votes,
+                detection=event.detection,
             )
             s.do(log(Logged.CONFIGURED, nodes=[f"{n.number} {n.name} {n.address}" for n in event.nodes]))
             s.dirty.update(s.state.locals)
@@ -90,6 +91,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         two_node=event.two_node,
         notes=event.notes,
         votes=event.votes,
+        detection=event.detection,
     )
     timing.corosync_returned(s)
     if s.state.member in s.state.channel.expelled:

@@ -29,7 +29,7 @@ from protocol.group import (
     View,
     ViewMember,
 )
-from protocol.handshake import program_of, standard
+from protocol.handshake import program_of, standard, started_of
 
 DEVICE_SECONDS = 2.0
 """How long the first statement waits for the word on devices."""
@@ -278,4 +278,4 @@ def _complete_change(s: Step, view: View) -> None:
 
 
 def _present(member: ViewMember, said: Statement) -> Present:
-    return Present(member, said.life, said.identity, said.incarnation, program_of(said.blocks))
+    return Present(member, said.life, said.identity, said.incarnation, program_of(said.blocks), started_of(said.blocks))

@@ -4,9 +4,9 @@ import asyncio
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
-from libo2cb.check import words
-from libo2cb.check.knock import Knocker
-from libo2cb.check.words import CheckWord
+from libo2cb.check import messages
+from libo2cb.check.messages import CheckMessage
+from libo2cb.check.syn_probe import SynProbe
 from libo2cb.engine.port import ChannelEvent, Delivered
 from libo2cb.wording import os_words
 from ocfs2_controld.core.cluster import Engine
@@ -23,7 +23,7 @@ class PeerCheck(Plugin):
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         self._config = context.config
-        self._channel = context.channel(words.CHANNEL)
+        self._channel = context.channel(messages.CHANNEL)
         self._engine = Engine()
         self._has_nodelist = asyncio.Event()
         self._checks: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
@@ -43,7 +43,7 @@ class PeerCheck(Plugin):
         await self._channel.close()
 
     def _on_channel_event(self, event: ChannelEvent) -> None:
-        if not isinstance(event, Delivered) or (message := CheckWord.decode(event.payload)) is None:
+        if not isinstance(event, Delivered) or (message := CheckMessage.decode(event.payload)) is None:
             return
         asker = message.asker
         if message.word == "heard" and asker in self._checks:
@@ -56,19 +56,19 @@ class PeerCheck(Plugin):
 
     async def _serve(self, node: int, asker: str, peer_probed: asyncio.Event) -> None:
         with suppress(TimeoutError, ValueError), ExitStack() as stack:  # ValueError: too long for the channel
-            async with asyncio.timeout(3 * words.ANSWER_SECONDS):
+            async with asyncio.timeout(3 * messages.ANSWER_SECONDS):
                 await self._has_nodelist.wait()
                 engine, probe, problem = self._engine, None, ""
                 local, peer = engine.node(engine.local), engine.node(node)
                 if local and peer and local is not peer:
                     try:
-                        probe = Knocker(local.address, peer.address, self._config.cluster.port)
+                        probe = SynProbe(local.address, peer.address, self._config.cluster.port)
                         stack.enter_context(closing(probe))
                     except OSError as error:
                         problem = os_words(error)
-                answered = probe is not None and await probe.knock()
-                settings = words.settings(self._config, engine.nodes, two_node=engine.two_node)
-                view = CheckWord("look!", asker, answered, problem, words.nodelist(engine.nodes), settings)
+                answered = probe is not None and await probe.send()
+                settings = messages.settings(self._config, engine.nodes, two_node=engine.two_node)
+                view = CheckMessage("look!", asker, answered, problem, messages.nodelist(engine.nodes), settings)
                 self._channel.send(view.encode())
                 await peer_probed.wait()
-                self._channel.send(CheckWord("heard!", asker, probe is not None and probe.heard).encode())
+                self._channel.send(CheckMessage("heard!", asker, probe is not None and probe.heard).encode())

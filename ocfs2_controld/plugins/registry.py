@@ -3,7 +3,7 @@
 from typing import Final
 
 from libo2cb import choose
-from libo2cb.check.words import has_witness
+from libo2cb.check.messages import answers_peer_check
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
@@ -67,5 +67,7 @@ PLUGINS: Final = (
     ),
     PluginSpec("sbd", "fence.readiness:ReadinessWatch", _fences_by_sbd, "sbd is not watched", blocks_joins=True),
     PluginSpec("pacemaker", "fence.pacemaker_history:HistoryWatch", _fences_by_pacemaker, "a node may be fenced twice"),
-    PluginSpec("peer_check", "plugins.peer_check:PeerCheck", has_witness, "the cluster check gets no answer from here"),
+    PluginSpec(
+        "peer_check", "plugins.peer_check:PeerCheck", answers_peer_check, "the cluster check gets no answer from here"
+    ),
 )

@@ -1,6 +1,7 @@
 """What the daemon works with, and what its mind has of the configuration."""
 
 import os
+import time
 
 from libo2cb.choose import choose_setup, lock_protocol
 from libo2cb.config import Config
@@ -45,7 +46,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         pid=os.getpid(),
         driver=driver,
         port=config.cluster.port,
-        blocks=standard(config.cluster.port, VERSION, lock_protocol(config)).blocks(),
+        blocks=standard(config.cluster.port, VERSION, lock_protocol(config), round(time.time())).blocks(),
         fencing=FencingKind[config.fencing.way.upper()],
         mount_seconds=config.timeouts.mount,
         grace_seconds=config.timeouts.grace,

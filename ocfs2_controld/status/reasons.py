@@ -88,6 +88,14 @@ def unheard(state: State, now: float) -> float | None:
     return silent if state.said and silent >= state.settings.naming_seconds else None
 
 
+def detection_wait(state: State, silent: float) -> str:
+    """Why corosync may rightly have delivered nothing for so many seconds; empty once that is too long for it."""
+    limit = state.engine.detection
+    if silent >= limit:
+        return ""
+    return f"a node may have failed, which corosync takes up to {limit:.0f} s to find out (token and consensus)"
+
+
 def one_a_node(lives: Iterable[Life]) -> tuple[Life, ...]:
     """One life of each node: of several the last one. A life that was seen speaks before one that was not.
 
@@ -252,7 +260,8 @@ def _cluster_wait(state: State, now: float) -> str:
     if silent := collection_wait(state):
         return silent
     if (owed := unheard(state, now)) is not None:
-        return f"the cluster engine: for {owed:.0f} s it has not delivered what this node said; it may hang"
+        cause = detection_wait(state, owed) or "it may hang"
+        return f"the cluster engine: for {owed:.0f} s it has not delivered what this node said; {cause}"
     if not state.good:
         votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
         return f"quorum ({votes} nodes are here)"

@@ -8,7 +8,7 @@ from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.status.fencing import held
-from ocfs2_controld.status.reasons import named, unfenced, unheard
+from ocfs2_controld.status.reasons import detection_wait, named, unfenced, unheard
 from protocol.identity import Life, NodeIdentity
 
 AS_SAID: Final = "what the reason names"
@@ -34,7 +34,12 @@ def for_channel(state: State, now: float) -> str:
         return AS_SAID
     own = channel.told and channel.change is None and state.member not in channel.statements
     hangs = own and now - channel.since >= state.settings.naming_seconds
-    return state.settings.setup.revive_engine if hangs else ""
+    return for_silence(state, now - channel.since) if hangs else ""
+
+
+def for_silence(state: State, seconds: float) -> str:
+    """While corosync delivers nothing. A healthy one does that until it has removed a failed node."""
+    return "" if detection_wait(state, seconds) else state.settings.setup.revive_engine
 
 
 def for_fence(state: State, life: Life, now: float) -> str:
@@ -56,8 +61,8 @@ def for_group(state: State, fs: str, now: float) -> str:
     """While a group's START, or a join, waits."""
     if do := for_channel(state, now):
         return do
-    if unheard(state, now) is not None:
-        return state.settings.setup.revive_engine
+    if (silent := unheard(state, now)) is not None:
+        return for_silence(state, silent)
     if owed := unfenced(state, state.group(fs).lost):
         return for_fence(state, owed[0], now)
     if do := for_engine(state):

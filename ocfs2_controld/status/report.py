@@ -414,7 +414,7 @@ def _peers(state: State, now: float, facts: Facts) -> tuple[PeerDaemon, ...]:
 
 
 def _peer(state: State, number: int, now: float, facts: Facts) -> PeerDaemon:
-    """A daemon of another node does not tell its age: it is as old as we have known this run of it."""
+    """A peer is at least as old as we have known its run; that also limits the error when the nodes' clocks differ."""
     mine = number == state.engine.local
     here = state.present.get(number)
     away = state.away.get(number)
@@ -424,7 +424,7 @@ def _peer(state: State, number: int, now: float, facts: Facts) -> PeerDaemon:
     if mine:
         up = facts.made - facts.process.started
     elif away is None and here is not None and (on_channel or state.channel.change is not None):
-        up = now - facts.daemons.get(number, now)
+        up = max(now - facts.daemons.get(number, now), facts.made - here.started if here.started else 0.0)
     in_groups = state.table is not None and any(x.node == number for g in state.table.groups.values() for x in g.away)
     return PeerDaemon(
         name=called(state, number),
@@ -432,6 +432,7 @@ def _peer(state: State, number: int, now: float, facts: Facts) -> PeerDaemon:
         life=life_text(state.me) if mine else life_text(here.life) if here is not None else None,
         version=facts.process.version if mine else (here.program or None) if here is not None else None,
         up=None if up is None else max(0.0, up),
+        up_at_least=up is not None and not mine and here is not None and not here.started,
         away=None if since is None or up is not None else max(0.0, now - since),
         fenced_in=max(0.0, away + state.settings.grace_seconds - now) if away is not None and in_groups else None,
     )

@@ -16,6 +16,7 @@ from ocfs2_controld.status.reasons import (
     admission_wait,
     away_wait,
     collection_wait,
+    detection_wait,
     fence_wait,
     group_wait,
     named,
@@ -95,7 +96,7 @@ def _of_the_engine(state: State, now: float) -> Iterator[Wait]:
         yield Wait("the change of members", state.channel.since, silent, remedies.for_channel(state, now))
     if (owed := unheard(state, now)) is not None:
         why = f"the cluster engine has not delivered it for {owed:.0f} s"
-        do = state.settings.setup.revive_engine
+        why, do = ": ".join(filter(None, (why, detection_wait(state, owed)))), remedies.for_silence(state, owed)
         yield Wait("what this node said to the others", state.said_at, why, do)
 
 

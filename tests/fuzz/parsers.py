@@ -20,7 +20,7 @@ from hypothesis import HealthCheck, given, settings
 
 from libo2cb import config
 from libo2cb.check import fstab
-from libo2cb.check.words import CheckWord
+from libo2cb.check.messages import CheckMessage
 from libo2cb.cluster_conf import read_cluster_conf
 from libo2cb.config.text import plain
 from libo2cb.daemon import last_end, pidfile
@@ -42,7 +42,7 @@ from libo2cb.tools.convert_dlm import translate
 from libo2cb.tools.salvage import without_mistakes
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
-from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, ordering, plocks, reservations
+from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, health, ordering, plocks, reservations
 from protocol.framing import BadMessage, Decoder
 from tests.unit import samples
 from tests.unit.libo2cb.kernel.test_superblock import AT, IMAGE
@@ -161,6 +161,7 @@ def _envelopes() -> list[bytes]:
 def parsers() -> dict[str, Parser]:
     toml = [body.encode() for page in sorted(DOCS.glob("*.md")) for info, body in blocks(page) if info == "toml"]
     refresh = grow.Refresh("LVM-" + "a" * 64, 1 << 30, "F", "vg")
+    problems = health.Problems((health.Problem(health.Kind.WITHDRAWN, ("F",)),))
     ours, size = handshake.standard(7777, dlm="tcp"), dlm_tool.HEADER.size
     request = dlm_tool.HEADER.pack(dlm_tool.MAGIC, dlm_tool.VERSION, 4, 0, size, 0, 0, 0, b"F")
     reports = (samples.healthy(), samples.dead(), samples.queued())
@@ -249,7 +250,8 @@ def parsers() -> dict[str, Parser]:
             [grow.text(grow.RefreshAsked(1, refresh)), grow.text(grow.Refreshed(1, 2, 3, "no"))],
             bad_message,
         ),
-        "check": Parser(CheckWord.decode, [CheckWord("look!", "1/2", nodes={"1": "n1"}).encode()]),
+        "check": Parser(CheckMessage.decode, [CheckMessage("look!", "1/2", nodes={"1": "n1"}).encode()]),
+        "health": Parser(health.decode, [health.encode(problems)]),
         "dlm_tool": Parser(lambda data: dlm_tool.parse(data[:size].ljust(size, b"\0")), [request], bad_message),
         "dlm_controld": Parser(dlm_controld.running_version, [dlm_controld.handshake(1)]),
         "sandbox plan": Parser(

@@ -184,7 +184,9 @@ def test_whoever_breaks_the_rules_is_answered_counted_and_in_nobodys_way(up: Up)
     assert report.violations["protocol"] >= len(wordy) * (len(GARBAGE) - 1)
     screen = n1.tool("hb_ctl", "-I")
     assert screen.wait() == 0
-    told = next(line for line in screen.said().splitlines() if line.startswith("rules broken towards ocfs2_controld: "))
+    told = next(
+        line for line in screen.said().splitlines() if line.startswith("protocol violations seen by ocfs2_controld: ")
+    )
     for kind in ("half_record", "too_many_connections", "protocol"):
         assert f"{kind} {report.violations[kind]}" in told
     assert resident(n1) - before < MEGABYTES << 20

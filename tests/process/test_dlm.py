@@ -87,7 +87,7 @@ def test_restarts_are_not_felt_and_a_dead_node_is_forgotten_before_the_start(up:
     n1.fenced("n2")
     until("n2 is unlinked", lambda: "2" not in n1.dlm.links[vm.uuid])
     said = ends(n1.tool("hb_ctl", "-I"), 3)
-    assert "fencing n2 OK | forgotten WAIT" in said
+    assert "fencing n2 OK | node removal WAIT" in said
     assert "the removal of n2 from the kernel" in said
     assert f"LOCKSPACE LINKS {vm.uuid} 1 " in said
     assert members(n1, vm.uuid) == []

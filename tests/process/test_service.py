@@ -99,13 +99,13 @@ def test_ready_comes_once_and_again_after_a_crash_with_a_queue(monkeypatch: pyte
             until("both lines are those of the reports", lambda: (o2cb.line, ocfs2.line) == shown(n1))
 
             lab.power_off("n2")
-            ocfs2.until_line("STOPPED", "vm", "n2 is lost and not yet fenced", "an operator must say")
+            ocfs2.until_line("STOPPED", "vm", "n2 has failed and is not yet fenced", "an operator must confirm")
             o2cb.until_line("removal of n2 is queued")
             n1.kill(O2CB)
             n1.kill(OCFS2)
             with managed(n1, OCFS2, monkeypatch) as ocfs2_again, managed(n1, O2CB, monkeypatch) as o2cb_again:
                 o2cb_again.until_ready()
-                o2cb_again.until_line("removal of n2 is queued", "still links it")
+                o2cb_again.until_line("removal of n2 is queued", "still")
                 assert n1.queued("n2").links == (vm.uuid,)
                 ocfs2_again.until_ready()
                 n1.fenced("n2")
@@ -126,7 +126,7 @@ def test_without_an_engine_nothing_is_ready_and_the_status_line_says_why(monkeyp
         lab.hub("engine", node="n1", do="kill")
         with managed(n1, O2CB, monkeypatch) as o2cb, managed(n1, OCFS2, monkeypatch) as ocfs2:
             for manager in (o2cb, ocfs2):
-                manager.until_line("ACTION", "the cluster engine cannot be used")
+                manager.until_line("ACTION", "the membership layer is unavailable")
                 assert manager.ready == 0
             lab.hub("engine", node="n1", do="start")
             for manager in (o2cb, ocfs2):

@@ -93,7 +93,7 @@ RULES: Final = (
     Rule(r"modprobe|configfs|debugfs|dmesg|/sys/|as root", real),
     Rule(r"kernel\.root", lambda c: not real(c)),
     Rule(r"beats? on|on the disk|heartbeat on disk|of ocfs2-tools", lambda c: not links(c)),
-    Rule(r"start\w*:? .*ocfs2_controld|fence ack|fencing|LINKS|\blinks?\b|live regions|relabel", links),
+    Rule(r"start\w*:? .*ocfs2_controld|fence ack|fencing|LINKS|\blinks?\b|volumes in use|relabel", links),
     Rule(r"(?i)lockspace|\bdlm\b|ocfs2_stack_user", dlm),
     Rule(
         r"ocfs2_nodemanager|\bregions?\b|REGION|nothing is frozen|with links|umount works",

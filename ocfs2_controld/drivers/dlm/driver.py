@@ -21,6 +21,8 @@ from ocfs2_controld.core.events import (
     LockspaceWaits,
     MountsRead,
     OrderingReceived,
+    PortTested,
+    PortTestsOffered,
 )
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
@@ -63,6 +65,10 @@ class DlmDriver(Driver):
                 lockspaces.kernel_done(s, event)
             case LockspaceWaits():
                 lockspaces.handle_uevent(s, event.fs, event.waits, clean=event.clean)
+            case PortTestsOffered():
+                update(s.state, tests_port=event.offered)
+            case PortTested():
+                lockspaces.port_tested(s, event)
             case OrderingReceived(Forgotten() as answer):
                 recovery.handle_forgotten(s, answer)
             case _:
@@ -171,6 +177,11 @@ class DlmDriver(Driver):
         for connection, mounter in dlm_state(state).mounters.items():
             session = state.sessions[connection]
             yield PendingMount(session.fs, mounter.label, session.since, mounter.deadline)
+
+    def untested_join(self, state: State) -> tuple[str, float] | None:
+        """See lockspaces.untested."""
+        join = lockspaces.untested(state)
+        return None if join is None else (join.fs, join.deadline)
 
     def refused_joins(self, state: State) -> tuple[RefusedJoin, ...]:
         """Their programs got only an errno, so status shows the reason."""

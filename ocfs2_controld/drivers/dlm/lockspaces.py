@@ -11,14 +11,14 @@ A kernel lets one join or leave through at a time, and waits without limit. So a
 only for a short time. What may take longer waits outside (admission.py).
 """
 
-from errno import EAGAIN, EBUSY, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT
+from errno import EAGAIN, EBUSY, EHOSTUNREACH, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT
 from typing import Final
 
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.port import Lockspace, Running, Waits
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CallKernel
-from ocfs2_controld.core.events import Call, KernelDone
+from ocfs2_controld.core.events import Call, KernelDone, PortTested
 from ocfs2_controld.core.filesystem import RefusedJoin, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
@@ -32,7 +32,7 @@ from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status import remedies
 from ocfs2_controld.status.reasons import fence_wait, unfenced, why_mount_waits
 from protocol.framing import BadMessage
-from protocol.frozen import FrozenMap
+from protocol.frozen import FrozenMap, replace
 from protocol.group import Leave, Withdraw
 from protocol.ordering import check_lockspace
 
@@ -73,8 +73,25 @@ def settle_join(s: Step) -> None:
         return
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None:
+    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
+
+
+def untested(state: State) -> WaitingJoin | None:
+    """The join that waits for the test of the DLM's port. With a blocked port it would hang, and freeze all members."""
+    dlm = dlm_state(state)
+    return dlm.join if dlm.tests_port and dlm.join is not None and not dlm.join.tested else None
+
+
+def port_tested(s: Step, result: PortTested) -> None:
+    """Let the waiting join go ahead, or refuse it."""
+    join = untested(s.state)
+    if join is None or join.fs != result.fs:
+        return
+    if result.why:
+        refuse(s, join.fs, EHOSTUNREACH, result.why, result.do)
+    else:
+        update(s.state, join=replace(join, tested=True))
 
 
 def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
@@ -98,12 +115,12 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     return None
 
 
-def refuse(s: Step, fs: str, errno: int, why: str) -> None:
+def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
     """Let the join fail, if it still waits. It has taken no lock, so the group may hear of it later."""
     state, join = s.state, dlm_state(s.state).join
     if join is None or join.fs != fs:
         return
-    refused = RefusedJoin(fs, errno, why, remedies.for_group(state, fs, s.now), s.now)
+    refused = RefusedJoin(fs, errno, why, do or remedies.for_group(state, fs, s.now), s.now)
     if state.local(fs).usage is Usage.JOINING:
         set_usage(s, fs, Usage.IDLE)
         kernel_calls.take_down(s, fs)

@@ -32,6 +32,7 @@ class WaitingJoin:
 
     fs: str
     deadline: float
+    tested: bool = False
 
 
 @frozen
@@ -52,12 +53,14 @@ class DlmState:
         refused_joins: the latest ones, oldest first; one for each lockspace, until it joins.
         mounters: clients whose MOUNT waits for admission, by connection.
         forgetting: FORGETs that o2cb_controld has not answered.
+        tests_port: a join waits until the DLM's port has been tested.
     """
 
     join: WaitingJoin | None = None
     refused_joins: tuple[RefusedJoin, ...] = ()
     mounters: FrozenMap[int, Mounter] = EMPTY
     forgetting: frozenset[tuple[Life, str]] = frozenset()
+    tests_port: bool = False
 
 
 _INITIAL: Final = DlmState()

@@ -1,11 +1,17 @@
 """Volumes and fstab: what is wrong, and what is only worth a note."""
 
+import asyncio
+import gzip
+import re
 from dataclasses import replace
+from pathlib import Path
+from tempfile import NamedTemporaryFile
 
 import pytest
 
 from libo2cb.check import fstab
-from libo2cb.check.volumes import identities, of_volumes, parse_fstab
+from libo2cb.check.volumes import identities, of_volumes, parse_fstab, read_all
+from libo2cb.engine.kinds import remedies_for
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import NotOcfs2, Superblock
 
@@ -127,3 +133,16 @@ def test_two_disks_with_one_uuid_are_both_named_but_two_names_of_one_disk_are_no
     assert complaints(line, {"/dev/b": VM}, devices={"/dev/a": same[str(one)], "/dev/b": same[str(alias)]}) == []
     [complaint] = complaints(line, {"/dev/b": VM}, devices={"/dev/a": same[str(one)], "/dev/b": same[str(copy)]})
     assert complaint.startswith(f"{grade} /dev/a and /dev/b have the same UUID")
+
+
+def test_a_gfs2_superblock_is_recognised():
+    image = Path(__file__).parents[3] / "data" / "gfs2-superblock.gz"  # of mkfs.gfs2 -p lock_dlm -t prod:web -U ...
+    with NamedTemporaryFile() as disk:
+        disk.write(gzip.decompress(image.read_bytes()))
+        disk.flush()
+        assert asyncio.run(read_all([disk.name])) == {disk.name: WEB}
+
+
+def test_advice_to_shorten_the_clusters_name_covers_gfs2_and_lvm_only_where_they_can_be_in_use():
+    assert re.search("tunegfs2.*vgchange", remedies_for("corosync", "dlm").cluster)
+    assert "GFS2" not in remedies_for("corosync", "classic").cluster + remedies_for("sandbox", "dlm").cluster

@@ -64,10 +64,10 @@ def test_a_queued_node_names_what_links_it_and_else_says_what_the_daemon_does() 
         lines = screens.status(replace(facts, o2cb=facts.o2cb.model_copy(update={"nodes": nodes})))
         return next(line for line in lines if line.startswith("n3 ")).partition("6 s: ")[2]
 
-    held = ", lock held by ocfs2_controld pid 4711"
+    held = ", entry locked by ocfs2_controld pid 4711"
     said = "removal of n3: ocfs2_controld holds its lock for a filesystem"
-    assert shown() == f"backup still links it{held}"
-    assert shown(links=(samples.VM, samples.BK)) == f"vm-images backup still link it{held}"
+    assert shown() == f"backup still uses it{held}"
+    assert shown(links=(samples.VM, samples.BK)) == f"vm-images backup still use it{held}"
     assert shown(links=()) == shown(tree="unfit") == said + held
 
 
@@ -80,9 +80,9 @@ def test_broken_rules_and_refused_signals_are_shown_by_daemon() -> None:
         update={"violations": {"protocol": 4, "half_record": 2}, "signals_refused": {"SIGTERM": 3}}
     )
     assert screens.status(replace(facts, o2cb=o2cb, ocfs2=ocfs2))[-3:] == [
-        "rules broken towards o2cb_controld: ordering 1",
+        "protocol violations seen by o2cb_controld: ordering 1",
         "signals refused by ocfs2_controld: SIGTERM 3",
-        "rules broken towards ocfs2_controld: half_record 2, protocol 4",
+        "protocol violations seen by ocfs2_controld: half_record 2, protocol 4",
     ]
 
 
@@ -115,9 +115,9 @@ def test_manual_fencing_asks_for_the_operator_at_once() -> None:
         update={"fencing": manual, "groups": (group.model_copy(update={"lost": (lost,)}), facts.ocfs2.groups[1])}
     )
     text = "\n".join(screens.status(Facts(facts.o2cb, ocfs2)))
-    assert "why  fencing is manual: an operator must say that n3 is off" in text
+    assert "why  fencing is manual: an operator must confirm that n3 is off" in text
     assert "ocfs2_ctl fence ack n3" in text
-    assert "fencing: manual (a lost node waits for an operator)" in text
+    assert "fencing: manual (a failed node waits for an operator)" in text
 
 
 def test_loss_of_quorum_stops_every_group_and_says_so_first() -> None:
@@ -128,7 +128,7 @@ def test_loss_of_quorum_stops_every_group_and_says_so_first() -> None:
     )
     lines = screens.status(facts)
     assert lines[0] == "STOPPED 3 s  vm-images on n1 n2 n3: 1 of 3 votes"
-    assert "  do   bring the missing nodes up, or mend the network to them; umount works without quorum" in lines
+    assert "  do   bring the missing nodes up, or repair the network to them; umount works without quorum" in lines
     assert exit_code(findings(facts)) == 2
 
 
@@ -150,8 +150,8 @@ def test_without_quorum_nobody_is_to_be_switched_off() -> None:
         lines = screens.status(Facts(samples.o2cb(engine=engine), ocfs2))
         assert lines[:3] == [
             "STOPPED 3 s  vm-images on n1: 1 of 3 nodes are here",
-            "  why  n2 n3 may be well, and have the quorum: switch nobody off",
-            "  do   bring the missing nodes up, or mend the network to them; umount works without quorum",
+            "  why  n2 and n3 may still be running with quorum: do not power any node off",
+            "  do   bring the missing nodes up, or repair the network to them; umount works without quorum",
         ]
         assert "only a fence" not in "\n".join(lines)
         assert "fence ack" not in "\n".join(lines)
@@ -161,7 +161,7 @@ def test_a_dead_engine_needs_somebody_also_without_groups() -> None:
     down = EngineState(up=False, reason="connection refused")
     facts = Facts(samples.o2cb(engine=down), samples.ocfs2(engine=down, groups=()))
     found = findings(facts)
-    assert [finding.head for finding in found] == ["the cluster engine cannot be used"]
+    assert [finding.head for finding in found] == ["the membership layer is unavailable"]
     assert exit_code(found) == 2
 
 

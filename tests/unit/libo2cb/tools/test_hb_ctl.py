@@ -78,8 +78,8 @@ def test_silent_daemons_leave_what_the_kernel_and_the_mount_table_say(
     stand(node)
     assert run(node, "-I") == 3
     text = capsys.readouterr().out
-    assert text.startswith("SILENT  o2cb_controld does not answer\n")
-    assert f"  do   start it: o2cb_sandbox --home {node.home} start n1; meanwhile all stays as it stands" in text
+    assert text.startswith("NO ANSWER  o2cb_controld does not answer\n")
+    assert f"  do   start it: o2cb_sandbox --home {node.home} start n1; until then nothing changes" in text
     assert "kernel tree: cluster demo" in text
     assert "n1*   1   10.0.0.1:7777" in text
     assert f"{UUID}  n1" in text
@@ -309,7 +309,7 @@ def test_with_the_classic_driver_nothing_is_asked_of_the_daemon_that_does_not_ru
     code, text = said("-I")
     assert code == 3
     assert "ocfs2_controld" not in text
-    assert "systemctl start o2cb_controld; meanwhile mounts go on" in text
+    assert "systemctl start o2cb_controld; until then mounts keep working" in text
 
 
 # asking

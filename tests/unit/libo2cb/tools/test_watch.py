@@ -97,7 +97,7 @@ def test_on_a_terminal_each_picture_takes_the_place_of_the_last(node: Node) -> N
         assert screen.ended() == 2, "the exit code is that of the last picture"
         assert screen.text.count(ORDINARY) == 1
         left = SEQUENCE.sub("", screen.text.partition(ORDINARY)[2])
-        assert "n3 is lost and not yet fenced" in left, "the last picture stays"
+        assert "n3 has failed and is not yet fenced" in left, "the last picture stays"
         assert "Traceback" not in left
 
 

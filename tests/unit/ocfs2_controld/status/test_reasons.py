@@ -1,5 +1,6 @@
 """What ocfs2_controld says of a wait, where no report of a running cluster comes to."""
 
+from dataclasses import replace
 from errno import EPERM
 
 from libo2cb.engine.port import ChannelRing
@@ -24,6 +25,18 @@ def hung() -> World:
     world.client(3, "G")
     world.settle()
     return world
+
+
+def test_corosync_is_not_blamed_within_its_own_timeouts() -> None:
+    world = hung()
+    state = world.nodes[3].ocfs2
+    state.engine = replace(state.engine, detection=66.0)
+    world.wait(25)
+    found = findings(Facts(ocfs2=report(world, 3)))
+    assert {finding.verdict for finding in found} == {Verdict.CHANGING}
+    assert all(finding.tells("corosync takes up to 66 s") for finding in found)
+    world.wait(42)
+    assert findings(Facts(ocfs2=report(world, 3)))[0].tells("KILL corosync")
 
 
 def test_an_engine_that_hangs_is_named_once_it_owes_a_word_for_too_long() -> None:
@@ -81,7 +94,7 @@ def test_without_its_engine_a_node_is_told_to_start_it_and_not_to_look_for_other
     found = Facts(ocfs2=report(world, 1))
     stopped = findings(found)[0]
     assert stopped.verdict is Verdict.STOPPED
-    assert stopped.head.startswith("F on n1: the cluster engine cannot be used")
+    assert stopped.head.startswith("F on n1: the membership layer is unavailable")
     assert ("why", "the engine died") in stopped.lines
     assert [text for key, text in stopped.lines if key == "do"] == [START_ENGINE]
     assert _daemon(found, 2) == "unknown"
@@ -99,7 +112,7 @@ def test_a_group_whose_members_are_all_lost_is_on_no_node() -> None:
     world.power_off(3)
     world.settle()
     assert findings(Facts(ocfs2=report(world, 1)))[0].head.endswith(
-        "on no node any more: n3 is lost and not yet fenced"
+        "on no remaining node: n3 has failed and is not yet fenced"
     )
 
 

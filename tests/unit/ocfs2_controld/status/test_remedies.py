@@ -70,17 +70,17 @@ def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
         return findings(Facts(ocfs2=report(world, 3, failures=seen.failures)))
 
     assert found()[0].lines[:2] == (
-        ("why", "fence command for n2 on n1: try 1 is under way"),
-        ("do", "nothing yet: fencing is under way"),
+        ("why", "fence command for n2 on n1: attempt 1 is in progress"),
+        ("do", "nothing yet: fencing is in progress"),
     )
     world.fence_done(0, ok=False)
     world.settle()
     assert found()[0].lines[:2] == (
-        ("why", 'fence command for n2 on n1: try 1 failed, "the log of n1 says why"'),
+        ("why", 'fence command for n2 on n1: attempt 1 failed, "the log of n1 says why"'),
         ("do", "switch n2 off, be sure that it is off, then:  ocfs2_ctl fence ack n2"),
     )
     world.wait(6)
-    assert found()[0].lines[0] == ("why", "fence command for n2 on n1: try 2 is under way")
+    assert found()[0].lines[0] == ("why", "fence command for n2 on n1: attempt 2 is in progress")
     world.fence_done(0, ok=True)
     world.settle()
     assert not found()

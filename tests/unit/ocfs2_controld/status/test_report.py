@@ -1,6 +1,7 @@
 """The report of ocfs2_controld, of states that the mind really comes to: the simulated cluster's."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -15,6 +16,7 @@ from ocfs2_controld.core.events import Barred
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.runtime.queries import Sightings
 from ocfs2_controld.status.report import Facts, build, life_text
+from protocol.handshake import standard, started_of
 from protocol.identity import Life
 from tests.cluster.desk import Desk
 from tests.cluster.world import World, uuid
@@ -54,6 +56,15 @@ def cluster(size: int, kind: type[World] = World, **options: object) -> World:
     world.settle()
     world.wait(1)
     return world
+
+
+def test_a_peers_uptime_is_its_own_if_it_tells_when_it_started() -> None:
+    world = cluster(3)
+    state = world.nodes[1].ocfs2
+    started = started_of(standard(7777, started=int(STARTED) - 5000).blocks())
+    state.present = state.present.put(2, replace(state.present[2], started=started))
+    peers = [(peer.up, peer.up_at_least) for peer in report(world, 1).nodes]
+    assert peers == [(world.now, False), (world.now + 5000, False), (world.now, True)]
 
 
 @pytest.fixture
@@ -159,7 +170,7 @@ def test_a_dead_node_that_is_not_fenced_yet(mounted: World) -> None:
     assert found.last_death is None
     first = findings(Both(ocfs2=found))[0]
     assert first.verdict is Verdict.STOPPED
-    assert "n2 is lost and not yet fenced" in first.head
+    assert "n2 has failed and is not yet fenced" in first.head
 
 
 def test_nothing_that_waits_for_less_than_five_seconds_is_named(mounted: World) -> None:
@@ -196,7 +207,7 @@ def test_a_fence_that_failed_says_how_and_when_it_is_tried_again(mounted: World)
     assert lost.last_error == "connection timed out"
     assert lost.next_try == pytest.approx(5)
     screen = "\n".join(status(Both(ocfs2=report(mounted, 1))))
-    assert 'try 1 failed, "connection timed out"; next try in 5' in screen
+    assert 'attempt 1 failed, "connection timed out"; next attempt in 5' in screen
     assert "ocfs2_ctl fence ack n2" in screen
 
 

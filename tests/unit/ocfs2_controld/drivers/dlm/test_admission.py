@@ -1,8 +1,10 @@
 """Who waits outside of the kernel, and who is refused inside."""
 
-from errno import EAGAIN, EBUSY, ENOTCONN, ETIMEDOUT
+from errno import EAGAIN, EBUSY, EHOSTUNREACH, ENOTCONN, ETIMEDOUT
 
-from ocfs2_controld.core.events import Acknowledged, Barred
+import pytest
+
+from ocfs2_controld.core.events import Acknowledged, Barred, PortTested, PortTestsOffered
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.status.waits import waits
@@ -82,3 +84,27 @@ def test_a_node_that_runs_dlm_controld_is_not_fenced_for_being_unseen():
     world.ocfs2(1, Barred(""))
     world.wait(100)
     assert not world.nodes[1].ocfs2.table.unseen
+
+
+def test_a_join_waits_for_the_port_test_and_fails_with_its_reason():
+    world = cluster(1, 2, 3)
+    world.ocfs2(1, PortTestsOffered(offered=True))
+    node = world.nodes[1]
+    assert refused(world, 1) == []
+    world.ocfs2(1, PortTested("other", "blocked", "open it"))
+    assert DLM.untested_join(node.ocfs2) is not None
+    world.ocfs2(1, PortTested(DLM.untested_join(node.ocfs2)[0], "blocked", "open it"))
+    world.settle()
+    assert [(x.errno, x.why, x.do) for x in DLM.refused_joins(node.ocfs2)] == [(EHOSTUNREACH, "blocked", "open it")]
+
+
+@pytest.mark.parametrize("plugin_fails", [False, True])
+def test_a_join_goes_ahead_after_the_port_test_or_without_the_plugin(plugin_fails):
+    world = cluster(1, 2, 3)
+    world.ocfs2(1, PortTestsOffered(offered=True))
+    assert refused(world, 1) == []
+    fs, _ = DLM.untested_join(world.nodes[1].ocfs2)
+    assert not world.nodes[1].ocfs2.local(fs).running
+    world.ocfs2(1, PortTestsOffered(offered=False) if plugin_fails else PortTested(fs))
+    world.settle()
+    assert world.nodes[1].ocfs2.local(fs).running

@@ -1,10 +1,10 @@
-"""What the check and the daemons of all nodes say to each other, on a channel of their own.
+"""The messages between the check and the daemons of all nodes, on a CPG group of their own.
 
-    check: look     each daemon knocks at the asker, and answers with its view
-    check: knocks at each of them, then
-    check: heard    each daemon answers whether that came through
+    check: look     each daemon probes the asking node's port, and answers with its nodelist and settings
+    check: probes each of them, then
+    check: heard    each daemon answers whether that probe arrived
 
-A message is one JSON object. One of another version is passed over, and so are fields that are not known.
+A message is one JSON object. Other versions and unknown fields are ignored.
 """
 
 import json
@@ -25,15 +25,15 @@ ANSWER_SECONDS: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class CheckWord:
+class CheckMessage:
     """A question, or its answer.
 
     Attributes:
         word: "look", "heard", or one of them with "!" for its answer.
         asker: "NODE/PID" of the check.
-        yes: the knock was answered, or heard.
-        trouble: why the daemon cannot knock.
-        nodes: `nodelist` of who answers.
+        yes: the probe was answered, or has arrived.
+        trouble: why the daemon cannot probe.
+        nodes: the `nodelist` of the answering node.
         settings: its `settings`.
     """
 
@@ -45,25 +45,25 @@ class CheckWord:
     settings: dict[str, str] = field(default_factory=dict)
 
     def encode(self) -> bytes:
-        """As it travels."""
+        """The message as it is sent."""
         return json.dumps({"version": VERSION, **asdict(self)}).encode()
 
     @classmethod
     def decode(cls, payload: bytes) -> Self | None:
-        """None for anything else."""
+        """The message in a payload; None if it is not one."""
         try:
-            said = json.loads(payload)
+            fields = json.loads(payload)
         except (ValueError, RecursionError):
             return None
         model = asdict(cls("", ""))
-        if not isinstance(said, dict) or said.get("version") != VERSION:
+        if not isinstance(fields, dict) or fields.get("version") != VERSION:
             return None
-        fits = all(type(said.get(name)) is type(value) for name, value in model.items())
-        return cls(**{name: said[name] for name in model}) if fits else None
+        fits = all(type(fields.get(name)) is type(value) for name, value in model.items())
+        return cls(**{name: fields[name] for name in model}) if fits else None
 
 
-def has_witness(config: Config) -> bool:
-    """Whether ocfs2_controld answers the check: where it runs, and kernels talk to each other."""
+def answers_peer_check(config: Config) -> bool:
+    """Whether ocfs2_controld answers the check: only where it runs on real machines with a real kernel."""
     driver = traits(config.kernel.driver)
     return engine_kind(config.engine.kind).real_machines and driver.mount_groups and not driver.simulated
 

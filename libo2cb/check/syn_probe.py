@@ -1,12 +1,12 @@
-"""Whether a TCP port is reached, found out without a connection.
+"""Tests whether a TCP port can be reached, without making a connection.
 
-A and B have F mounted. A program on A connects to the DLM's port on B. B's kernel knows its peers by address alone: it
-takes the connection for A's DLM ("got connection from 1"). Nor may a program listen at the port to be tried: a mount in
-that moment would find it taken.
+connect() must not be used on the DLM's port. The kernel knows its peers by address only, so it would take the
+connection for that node's own ("got connection from 1"). Nor may a program listen on the port for a test, because a
+mount at that moment would find it taken.
 
-So a knock is a lone SYN from a raw socket. This kernel knows of no such connection, and resets the answer; the other
-never accepts one. And a raw socket is shown what the firewall has let in, whether anybody listens or not: that tells a
-port where nothing is mounted yet from a firewall that rejects. It needs root.
+A probe is therefore a single SYN from a raw socket. The local kernel knows of no such connection and resets the answer,
+so the peer never accepts one. A raw socket also sees what the firewall has let in, whether or not anything listens;
+that tells a port without a listener from a firewall that rejects. Raw sockets need root.
 """
 
 import asyncio
@@ -17,41 +17,41 @@ from array import array
 from contextlib import ExitStack, suppress
 from typing import Final
 
-KNOCKS: Final = 10
+TRIES: Final = 10
 PAUSE: Final = 0.5
-"""Seconds from a knock to the next."""
+"""Seconds between two SYNs."""
 _SYN, _RST, _ACK = 0x02, 0x04, 0x10
 _HEADER: Final = struct.Struct("!HHIIBBHHH")
 _SO_ATTACH_FILTER: Final = 26
 _SYN_OR_RST: Final = (
     (0xB1, 0, 0, 0),  # x = length of the IP header
-    (0x50, 0, 0, 13),  # a = the TCP flags behind it
+    (0x50, 0, 0, 13),  # a = the TCP flags after it
     (0x45, 0, 1, _SYN | _RST),
     (0x06, 0, 0, 128),  # keep the headers
     (0x06, 0, 0, 0),
 )
-"""A socket filter. Without it the traffic of a busy DLM would crowd out what we wait for."""
+"""A socket filter. Without it, the traffic of a busy DLM would crowd out the packets that we wait for."""
 
 
-class Knocker:
-    """Knocks at one peer, and hears its knocks from now on. From the running loop.
+class SynProbe:
+    """Probes one peer, and notices that peer's probes from now on. Needs a running event loop.
 
     Args:
         here: this node's IPv4 address.
         there: the peer's.
-        port: on both.
+        port: the same on both.
 
     Raises:
-        OSError: not root, no such address here, or no route.
+        OSError: not root, no such local address, or no route.
     """
 
     def __init__(self, here: str, there: str, port: int) -> None:
         self._port = port
         self._heard = False
-        self._answered = asyncio.Event()
+        self._answered, self._accepted = asyncio.Event(), asyncio.Event()
         self._addresses = socket.inet_aton(here) + socket.inet_aton(there)
         with ExitStack() as stack:
-            # A port of our own, so that the SYN can belong to no standing connection.
+            # Reserve the source port, so that the SYN cannot belong to an existing connection.
             reserved = stack.enter_context(socket.socket())
             reserved.bind((here, 0))
             self._source: int = reserved.getsockname()[1]
@@ -61,31 +61,34 @@ class Knocker:
             self._raw.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, where)
             self._raw.setblocking(False)
             self._raw.bind((here, 0))
-            self._raw.connect((there, 0))
+            self._raw.connect((there, 0))  # on a raw socket this only selects the peer
             loop = asyncio.get_running_loop()
             loop.add_reader(self._raw, self._read)
             stack.callback(loop.remove_reader, self._raw)
             self._open = stack.pop_all()
 
     def close(self) -> None:
-        """Hear no more."""
+        """Close the sockets."""
         self._open.close()
 
     @property
     def heard(self) -> bool:
-        """Whether a knock of the peer has come through."""
+        """Whether a probe of the peer has come through."""
         self._read()
         return self._heard
 
-    async def knock(self) -> bool:
-        """Whether anything answers: the peer, or a firewall in its name."""
-        syn = self._syn()
-        for _ in range(KNOCKS):
-            with suppress(OSError):  # our own firewall says EPERM
+    async def send(self, tries: int = TRIES, *, listening: bool = False) -> bool:
+        """Whether anything answers: the peer, or a firewall on its behalf. With `listening`, a reset does not count."""
+        syn, answer = self._syn(), self._accepted if listening else self._answered
+        for _ in range(tries):
+            with suppress(OSError):  # the local firewall gives EPERM
                 self._raw.send(syn)
             with suppress(TimeoutError):
-                return await asyncio.wait_for(self._answered.wait(), PAUSE)
-        return False
+                return await asyncio.wait_for(answer.wait(), PAUSE)
+        self._read()  # the answer may have come while this process was not scheduled
+        return answer.is_set()
+
+    knock = send  # its name in release 0.1
 
     def _syn(self) -> bytes:
         fields = (self._source, self._port, int.from_bytes(os.urandom(4)), 0, _HEADER.size << 2, _SYN, 1024)
@@ -99,5 +102,7 @@ class Knocker:
                 source, target, _, _, _, flags, *_ = _HEADER.unpack_from(packet, (packet[0] & 0x0F) * 4)
                 if (source, target) == (self._port, self._source):
                     self._answered.set()
+                    if flags & _SYN:
+                        self._accepted.set()
                 elif target == self._port and flags & (_SYN | _ACK) == _SYN:
                     self._heard = True

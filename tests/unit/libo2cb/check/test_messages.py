@@ -2,16 +2,16 @@
 
 import pytest
 
-from libo2cb.check.words import CheckWord
+from libo2cb.check.messages import CheckMessage
 
 VIEW = b'{"version": 1, "word": "look!", "asker": "1/7", "yes": true, "trouble": "", "nodes": {}, "settings": {}}'
 
 
 def test_a_message_is_read_also_with_a_field_more():
-    assert CheckWord("look!", "1/7", yes=True).encode() == VIEW
-    assert CheckWord.decode(VIEW.replace(b'"yes"', b'"new": 1, "yes"')).encode() == VIEW
+    assert CheckMessage("look!", "1/7", yes=True).encode() == VIEW
+    assert CheckMessage.decode(VIEW.replace(b'"yes"', b'"new": 1, "yes"')).encode() == VIEW
 
 
 @pytest.mark.parametrize("payload", [b"", b"\xff", b"[]", VIEW.replace(b": 1", b": 2"), VIEW.replace(b"{}", b"7")])
 def test_anything_else_is_passed_over(payload):
-    assert CheckWord.decode(payload) is None
+    assert CheckMessage.decode(payload) is None

@@ -1,0 +1,176 @@
+"""Reads the kernel's state, and probes disks. Every function here may block, so none runs on the event loop."""
+
+import os
+import socket
+import subprocess
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from subprocess import DEVNULL, PIPE
+from typing import Final
+
+from libo2cb.kernel.dlm.real import KernelLog
+from libo2cb.kernel.mounts import parse_mountinfo
+from ocfs2_controld.plugins.health import sample
+from ocfs2_controld.plugins.health.sample import Disk, Endpoints, Filesystem, LockRecovery, Sample
+
+_NETLINK_KOBJECT_UEVENT: Final = 15
+_KERNEL_GROUP: Final = 1
+_UEVENT_BYTES: Final = 8192
+_WRITES_FIELD: Final = 4
+"""In a block device's file `stat`."""
+_UNREADABLE: Final = (OSError, ValueError, IndexError)
+"""A lockspace, a node or a device can go away between any two reads."""
+
+
+class DiskRead:
+    """One read of a device's first block that bypasses the cache.
+
+    A child process does it. A thread of ours that waits for a dead disk could not be killed, so the daemon could
+    neither exit nor be replaced.
+
+    Attributes:
+        pid: of the child; 0 until it runs.
+    """
+
+    def __init__(self, path: str) -> None:
+        self.pid = 0
+        self._command = ("dd", f"if={path}", "of=/dev/null", "bs=4096", "count=1", "iflag=direct", "status=none")
+        self._path = path
+
+    def run(self) -> str:
+        """Wait for the read, however long it takes. Returns its error; empty if there was none.
+
+        Raises:
+            OSError: the device has no file, or the child could not be started.
+        """
+        Path(self._path).stat()
+        with subprocess.Popen(  # noqa: S603 (no shell)
+            self._command, stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE, env={"PATH": os.defpath, "LC_ALL": "C"}
+        ) as child:
+            self.pid = child.pid
+            message = child.communicate()[1].decode("utf-8", "replace").strip()
+        # dd ends its message with the text of the errno. A signal says nothing about the disk.
+        return (message.rpartition(": ")[2] or "dd has failed") if child.returncode > 0 else ""
+
+
+class KernelReader:
+    """Takes samples, one at a time.
+
+    Args:
+        root: the directory that has /sys and /proc.
+    """
+
+    def __init__(self, root: Path = Path("/")) -> None:
+        self._root = root
+        self._aborts = sample.AbortedJournals()
+        self._log: KernelLog | None = None
+        self._uevents: socket.socket | None = None
+        self._opened = ExitStack()
+
+    def open(self) -> None:
+        """Follow the kernel's log and uevents from now on. Does not block.
+
+        Raises:
+            OSError: they cannot be opened.
+        """
+        self._log = self._opened.enter_context(closing(KernelLog()))
+        kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+        self._uevents = self._opened.enter_context(socket.socket(socket.AF_NETLINK, kind, _NETLINK_KOBJECT_UEVENT))
+        self._uevents.bind((0, _KERNEL_GROUP))
+
+    def close(self) -> None:
+        """Stop following them."""
+        self._opened.close()
+
+    def read(
+        self, lockspaces: Collection[str], ocfs2: Mapping[str, tuple[str, ...]], reads: Iterable[DiskRead] = ()
+    ) -> Sample:
+        """Take a sample.
+
+        Args:
+            lockspaces: those of this node.
+            ocfs2: the mount points of those that belong to a mounted OCFS2. fs_state is not safe to read earlier.
+            reads: the test reads that have not returned.
+        """
+        replayed = tuple(self._replays())
+        for line in self._log.read()[0] if self._log else ():
+            self._aborts.read(line)
+        recoveries = dict(self._recoveries(lockspaces))
+        filesystems = dict((*self._ocfs2(ocfs2), *self._gfs2()))
+        disks = dict(self._disks({filesystem.device for filesystem in filesystems.values()}))
+        endpoints, retransmits = self.endpoints(), {}
+        if endpoints.port and len(endpoints.addresses) > 1:
+            with suppress(*_UNREADABLE):
+                table = "tcp6" if any(":" in address for address in endpoints.addresses.values()) else "tcp"
+                retransmits = sample.parse_retransmits(self._text("proc/net", table), endpoints.port)
+        aborted, waiting = self._aborts.among(disks), frozenset(self._waiting(reads))
+        return Sample(recoveries, filesystems, disks, endpoints, retransmits, aborted, replayed, waiting)
+
+    def endpoints(self) -> Endpoints:
+        """The port and the addresses that the DLM uses."""
+        cluster, addresses = self._root / "sys/kernel/config/dlm/cluster", {}
+        with suppress(*_UNREADABLE):
+            for node in (cluster / "comms").iterdir():
+                with suppress(*_UNREADABLE):
+                    addresses[int(node.name)] = sample.parse_addr_list(self._text(node, "addr_list"))
+            if int(self._text(cluster, "protocol")) == 0:
+                return Endpoints(int(self._text(cluster, "tcp_port")), addresses)
+        return Endpoints()
+
+    def _text(self, *parts: str | Path) -> str:
+        return os.fsdecode(self._root.joinpath(*parts).read_bytes())
+
+    def _replays(self) -> Iterator[tuple[str, int]]:
+        # After an overflow (ENOBUFS) only a journal's number is lost, and the rest is read next time.
+        with suppress(OSError):
+            while self._uevents:
+                message, (sender, _) = self._uevents.recvfrom(_UEVENT_BYTES)
+                if sender == 0 and (replay := sample.parse_replay_uevent(message)):
+                    yield replay
+
+    def _waiting(self, reads: Iterable[DiskRead]) -> Iterator[int]:
+        for pid in (read.pid for read in reads):
+            with suppress(*_UNREADABLE):
+                if self._text("proc", str(pid), "stat").rpartition(")")[2].split()[0] == "D":
+                    yield pid
+
+    def _recoveries(self, lockspaces: Collection[str]) -> Iterator[tuple[str, LockRecovery]]:
+        for name in lockspaces:
+            with suppress(*_UNREADABLE):
+                files = (self._text("sys/kernel/dlm", name, file) for file in ("recover_status", "recover_nodeid"))
+                yield name, sample.parse_recovery(*files)
+
+    def _ocfs2(self, mounted: Mapping[str, tuple[str, ...]]) -> Iterator[tuple[str, Filesystem]]:
+        devices: dict[str, int] | None = None
+        for name, points in mounted.items():
+            try:
+                yield name, sample.parse_fs_state(self._text("sys/kernel/debug/ocfs2", name, "fs_state"))
+            except _UNREADABLE:  # without debugfs at least the disk can be watched
+                if devices is None:
+                    mounts = parse_mountinfo((self._root / "proc/self/mountinfo").read_bytes())
+                    devices = {mount.mount_point: mount.device.device for mount in mounts}
+                if number := next((devices[point] for point in points if point in devices), 0):
+                    yield name, Filesystem(f"{os.major(number)}:{os.minor(number)}")
+
+    def _gfs2(self) -> Iterator[tuple[str, Filesystem]]:
+        for table in (self._root / "sys/fs/gfs2").glob("*:*"):
+            with suppress(*_UNREADABLE):
+                device, blocked, withdrawn = (self._text(table, x) for x in ("id", "lock_module/block", "withdraw"))
+                state = Filesystem(device.strip(), gfs2=True, blocked=int(blocked) != 0, withdrawn=int(withdrawn) != 0)
+                yield table.name.partition(":")[2], state
+
+    def _disks(self, devices: Collection[str]) -> Iterator[tuple[str, Disk]]:
+        for device in devices:
+            with suppress(*_UNREADABLE):
+                entry = (self._root / "sys/dev/block" / device).resolve(strict=True)
+                mapped = self._text(entry, "dm/name").strip() if (entry / "dm").exists() else ""
+                title = f"/dev/mapper/{mapped}" if mapped else device_node(entry.name)
+                done = self._text(entry, "stat").split()[_WRITES_FIELD]
+                pending = self._text(entry, "inflight").split()[1]
+                yield device, Disk(entry.name, title, int(done), int(pending))
+
+
+def device_node(name: str) -> str:
+    """The file that devtmpfs has for a block device of this name."""
+    return f"/dev/{name.replace('!', '/')}"

@@ -1,0 +1,71 @@
+"""The sentences that status shows for a problem. Pure."""
+
+from collections.abc import Callable
+
+from ocfs2_controld.core.cluster import Engine
+from protocol.health import Kind, Problem
+
+
+def describe(problem: Problem, node: int, engine: Engine, title: Callable[[str], str]) -> tuple[str, str, str]:
+    """What is wrong, the evidence, and what to do (empty if it ends by itself).
+
+    Args:
+        problem: what was found.
+        node: the node that has found it.
+        engine: has the nodelist.
+        title: gives the name by which people know a lockspace.
+    """
+    here, place = engine.name(node), problem.place
+    volumes = ", ".join(map(title, problem.lockspaces))
+    fence = f"fence it to free its locks: ocfs2_ctl fence now {here}"
+    repair = f"repair the storage path on {here} (dmesg, multipath -ll); if that takes too long, {fence}"
+    match problem.kind:
+        case Kind.DISK_FAILED:
+            what = f"{volumes}: {here} has lost its disk, and locks that it holds may block the other nodes"
+            return what, f"{place} cannot be read on {here}: {problem.detail}", repair
+        case Kind.DISK_STALLED:
+            what = f"{volumes}: disk I/O has stalled on {here}, and any locks that it holds block the other nodes"
+            return what, f"a {problem.detail} on {place} does not complete", repair
+        case Kind.JOURNAL_ABORTED:
+            why = f"a write to the journal on {place} has failed; OCFS2 panics {here} at its next change there"
+            return f"{volumes}: the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
+        case Kind.FILESYSTEM_ERROR:
+            what = f"{volumes}: OCFS2 has found corruption on {here}, and may have become read-only there"
+            return what, f"see dmesg on {here}", f"unmount it on all nodes, then: fsck.ocfs2 -f {place}"
+        case Kind.WITHDRAWN:
+            why = f"it has found an I/O error or an inconsistency on {place} (dmesg), and all I/O there fails"
+            do = f"unmount it on {here}, or if that hangs, {fence}; after an inconsistency, run fsck.gfs2 offline"
+            return f"{volumes}: GFS2 has withdrawn on {here}", why, do
+        case Kind.RECOVERY_STUCK:
+            return _stuck_recovery(volumes, here, engine.name(problem.peer) if problem.peer else "")
+        case Kind.PORT_BLOCKED | Kind.CONNECTION_DEAD | Kind.NODE_SILENT:
+            what, why, do = about_network(problem, node, engine)
+            return f"{volumes}: {what}", why, do
+
+
+def _stuck_recovery(volumes: str, here: str, peer: str) -> tuple[str, str, str]:
+    what = f"{volumes}: lock recovery does not finish on {here}" + (f", which waits for {peer}" if peer else "")
+    do = f"look at status and dmesg on {peer or here}; if it hangs: ocfs2_ctl fence now {peer or here}"
+    return what, "the kernel grants no lock until all members have finished recovery", do
+
+
+def about_network(problem: Problem, node: int, engine: Engine) -> tuple[str, str, str]:
+    """The same for a problem between the DLM of `node` and that of `problem.peer`."""
+    here, peer, target = engine.name(node), engine.name(problem.peer), f"{problem.place} port {problem.port}"
+    if problem.kind is Kind.NODE_SILENT:
+        limit = f", which takes up to {engine.detection:.0f} s" if engine.detection else ""
+        why = f"it may have failed; locks that need it wait until corosync has removed it{limit}"
+        return f"{peer} does not answer {here}", why, ""
+    if problem.kind is Kind.CONNECTION_DEAD:
+        do = f"check firewalls, connection tracking and the MTU between {here} and {peer}; or fence one of them"
+        why = f"{here} retransmits to {problem.place} without an answer, although new connections would be accepted"
+        return f"the DLM's connection from {here} to {peer} is dead", why, do
+    what = f"the DLM on {here} cannot reach {peer} at {target}"
+    configured = engine.node(problem.peer)
+    if problem.detail:
+        return what, f"{here} cannot send to it: {problem.detail}", f"restore the DLM's address and route on {here}"
+    if configured and configured.address != problem.place:
+        why = f"the kernel still uses {problem.place}, while corosync now has {configured.address} for {peer}"
+        return what, why, f"give {peer} its old address back until it has unmounted; or: ocfs2_ctl fence now {peer}"
+    do = f"allow TCP port {problem.port} in both directions in the firewalls of {here} and {peer}, and between them"
+    return what, f"corosync reaches {peer}, but a TCP SYN to that port is dropped or rejected", do

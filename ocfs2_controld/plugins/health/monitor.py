@@ -1,0 +1,139 @@
+"""Takes samples and runs the probes of this node, and keeps the judgement of them up to date."""
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from libo2cb.daemon.threads import in_thread
+from libo2cb.status.lockspaces import is_volume
+from ocfs2_controld.core.plugin import PluginContext
+from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader, device_node
+from ocfs2_controld.plugins.health.ports import PortTester
+from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, running_peers
+from ocfs2_controld.plugins.health.replays import Replay, ReplayTracker
+from ocfs2_controld.plugins.health.sample import Sample
+from protocol.health import Problem
+
+INTERVAL: Final = 2.0
+REPLAY_INTERVAL: Final = 0.25
+"""Seconds between two samples: normally, and while a journal replay is timed."""
+PROBE_INTERVAL: Final = 3.0
+MAX_NEW_READS: Final = 32
+"""Test reads that are started after one sample. With more disks than that, they take turns."""
+
+
+@dataclass(slots=True)
+class _Disk:
+    error: str = ""
+    read: DiskRead | None = None
+    due: float = 0.0
+
+
+class Monitor:
+    """Watches this node.
+
+    Args:
+        context: the plugin's.
+        reader: reads the kernel.
+        ports: probes the peers.
+        judged: is called after each sample, with the problems and with the replays that have just finished.
+
+    Attributes:
+        replays: of journals.
+    """
+
+    def __init__(
+        self,
+        context: PluginContext,
+        reader: KernelReader,
+        ports: PortTester,
+        judged: Callable[[tuple[Problem, ...], list[Replay]], None],
+    ) -> None:
+        self.replays = ReplayTracker()
+        self._context, self._reader, self._ports, self._judged = context, reader, ports, judged
+        self._finder = ProblemFinder()
+        self._local = 0
+        self._lockspaces: Mapping[str, Lockspace] = {}
+        self._mounts: dict[str, tuple[str, ...]] = {}
+        self._sample = Sample()
+        self._changed = asyncio.Event()
+        self._disks: dict[str, _Disk] = {}
+        self._probing: dict[int, asyncio.Task[None]] = {}
+        self._port_probes: dict[int, PortProbe] = {}
+
+    def update(self, state: State) -> None:
+        """Follow the controller's lockspaces."""
+        self._local = state.engine.local
+        lockspaces = {
+            name: Lockspace(
+                peers=frozenset(local.links) - {self._local},
+                start=local.started if local.running else None,
+                failed=frozenset(life.node for life in state.group(name).lost if not life.unknown),
+            )
+            for name, local in state.locals.items()
+            if local.region
+        }
+        # A filesystem that was unmounted lazily, or is left in another namespace, lives as long as its lockspace.
+        mounts = {name: state.local(name).mount_points or self._mounts.get(name, ()) for name in lockspaces}
+        self._mounts = {name: points for name, points in mounts.items() if points and is_volume(name)}
+        if lockspaces != self._lockspaces:
+            self._lockspaces = lockspaces
+            self.replays.note_failures(lockspaces)
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Sample for ever; but not at all while there is nothing to watch."""
+        while True:
+            self._changed.clear()
+            lockspaces, readers = self._lockspaces, [disk.read for disk in self._disks.values() if disk.read]
+            with suppress(OSError):  # no thread or descriptor to spare: try again next time
+                self._sample = await in_thread(partial(self._reader.read, lockspaces, self._mounts, readers), "health")
+                if lockspaces is self._lockspaces:  # or else the sample may be from before a STOP
+                    self._judge()
+            await asyncio.sleep(REPLAY_INTERVAL)
+            if not self.replays.expecting:
+                idle = not (self._lockspaces or self._sample.filesystems)
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._changed.wait(), None if idle else INTERVAL - REPLAY_INTERVAL)
+
+    def _judge(self) -> None:
+        now = time.monotonic()
+        self._probe_disks(now)
+        self._probe_ports()
+        disks = {
+            device: DiskProbe(disk.read.pid if disk.read else 0, disk.error) for device, disk in self._disks.items()
+        }
+        problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_probes)
+        self._judged(problems, self.replays.update(now, self._lockspaces, self._sample))
+
+    def _probe_disks(self, now: float) -> None:
+        self._disks = {device: self._disks.get(device) or _Disk() for device in self._sample.disks}
+        due = sorted((disk.due, device) for device, disk in self._disks.items() if not disk.read and disk.due <= now)
+        for _, device in due[:MAX_NEW_READS]:
+            disk = self._disks[device]
+            disk.read = DiskRead(device_node(self._sample.disks[device].name))
+            self._context.spawn(self._read(disk, disk.read))
+
+    @staticmethod
+    async def _read(disk: _Disk, read: DiskRead) -> None:
+        with suppress(OSError):  # it could not be started, which says nothing about the disk
+            disk.error = await in_thread(read.run, "disk probe")
+        disk.read, disk.due = None, time.monotonic() + (0 if disk.error else PROBE_INTERVAL)
+
+    def _probe_ports(self) -> None:
+        peers = running_peers(self._lockspaces).keys()
+        for peer in self._probing.keys() - peers:
+            self._probing.pop(peer).cancel()
+            self._port_probes.pop(peer, None)
+        for peer in peers - self._probing.keys():
+            self._probing[peer] = self._context.spawn(self._probe_port(peer))
+
+    async def _probe_port(self, peer: int) -> None:
+        while True:
+            self._port_probes[peer] = await self._ports.probe(self._sample.endpoints, self._local, peer)
+            await asyncio.sleep(PROBE_INTERVAL)

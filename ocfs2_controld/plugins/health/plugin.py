@@ -1,0 +1,210 @@
+"""Connects the monitor and the join test to the controller, the other nodes, the log and status."""
+
+import asyncio
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from libo2cb.daemon.threads import in_thread
+from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
+from libo2cb.events import Event, log
+from libo2cb.status.schema import JournalReplay, KernelProblem, Ocfs2Report
+from ocfs2_controld.core.events import PortTested, PortTestsOffered
+from ocfs2_controld.core.plugin import Plugin, PluginContext
+from ocfs2_controld.core.state import State
+from ocfs2_controld.plugins.health.joins import JoinTester, is_current
+from ocfs2_controld.plugins.health.kernel import KernelReader
+from ocfs2_controld.plugins.health.messages import describe
+from ocfs2_controld.plugins.health.monitor import Monitor
+from ocfs2_controld.plugins.health.ports import PortTester
+from ocfs2_controld.plugins.health.problems import Reach
+from ocfs2_controld.plugins.health.replays import Replay
+from ocfs2_controld.status.reasons import title
+from protocol import health
+from protocol.health import Joining, Kind, Message, Ping, Probed, ProbeMe, Problem, Problems
+
+MAX_TEST_SECONDS: Final = 10.0
+TEST_SHARE: Final = 0.7
+"""The part of timeouts.join that the port test may take."""
+
+
+class KernelHealth(Plugin):
+    """Reports what keeps I/O from proceeding, on this node and on those that share a lockspace with it."""
+
+    _state: State
+
+    def __init__(self, context: PluginContext, reader: KernelReader | None = None) -> None:
+        super().__init__(context)
+        self._reader = reader or KernelReader()
+        self._channel = context.channel(health.CHANNEL)
+        self._ports = PortTester(self._send)
+        self._joins = JoinTester(self._ports, self._send, lambda: self._state)
+        self._monitor = Monitor(context, self._reader, self._ports, self._judged)
+        self._seen: tuple[object, ...] = ()
+        self._daemons: set[int] = set()
+        self._own: tuple[float, tuple[Problem, ...]] = (0.0, ())
+        self._remote: dict[int, tuple[float, tuple[Problem, ...]]] = {}
+        self._logged: dict[tuple[Kind, int, str], Problem] = {}
+        self._replaying: set[tuple[str, int]] = set()
+        self._join: tuple[str, float] | None = None
+        self._testing: asyncio.Task[None] | None = None
+        self._answering: dict[int, asyncio.Task[None]] = {}
+
+    async def start(self) -> None:
+        """Open the kernel's log, and offer the port test."""
+        self._reader.open()
+        self.context.post(PortTestsOffered(offered=True))
+
+    def update(self, state: State) -> None:
+        """Follow the lockspaces, and test a join that waits for it."""
+        self._state = state
+        if not self._seen:
+            self.context.spawn(self._run())
+        if not self._seen or state.locals is not self._seen[0] or state.table is not self._seen[1]:
+            self._seen = state.locals, state.table
+            self._monitor.update(state)
+            self._joins.update(state)
+        if (join := state.driver.untested_join(state)) != self._join:
+            if self._testing:
+                self._testing.cancel()
+            self._join = join
+            self._testing = self.context.spawn(self._test(join[0])) if join else None
+
+    def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
+        """Add the problems and the replays."""
+        if not self._seen:
+            return report
+        now, replays = time.monotonic(), self._monitor.replays
+        shown = tuple(self._shown(replay, now) for replay in (*replays.running, *reversed(replays.finished)))
+        return report.model_copy(update={"kernel_problems": tuple(self._problems(now)), "journal_replays": shown})
+
+    async def on_failure(self) -> None:
+        """Let joins go ahead untested."""
+        self.context.post(PortTestsOffered(offered=False))
+        await self.close()
+
+    async def close(self) -> None:
+        """Leave the channel. A test read that hangs is left behind."""
+        await self._channel.close()
+        self._reader.close()
+
+    async def _run(self) -> None:
+        await self._channel.start(self.context.guard(self._receive))
+        await self._monitor.run()
+
+    # Other nodes.
+
+    def _send(self, message: Message) -> None:
+        self._channel.send(health.encode(message))
+
+    def _receive(self, event: ChannelEvent) -> None:
+        match event:
+            case ChannelMembers():
+                self._daemons = {member.node for member in event.members}
+                self._remote = {node: told for node, told in self._remote.items() if node in self._daemons}
+                self._ports.members_left([member for member, _ in event.left])
+                if event.joined and self._own[1]:
+                    self._send(Problems(self._own[1]))
+            case ChannelDown():
+                self._daemons, self._remote = set(), {}
+            case Delivered():
+                self._handle(event.sender.node, health.decode(event.payload))
+
+    def _handle(self, sender: int, message: Message | None) -> None:
+        local = self._state.engine.local
+        match message:
+            case Problems() if sender != local:
+                self._remote[sender] = time.monotonic(), message.problems
+            case Joining():
+                self._joins.announced(sender, message.lockspace)
+            case Ping() if sender == local:
+                self._ports.ping_delivered(message.serial)
+            case ProbeMe() if message.node == local:
+                if sender in self._answering:  # its earlier join is over
+                    self._answering[sender].cancel()
+                self._answering[sender] = self.context.spawn(self._probe_for(sender, message.serial))
+            case Probed() if message.node == local:
+                self._ports.answered(sender, message)
+
+    async def _probe_for(self, joiner: int, serial: int) -> None:
+        blocked = False
+        with suppress(OSError):
+            endpoints = await in_thread(self._reader.endpoints, "health")
+            if is_current(self._state, endpoints, joiner):
+                blocked = (await self._ports.probe(endpoints, self._state.engine.local, joiner)).reach is Reach.BLOCKED
+        self._send(Probed(joiner, serial, blocked))
+
+    async def _test(self, lockspace: str) -> None:
+        why = do = ""
+        if len(self._state.engine.members) > 1 and self._daemons:
+            with suppress(OSError):  # TimeoutError is one
+                async with asyncio.timeout(min(MAX_TEST_SECONDS, TEST_SHARE * self.context.config.timeouts.join)):
+                    endpoints = await in_thread(self._reader.endpoints, "health")
+                    why, do = await self._joins.test(lockspace, endpoints, self._daemons)
+        self.context.post(PortTested(lockspace, why, do))
+
+    # Log and status.
+
+    def _judged(self, problems: tuple[Problem, ...], replayed: list[Replay]) -> None:
+        before, after = ({replace(problem, seconds=0.0) for problem in each} for each in (self._own[1], problems))
+        self._own = time.monotonic(), problems
+        if before != after:
+            self._send(Problems(problems))
+        present = {problem.subject: problem for problem in problems}
+        for subject in sorted(self._logged.keys() - present.keys()):
+            self._log_problem(Event.KERNEL_PROBLEM_ENDED, "info", self._logged.pop(subject))
+        for subject in sorted(present.keys() - self._logged.keys()):
+            self._logged[subject] = present[subject]
+            self._log_problem(Event.KERNEL_PROBLEM, "error", present[subject])
+        self._log_replays(replayed)
+
+    def _log_problem(self, event: Event, level: str, problem: Problem) -> None:
+        if problem.kind is not Kind.NODE_SILENT:  # that comes before most failures, which are logged anyway
+            shown = self._described(self._state.engine.local, problem, 0.0)
+            cause = f"{shown.what}: {shown.why}; do: {shown.do}" if event is Event.KERNEL_PROBLEM else shown.what
+            entry = log(event, level, kind=shown.kind, fs=problem.lockspaces[0], peer=shown.peer, cause=cause)
+            self.context.logger.write(entry)
+
+    def _log_replays(self, replayed: list[Replay]) -> None:
+        write, running = self.context.logger.write, {(x.lockspace, x.node) for x in self._monitor.replays.running}
+        for lockspace, node in sorted(running - self._replaying):
+            write(log(Event.JOURNAL_REPLAY_BEGUN, fs=lockspace, name=self._state.engine.name(node)))
+        self._replaying = running
+        for x in (self._shown(replay, time.monotonic()) for replay in replayed):
+            write(log(Event.JOURNAL_REPLAYED, fs=x.lockspace, name=x.node, journal=x.journal, seconds=x.seconds))
+
+    def _problems(self, now: float) -> Iterator[KernelProblem]:
+        state = self._state
+        yield from (self._described(state.engine.local, problem, now - self._own[0]) for problem in self._own[1])
+        for node, (received, problems) in sorted(self._remote.items()):
+            for problem in problems:
+                if any(node in state.local(name).links for name in problem.lockspaces):
+                    yield self._described(node, problem, now - received)
+
+    def _described(self, node: int, problem: Problem, age: float) -> KernelProblem:
+        engine = self._state.engine
+        what, why, do = describe(problem, node, engine, partial(title, self._state))
+        return KernelProblem(
+            kind=problem.kind.value,
+            node=engine.name(node),
+            lockspaces=problem.lockspaces,
+            peer=engine.name(problem.peer) if problem.peer else None,
+            seconds=problem.seconds + age,
+            what=what,
+            why=why,
+            do=do or None,
+        )
+
+    def _shown(self, replay: Replay, now: float) -> JournalReplay:
+        end = now if replay.ended is None else replay.ended
+        return JournalReplay(
+            lockspace=replay.lockspace,
+            node=self._state.engine.name(replay.node) if replay.node else None,
+            journal=replay.journal,
+            done=replay.ended is not None,
+            seconds=round(end - replay.began, 2),
+            ago=now - end,
+        )

@@ -1,0 +1,96 @@
+"""Probes the DLM's TCP port on other nodes: while they share a lockspace with this one, and before a join.
+
+A port that does not answer may be behind a firewall, or its node may have failed a moment ago. corosync tells the two
+apart: it delivers a message only while its token passes every member. So a port counts as blocked only if it does not
+answer both before and after a message of ours has come back.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import closing
+from errno import EADDRNOTAVAIL, EHOSTUNREACH, ENETUNREACH
+from itertools import count
+from typing import Final
+
+from libo2cb.check.syn_probe import SynProbe
+from libo2cb.engine.port import ChannelMember
+from libo2cb.wording import os_words
+from ocfs2_controld.plugins.health.problems import PortProbe, Reach
+from ocfs2_controld.plugins.health.sample import Endpoints
+from protocol.health import Message, Ping, Probed, ProbeMe
+
+TRIES: Final = 4
+"""SYNs in each of the two rounds, half a second apart."""
+PING_SECONDS: Final = 4.0
+_NO_WAY: Final = frozenset({EADDRNOTAVAIL, EHOSTUNREACH, ENETUNREACH})
+"""Other errors, such as a lack of descriptors, say nothing about the network."""
+
+
+class PortTester:
+    """Probes ports, and exchanges the messages for that.
+
+    Args:
+        send: multicasts a message to the plugin on all nodes, this one included.
+    """
+
+    def __init__(self, send: Callable[[Message], None]) -> None:
+        self._send = send
+        self._serials = count(1)
+        self._pings: dict[int, asyncio.Event] = {}
+        self._answers: dict[tuple[int, int], asyncio.Future[bool]] = {}
+
+    def ping_delivered(self, serial: int) -> None:
+        """A Ping of this daemon has come back."""
+        if serial in self._pings:
+            self._pings[serial].set()
+
+    def answered(self, node: int, answer: Probed) -> None:
+        """Another node has probed this one."""
+        waiting = self._answers.get((answer.serial, node))
+        if waiting and not waiting.done():
+            waiting.set_result(answer.blocked)
+
+    def members_left(self, members: Collection[ChannelMember]) -> None:
+        """These daemons will not answer any more."""
+        for serial, node in self._answers:
+            if any(member.node == node for member in members):
+                self.answered(node, Probed(0, serial, blocked=False))
+
+    async def ping(self) -> bool:
+        """Whether corosync delivers a message now. All messages that were sent before it have then been delivered."""
+        serial = next(self._serials)
+        self._pings[serial] = asyncio.Event()
+        self._send(Ping(serial))
+        try:
+            return await asyncio.wait_for(self._pings[serial].wait(), PING_SECONDS)
+        except TimeoutError:
+            return False
+        finally:
+            del self._pings[serial]
+
+    async def probe(self, endpoints: Endpoints, local: int, peer: int) -> PortProbe:
+        """Probe a node whose DLM should be listening. What cannot be probed counts as open."""
+        here, there = endpoints.addresses.get(local), endpoints.addresses.get(peer)
+        if not (here and there):
+            return PortProbe(Reach.OPEN)
+        try:
+            with closing(SynProbe(here, there, endpoints.port)) as probe:
+                if await probe.send(TRIES, listening=True):
+                    return PortProbe(Reach.OPEN)
+                delivers = await self.ping()
+                if await probe.send(TRIES, listening=True):
+                    return PortProbe(Reach.OPEN)
+                return PortProbe(Reach.BLOCKED if delivers else Reach.SILENT)
+        except OSError as error:
+            return PortProbe(Reach.BLOCKED, os_words(error)) if error.errno in _NO_WAY else PortProbe(Reach.OPEN)
+
+    async def ask_for_probe(self, peer: int) -> bool:
+        """Have another node probe this one; whether it finds the port blocked. Waits until it answers or leaves."""
+        serial = next(self._serials)
+        answer: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._answers[serial, peer] = answer
+        self._send(ProbeMe(peer, serial))
+        try:
+            return await answer
+        finally:
+            del self._answers[serial, peer]

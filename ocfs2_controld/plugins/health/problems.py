@@ -1,0 +1,161 @@
+"""Decides which observations of the kernel are problems. Pure.
+
+Nothing here looks at locks or at processes that wait for them, so a lock that is merely held for long is no problem.
+A problem is something that keeps the holder from ever giving it back, or the request from being answered.
+"""
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Mapping
+from dataclasses import replace
+from enum import Enum
+from typing import Final
+
+from ocfs2_controld.plugins.health.sample import Sample
+from protocol.frozen import EMPTY, frozen
+from protocol.health import Kind, Problem
+
+STALL_SECONDS: Final = 8.0
+READ_SECONDS: Final = 6.0
+"""For how long something must make no progress. With the probes' intervals, status says so within 15 s."""
+ERROR_SECONDS: Final = 3.0
+"""For how long a disk must fail reads. A single error may be a path failover or a unit attention."""
+MAX_STEP: Final = 3.0
+"""The most that the time between two judgements counts for. After a longer gap this machine itself was paused or
+starved, and whatever we wait for has had no chance either."""
+MIN_RETRANSMITS: Final = 3
+
+
+class Reach(Enum):
+    """The result of probing a peer's DLM port."""
+
+    OPEN = "open"
+    BLOCKED = "blocked"
+    """Nothing is accepted there, although corosync reaches the node."""
+    SILENT = "silent"
+    """corosync does not deliver messages either. The node has probably failed."""
+
+
+@frozen
+class PortProbe:
+    """The last probe of a peer's port, and the error if this node could not even send it."""
+
+    reach: Reach
+    error: str = ""
+
+
+@frozen
+class DiskProbe:
+    """The state of the test reads of one device.
+
+    Attributes:
+        pending: the pid of the read that has not returned; 0 if there is none.
+        error: why the last read that returned has failed; empty if it succeeded.
+    """
+
+    pending: int = 0
+    error: str = ""
+
+
+@frozen
+class Lockspace:
+    """What the controller knows of a lockspace on this node.
+
+    Attributes:
+        peers: the other members.
+        start: identifies the START under which it runs; None while the controller has it stopped.
+        failed: the members that have failed, until their recovery has started.
+    """
+
+    peers: frozenset[int] = frozenset()
+    start: Hashable = None
+    failed: frozenset[int] = frozenset()
+
+
+@frozen
+class _Suspicion:
+    """A problem if it lasts for `after` seconds, during which `progress` does not change."""
+
+    problem: Problem
+    after: float = 0.0
+    progress: Hashable = None
+
+
+class ProblemFinder:
+    """Remembers for how long each suspicion has lasted."""
+
+    def __init__(self) -> None:
+        self._lasted: dict[Hashable, float] = {}
+        self._judged = 0.0
+
+    def judge(
+        self,
+        now: float,
+        lockspaces: Mapping[str, Lockspace],
+        sample: Sample,
+        disks: Mapping[str, DiskProbe] = EMPTY,
+        ports: Mapping[int, PortProbe] = EMPTY,
+    ) -> tuple[Problem, ...]:
+        """The problems of this node. To be called at least every MAX_STEP seconds."""
+        step, self._judged = min(now - self._judged, MAX_STEP), now
+        before, self._lasted = self._lasted, {}
+        found: dict[Hashable, Problem] = {}
+        suspicions = (*_of_filesystems(sample, disks), *_of_network(lockspaces, sample, ports))
+        for each in (*suspicions, *_of_recovery(lockspaces, sample)):
+            # Recovery may ask one node after another, and is stuck all the same.
+            subject = each.problem.lockspaces if each.problem.kind is Kind.RECOVERY_STUCK else each.problem.subject
+            key = (each.problem.kind, subject, each.progress)
+            lasted = self._lasted[key] = before[key] + step if key in before else 0.0
+            if lasted >= each.after:
+                found.setdefault(each.problem.subject, replace(each.problem, seconds=lasted))
+        return tuple(found.values())
+
+
+def _of_filesystems(sample: Sample, probes: Mapping[str, DiskProbe]) -> Iterator[_Suspicion]:
+    for name, filesystem in sample.filesystems.items():
+        disk, probe = sample.disks.get(filesystem.device), probes.get(filesystem.device, DiskProbe())
+        base = Problem(Kind.DISK_FAILED, (name,), place=disk.title if disk else f"device {filesystem.device}")
+        if disk is None or probe.error:
+            yield _Suspicion(replace(base, detail=probe.error if disk else "it has been removed"), ERROR_SECONDS)
+        elif probe.pending in sample.waiting:
+            yield _Suspicion(replace(base, kind=Kind.DISK_STALLED, detail="read"), READ_SECONDS, probe.pending)
+        if disk and disk.writes_pending:
+            stalled = replace(base, kind=Kind.DISK_STALLED, detail="write")
+            yield _Suspicion(stalled, STALL_SECONDS, ("write", disk.writes_done))
+        if filesystem.withdrawn:
+            yield _Suspicion(replace(base, kind=Kind.WITHDRAWN))
+        elif filesystem.error:
+            yield _Suspicion(replace(base, kind=Kind.FILESYSTEM_ERROR))
+        elif filesystem.device in sample.aborted and not filesystem.gfs2:
+            yield _Suspicion(replace(base, kind=Kind.JOURNAL_ABORTED))
+
+
+def running_peers(lockspaces: Mapping[str, Lockspace]) -> dict[int, tuple[str, ...]]:
+    """The nodes that the DLM has to reach now, each with the lockspaces that need it."""
+    found: defaultdict[int, list[str]] = defaultdict(list)
+    for name, space in sorted(lockspaces.items()):
+        for peer in space.peers if space.start is not None else ():
+            found[peer].append(name)
+    return {peer: tuple(names) for peer, names in found.items()}
+
+
+def _of_network(
+    lockspaces: Mapping[str, Lockspace], sample: Sample, probes: Mapping[int, PortProbe]
+) -> Iterator[_Suspicion]:
+    for peer, names in running_peers(lockspaces).items():
+        address, probe = sample.endpoints.addresses.get(peer, ""), probes.get(peer, PortProbe(Reach.OPEN))
+        base = Problem(Kind.PORT_BLOCKED, names, peer, address, sample.endpoints.port, probe.error)
+        if probe.reach is Reach.BLOCKED:
+            yield _Suspicion(base)
+        elif probe.reach is Reach.SILENT:
+            yield _Suspicion(replace(base, kind=Kind.NODE_SILENT))
+        elif count := sample.retransmits.get(address):
+            after = STALL_SECONDS if count >= MIN_RETRANSMITS else float("inf")
+            yield _Suspicion(replace(base, kind=Kind.CONNECTION_DEAD), after)
+
+
+def _of_recovery(lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
+    for name, recovery in sample.recoveries.items():
+        space = lockspaces.get(name)
+        if space and space.start is not None and not recovery.done:
+            peer = recovery.asked if recovery.asked in space.peers else 0
+            yield _Suspicion(Problem(Kind.RECOVERY_STUCK, (name,), peer), STALL_SECONDS, space.start)

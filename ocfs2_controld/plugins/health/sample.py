@@ -1,0 +1,193 @@
+"""One reading of the kernel's state, and the parsers of its files. Pure."""
+
+import re
+import struct
+from collections.abc import Mapping
+from ipaddress import IPv6Address, ip_address
+from typing import Final
+
+from protocol.frozen import EMPTY, frozen
+
+_DLM_RS_DONE: Final = 0x40
+"""In recover_status: this node has been through all steps of lock recovery."""
+_OCFS2_OSB_ERROR_FS: Final = 0x4
+_TCP_ESTABLISHED, _TCP_SYN_SENT = "01", "02"
+
+_JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
+_MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
+
+
+@frozen
+class LockRecovery:
+    """The state of a lockspace's lock recovery, from /sys/kernel/dlm/LOCKSPACE.
+
+    Attributes:
+        done: whether it has finished on this node.
+        asked: the node that was asked last, which is the one that it waits for while it is not done.
+    """
+
+    done: bool
+    asked: int
+
+
+@frozen
+class Filesystem:
+    """A mounted OCFS2 or GFS2.
+
+    Attributes:
+        device: "MAJOR:MINOR".
+        gfs2: whether it is GFS2.
+        recovering: OCFS2: the nodes whose journals are still to be replayed.
+        generations: OCFS2: for each slot, how often its journal was replayed by any node.
+        blocked: GFS2: locks are blocked until the journals of all failed nodes are replayed.
+        error: OCFS2: it has found corruption.
+        withdrawn: GFS2: it has withdrawn.
+    """
+
+    device: str
+    gfs2: bool = False
+    recovering: tuple[int, ...] = ()
+    generations: tuple[int, ...] = ()
+    blocked: bool = False
+    error: bool = False
+    withdrawn: bool = False
+
+
+@frozen
+class Disk:
+    """A block device, from /sys/dev/block.
+
+    Attributes:
+        name: the kernel's name for it, such as "dm-3".
+        title: the name that an administrator knows, such as "/dev/mapper/mpatha".
+        writes_done: how many writes have completed.
+        writes_pending: how many are in flight.
+    """
+
+    name: str
+    title: str
+    writes_done: int = 0
+    writes_pending: int = 0
+
+
+@frozen
+class Endpoints:
+    """What the DLM connects to, from configfs. An address stays there as long as a lockspace uses the node.
+
+    Attributes:
+        port: the TCP port; 0 if the DLM is not set up, or uses SCTP.
+        addresses: by node number.
+    """
+
+    port: int = 0
+    addresses: Mapping[int, str] = EMPTY
+
+
+@frozen
+class Sample:
+    """Everything that was read at one time.
+
+    Attributes:
+        recoveries: by lockspace.
+        filesystems: by lockspace. A GFS2 that has withdrawn is here after its lockspace has gone.
+        disks: by "MAJOR:MINOR". A device that has been removed is missing.
+        endpoints: the DLM's.
+        retransmits: by peer address, how often the oldest unacknowledged packet of a DLM connection was sent again.
+        aborted: the devices, as "MAJOR:MINOR", whose journal has been aborted since they were mounted.
+        replayed: GFS2: lockspace and journal of each replay that this node has finished since the previous sample.
+        waiting: the pids of the test reads that wait for I/O, and not just for a processor.
+    """
+
+    recoveries: Mapping[str, LockRecovery] = EMPTY
+    filesystems: Mapping[str, Filesystem] = EMPTY
+    disks: Mapping[str, Disk] = EMPTY
+    endpoints: Endpoints = Endpoints()
+    retransmits: Mapping[str, int] = EMPTY
+    aborted: frozenset[str] = frozenset()
+    replayed: tuple[tuple[str, int], ...] = ()
+    waiting: frozenset[int] = frozenset()
+
+
+def parse_recovery(status: str, nodeid: str) -> LockRecovery:
+    """From a lockspace's recover_status and recover_nodeid."""
+    return LockRecovery(bool(int(status, 16) & _DLM_RS_DONE), int(nodeid))
+
+
+def parse_addr_list(text: str) -> str:
+    """From a node's addr_list in configfs: its first address, which is the one that TCP uses."""
+    return str(ip_address(text.split()[1]))
+
+
+def parse_fs_state(text: str) -> Filesystem:
+    """From OCFS2's fs_state in debugfs.
+
+    Raises:
+        ValueError: the text has another format.
+    """
+    device = re.match(r" *Device => Id: (\d+),(\d+)", text)
+    # The label may contain anything, so the last match counts.
+    flags = re.findall(r"(?m)^ *Volume => State: \d+ +Flags: (0x\w+)", text)
+    recovery = re.findall(r"(?m)^ *Recovery => Pid: \S+ +Nodes:(.*)", text)
+    if not (device and flags and recovery):
+        raise ValueError("unknown format of fs_state")
+    slots = re.findall(r"(?m)^[ *]+\d+ +(-?\d+)$", text.rpartition("Slots => ")[2])
+    return Filesystem(
+        f"{device[1]}:{device[2]}",
+        recovering=tuple(int(node) for node in recovery[-1].split() if node != "None"),
+        generations=tuple(map(int, slots)),
+        error=bool(int(flags[-1], 16) & _OCFS2_OSB_ERROR_FS),
+    )
+
+
+def parse_retransmits(table: str, port: int) -> dict[str, int]:
+    """From /proc/net/tcp or tcp6: the peers whose connection on this port is retransmitting, and how often."""
+    found: dict[str, int] = {}
+    suffix = f":{port:04X}"
+    for line in table.splitlines():
+        if f"{suffix} " in line:
+            _, _, remote, state, _, _, count, *_ = line.split()
+            if state in {_TCP_ESTABLISHED, _TCP_SYN_SENT} and int(count, 16):
+                address = _address(remote.partition(":")[0])
+                found[address] = max(found.get(address, 0), int(count, 16))
+    return found
+
+
+def _address(text: str) -> str:
+    """The kernel prints an address as 32-bit words in the machine's byte order."""
+    words = (struct.pack("=I", int(text[at : at + 8], 16)) for at in range(0, len(text), 8))
+    address = ip_address(b"".join(words))
+    return str(address.ipv4_mapped or address if isinstance(address, IPv6Address) else address)
+
+
+def parse_replay_uevent(message: bytes) -> tuple[str, int] | None:
+    """Lockspace and journal, if a uevent says that GFS2 has replayed a journal.
+
+    RECOVERY=Failed is no error: it is also sent when another node is already replaying that journal.
+    """
+    fields = dict(field.partition("=")[::2] for field in message.decode("utf-8", "surrogateescape").split("\0"))
+    if (fields.get("SUBSYSTEM"), fields.get("RECOVERY")) != ("gfs2", "Done") or not fields.get("JID", "").isdecimal():
+        return None
+    return fields.get("LOCKTABLE", "").partition(":")[2], int(fields["JID"])
+
+
+class AbortedJournals:
+    """Follows the kernel's log, which is the only place that shows an aborted jbd2 journal."""
+
+    def __init__(self) -> None:
+        self._lines = 0
+        self._aborted: dict[str, int] = {}
+        self._mounted: dict[str, int] = {}
+
+    def read(self, line: str) -> None:
+        """Take in one message."""
+        self._lines += 1
+        if found := _JOURNAL_ABORT.match(line):
+            self._aborted[found[1]] = self._lines
+        elif found := _MOUNT_OR_UNMOUNT.match(line):
+            self._mounted[f"{found[1]}:{found[2]}"] = self._lines
+
+    def among(self, disks: Mapping[str, Disk]) -> frozenset[str]:
+        """Those of these devices whose journal was aborted after their last mount."""
+        return frozenset(
+            device for device, disk in disks.items() if self._aborted.get(disk.name, 0) > self._mounted.get(device, 0)
+        )

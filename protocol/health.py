@@ -1,0 +1,155 @@
+"""The messages by which the daemons share what their kernels report, on a CPG group of their own.
+
+Each is one JSON object with "version" and "type". Other versions, types, kinds of problems and fields are ignored.
+A daemon of release 0.1 is not in the group at all.
+"""
+
+import json
+from dataclasses import asdict
+from enum import StrEnum
+from typing import Any, Final, TypeAlias, TypeVar
+
+from protocol.frozen import frozen
+
+CHANNEL: Final = "ocfs2_controld.health"
+VERSION: Final = 1
+MAX_BYTES: Final = 60_000
+MAX_TEXT: Final = 200
+
+T = TypeVar("T")
+
+
+class Kind(StrEnum):
+    """What keeps I/O from proceeding."""
+
+    DISK_FAILED = "disk_failed"
+    DISK_STALLED = "disk_stalled"
+    PORT_BLOCKED = "port_blocked"
+    CONNECTION_DEAD = "connection_dead"
+    NODE_SILENT = "node_silent"
+    RECOVERY_STUCK = "recovery_stuck"
+    JOURNAL_ABORTED = "journal_aborted"
+    FILESYSTEM_ERROR = "filesystem_error"
+    WITHDRAWN = "withdrawn"
+
+
+@frozen
+class Problem:
+    """A problem of the node that reports it.
+
+    Attributes:
+        kind: what it is.
+        lockspaces: those that it affects.
+        peer: the other node that is involved, or 0.
+        place: the device, or the peer's address.
+        port: the peer's port.
+        detail: an error's text, or which operation has stalled.
+        seconds: for how long it has lasted.
+    """
+
+    kind: Kind
+    lockspaces: tuple[str, ...]
+    peer: int = 0
+    place: str = ""
+    port: int = 0
+    detail: str = ""
+    seconds: float = 0.0
+
+    @property
+    def subject(self) -> tuple[Kind, int, str]:
+        """What stays the same as long as it is the same problem."""
+        return self.kind, self.peer, "" if self.port else self.lockspaces[0]
+
+
+@frozen
+class Problems:
+    """All present problems of the sender. Sent when they change, and when a daemon joins the group."""
+
+    problems: tuple[Problem, ...]
+
+
+@frozen
+class Joining:
+    """The sender's kernel listens, and is about to join this lockspace."""
+
+    lockspace: str
+
+
+@frozen
+class Ping:
+    """Its sender only wants to see that it is delivered."""
+
+    serial: int
+
+
+@frozen
+class ProbeMe:
+    """Asks `node` to probe the sender's port, at the address that its own kernel has for the sender."""
+
+    node: int
+    serial: int
+
+
+@frozen
+class Probed:
+    """The answer to a ProbeMe of `node`."""
+
+    node: int
+    serial: int
+    blocked: bool
+
+
+Message: TypeAlias = Problems | Joining | Ping | ProbeMe | Probed
+
+
+def encode(message: Message) -> bytes:
+    """A message as it is sent. Problems that do not fit into one are left out."""
+    payload = json.dumps({"version": VERSION, "type": type(message).__name__, **asdict(message)}).encode()
+    if len(payload) > MAX_BYTES and isinstance(message, Problems):
+        return encode(Problems(message.problems[: len(message.problems) // 2]))
+    return payload
+
+
+def decode(payload: bytes) -> Message | None:
+    """The message in a payload; None if it has none that this version understands."""
+    try:
+        fields = json.loads(payload)
+        return _message(fields) if fields["version"] == VERSION else None
+    except (ValueError, TypeError, KeyError, RecursionError):
+        return None
+
+
+def _message(fields: dict[str, Any]) -> Message | None:
+    match fields["type"]:
+        case "Problems":
+            return Problems(tuple(_problem(each) for each in fields["problems"] if each["kind"] in list(Kind)))
+        case "Joining":
+            return Joining(_text(fields["lockspace"]))
+        case "Ping":
+            return Ping(_typed(fields["serial"], int))
+        case "ProbeMe":
+            return ProbeMe(_typed(fields["node"], int), _typed(fields["serial"], int))
+        case "Probed":
+            return Probed(_typed(fields["node"], int), _typed(fields["serial"], int), _typed(fields["blocked"], bool))
+        case _:
+            return None
+
+
+def _problem(fields: dict[str, Any]) -> Problem:
+    lockspaces, seconds = tuple(map(_text, _typed(fields["lockspaces"], list))), _typed(fields["seconds"], float)
+    if not lockspaces or not 0 <= seconds < float("inf"):
+        raise ValueError("a problem has a lockspace and a duration")
+    peer, port = _typed(fields["peer"], int), _typed(fields["port"], int)
+    return Problem(
+        Kind(fields["kind"]), lockspaces, peer, _text(fields["place"]), port, _text(fields["detail"]), seconds
+    )
+
+
+def _typed(value: object, kind: type[T]) -> T:
+    if not isinstance(value, kind):
+        raise TypeError(f"expected {kind.__name__}")
+    return value
+
+
+def _text(value: object) -> str:
+    return "".join(char if char.isprintable() else "?" for char in _typed(value, str)[:MAX_TEXT])

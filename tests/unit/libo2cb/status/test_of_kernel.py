@@ -1,0 +1,53 @@
+"""How the kernels' problems and journal replays are shown."""
+
+import pytest
+
+from libo2cb.status import screens
+from libo2cb.status.facts import Facts
+from libo2cb.status.schema import CutLink, JournalReplay, KernelProblem
+from libo2cb.status.verdict import exit_code, findings
+from tests.unit import samples
+
+
+def problem(kind, *lockspaces, do="repair it"):
+    return KernelProblem(kind=kind, node="n1", peer="n2", lockspaces=lockspaces, seconds=9, what="W", why="Y", do=do)
+
+
+@pytest.mark.parametrize(
+    ("kind", "do", "first", "code"),
+    [
+        ("disk_stalled", "D", "FROZEN", 2),
+        ("of_a_later_release", "D", "ACTION", 2),
+        ("node_silent", None, "CHANGING", 1),
+    ],
+)
+def test_a_problem_is_line_one(kind, do, first, code):
+    facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(problem(kind, samples.VM, do=do),)))
+    assert screens.status(facts)[:2] == [f"{first} 9 s  W", "  why  Y"]
+    assert exit_code(findings(facts)) == code
+
+
+@pytest.mark.parametrize(("affected", "running"), [((samples.VM,), ["backup"]), ((samples.VM, samples.BK), [])])
+def test_only_a_filesystem_without_the_problem_is_said_to_run(affected, running):
+    facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(problem("port_blocked", *affected),)))
+    assert [
+        line.split()[0] for line in screens.status(facts)[3:] if line.startswith(("backup ", "vm")) and "  " not in line
+    ] == running
+    assert ("FROZEN 9 s  W" in screens.filesystem(facts, samples.BK, 1)) == (not running)
+
+
+def test_no_firewall_is_blamed_for_a_link_that_is_down():
+    cut = CutLink(name="n2", number=2, link=0, address="10.0.0.12", seconds=3)
+    facts = Facts(samples.o2cb(cut_links=(cut,)), samples.ocfs2(kernel_problems=(problem("port_blocked", samples.VM),)))
+    [finding] = findings(facts)
+    assert finding.head.startswith("link 0 to n2")
+
+
+def test_a_replay_that_runs_is_a_change_and_a_finished_one_is_history():
+    running = JournalReplay(lockspace=samples.VM, node="n3", done=False, seconds=4)
+    done = [JournalReplay(lockspace=samples.BK, node="n3", done=True, seconds=1.25, ago=ago) for ago in (30, 900)]
+    lines = screens.status(Facts(samples.o2cb(), samples.ocfs2(journal_replays=(running, *done))))
+    assert lines[0] == "CHANGING 4 s  vm-images: the journal of n3 is being replayed"
+    assert [line for line in lines if "was replayed" in line] == [
+        "backup: the journal of n3 was replayed 30 s ago, in 1.2 s"
+    ]
