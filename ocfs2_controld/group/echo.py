@@ -25,6 +25,9 @@ def must_wait(s: Step, fs: str) -> bool:
     question, echo = Stopped(fs, g.start), Echo(g.start, state.channel.change, g.members)
     if local.echo is None or replace(local.echo, by=frozenset()) != echo:
         s.quietly(fs).echo = echo
+        if not state.driver.rules.always_acknowledges and not unacknowledged(state, fs):
+            s.quietly(fs).echo = None  # every quorum has a member, and the mount waits for the START of each
+            return False
         s.send(question)
         if len(g.members) > 1 and unacknowledged(state, fs):
             # A has made the START, and would expel C after the grace time, although it is B that does not answer.

@@ -41,9 +41,9 @@ class StorageFaults(DlmFaults):
         return True
 
     def on_unfence(self, n):
-        """`ocfs2_ctl fence unfence`. It is for a node that has lost its key with the storage, in a whole cluster."""
+        """`ocfs2_ctl fence unfence`."""
         w = self.world
-        if not w._is_idle(w.nodes[n]) or len(w.nodes[n].ocfs2.engine.members) < len(w.nodes):
+        if not w._is_idle(w.nodes[n]):
             return False
         w.poll(n, operator=True)
         return True
