@@ -14,45 +14,20 @@ import sys
 import threading
 import time
 from contextlib import contextmanager, suppress
-from dataclasses import replace
-from io import FileIO
 from itertools import count, cycle
-from pathlib import Path
 from statistics import median
 
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
-from libo2cb.sandbox import power
 from libo2cb.sandbox.homes import NodeSettings
 from protocol import client, dlm_tool
 from tests.plocks.kernel import record
+from tests.process import with_plocks
 from tests.process.lab import O2CB, OCFS2, Lab, until
 
 NOBODY = 65534
 WARM_UP = 3.0
 """Seconds for which a flood runs before the failure."""
 CONNECTIONS = 990
-_SO_SNDBUFFORCE = 32
-
-
-def _daemon(config):
-    """Run ocfs2_controld with the plugins that a sandbox node does not have."""
-    from ocfs2_controld import __main__ as program  # noqa: PLC0415 (only in this process)
-    from ocfs2_controld.plugins.plocks import plugin  # noqa: PLC0415
-
-    home = Path(config).parents[1]
-
-    def open_device():
-        device = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        device.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 1 << 28)  # the real device always takes a reply
-        device.connect(str(home / "device"))
-        device.setblocking(False)
-        return FileIO(device.detach(), "r+")
-
-    os.umask(0)
-    plugin.open_device, dlm_tool.SOCKETS = open_device, (str(home / "dlm_tool"),)
-    wanted = ("plocks", "dlm_tool")
-    program.PLUGINS = [replace(spec, enabled=bool) if spec.name in wanted else spec for spec in program.PLUGINS]
-    return program.main(["--config", config])
 
 
 def _connect(path):
@@ -138,25 +113,18 @@ def measure(rounds):
     if os.geteuid():
         return {"skipped": "it needs root, to flood as another user"}
     times = {name: [] for name in FLOODS}
-    with (
-        Lab.up(3, NodeSettings(driver="dlm"), daemons=False) as lab,
-        socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener,
-    ):
+    with Lab.up(3, NodeSettings(driver="dlm"), daemons=False) as lab:
         n1, n3, shared, own = lab["n1"], lab["n3"], lab.volume("shared"), lab.volume("own")
         lab.sandbox.root.chmod(0o755)
-        listener.bind(str(n1.home.root / "device"))
-        listener.listen()
-        command = (sys.executable, "-m", "tests.bench.floods", "daemon", str(n1.home.config))
-        lab.keep(power.start_daemon(n1.home, OCFS2, command))
         for node in lab.nodes.values():
             for daemon in (O2CB,) if node is n1 else (O2CB, OCFS2):
                 node.start(daemon)
-        for node in lab.nodes.values():
-            node.ready()
-        for node in (n1, lab["n2"]):
-            node.mount(shared, "/shared")
-        n1.mount(own, "/own")
-        with listener.accept()[0] as device:
+        with with_plocks.started(n1) as device:
+            for node in lab.nodes.values():
+                node.ready()
+            for node in (n1, lab["n2"]):
+                node.mount(shared, "/shared")
+            n1.mount(own, "/own")
             for name in [*FLOODS] * rounds:
                 n3.mount(shared, "/shared")
                 lab.rest()
@@ -173,6 +141,4 @@ def measure(rounds):
 
 
 if __name__ == "__main__":
-    if sys.argv[1:2] == ["daemon"]:
-        sys.exit(_daemon(sys.argv[2]))
     print(json.dumps(measure(int(sys.argv[1]) if sys.argv[1:] else 5), indent=2))
