@@ -1,14 +1,15 @@
-"""What a daemon answers to REPORT: one JSON document, an interface under a golden file.
+"""A daemon's answer to REPORT: one JSON document. It is a stable interface, checked against a golden file.
 
-Both daemons answer REPORT to anyone, always, also while the engine hangs. Their documents say what each knows by
-itself; `ocfs2_ctl status` asks both and merges them. Rules of the schema:
+Both daemons answer REPORT to anyone, always, also while the engine hangs. Each document has what that
+daemon knows; `ocfs2_ctl status` asks both and merges them. Rules of the schema:
 
-- "schema" is raised when a field changes its meaning or goes; a reader refuses what is newer than itself. A field that
-  is added does not raise it, and a reader passes over fields that it does not know.
-- Times are seconds (float) before the report was made, unless said otherwise; where the very moment matters there is a
+- "schema" is raised when a field changes its meaning or is removed; a reader refuses a newer one. A field that
+  is added does not raise it, and a reader ignores unknown fields.
+- Times are seconds (float) before the report was made, unless noted; where the exact moment matters there is a
   UTC text beside it (`utc_text`).
-- Nodes are named by number and, where known, by name; filesystems by UUID; a node life as "NUMBER/BOOTID".
-- Bytes of a name that are not UTF-8 are written as backslash escapes: JSON has no word for them.
+- Nodes are named by number and, where known, by name; filesystems by UUID;
+  one boot of a node (a "life") as "NUMBER/BOOTID".
+- Bytes of a name that are not UTF-8 are written as backslash escapes: JSON cannot represent them.
 """
 
 import json
@@ -78,7 +79,7 @@ SCHEMA: Final = 1
 
 
 class ReportError(ValueError):
-    """A document that is no report which this program can read. Its text is a sentence for an operator."""
+    """A document that this program cannot read as a report. The text is for an operator."""
 
 
 def utc_text(moment: float) -> str:
@@ -87,13 +88,13 @@ def utc_text(moment: float) -> str:
 
 
 class Wait(Part):
-    """Something that waits longer than five seconds (law 17).
+    """Something that waits longer than five seconds (invariant 17).
 
     Attributes:
         what: what waits: "removal of n3", "MOUNT of vm-images".
         seconds: for how long.
         why: what it waits for, in one sentence.
-        do: what the operator can do; None when it goes on by itself.
+        do: what the operator can do; None if it ends by itself.
         fs: UUID of the filesystem concerned, if it is one's.
         node: number of the node concerned, if it is one's.
     """
@@ -107,7 +108,7 @@ class Wait(Part):
 
 
 class EngineState(Part):
-    """The cluster engine as the daemon sees it.
+    """The membership layer (corosync) as the daemon sees it.
 
     Attributes:
         up: it answers.
@@ -131,7 +132,7 @@ class EngineState(Part):
 
 
 class Identity(Part):
-    """A node as the kernel's tree has it, or should have it."""
+    """A node's configfs entry, as it is or as it should be."""
 
     name: Text
     number: int
@@ -140,7 +141,7 @@ class Identity(Part):
 
 
 class LinkGone(Part):
-    """A link that held a queued change and is gone now.
+    """A filesystem's reference that delayed a queued change, and has been released.
 
     Attributes:
         fs: UUID of the filesystem.
@@ -152,26 +153,26 @@ class LinkGone(Part):
 
 
 class TreeNode(Part):
-    """One node: what is wanted of it, what stands, and what holds it.
+    """One node's configfs entry: how it should be, how it is, and what refers to it.
 
     Attributes:
-        name: its name in the engine's configuration; of a node that is not in it, and of one without a number, the
-            standing directory's.
+        name: its name in the nodelist; for a node that is not in it or has no number, the name of its
+            directory.
         number: its number; 0 for a directory without one.
-        address: what stands or, when nothing stands, what is wanted.
+        address: that of the entry, or the configured one if there is no entry.
         port: the same.
         local: whether it is this node.
-        member: whether the engine counts it as a member now.
-        tree: "ok"; "missing" (wanted, stands not); "incomplete" (an attribute is not set); "differs" (another
-            identity is wanted); "unwanted" (stands, nobody wants it); "unfit" (o2cb cannot hold it: see queue).
-        holders: who holds its lock ("ocfs2_controld pid 4711"), as far as the daemon can tell.
-        links: UUIDs of the filesystems that link it.
+        member: whether it is a member now.
+        tree: "ok"; "missing" (configured, without an entry); "incomplete" (an attribute is not set); "differs" (another
+            identity is configured); "unwanted" (pending removal); "unfit" (invalid for the kernel: see queue).
+        holders: who holds its node-entry lock ("ocfs2_controld pid 4711"), as far as the daemon can tell.
+        links: UUIDs of the filesystems that refer to it.
         queue: why its change is queued; None when nothing is queued.
         queue_seconds: for how long.
-        gone: links that held the queued change and went since.
-        wanted: the identity that is wanted, when it is another than what stands; None with tree "unwanted".
-        unreached: why other nodes do not reach it at its address; None when nothing is known against that.
-        do: what to do about that; or, with tree "unfit", about what o2cb cannot hold.
+        gone: references that delayed the queued change and have been released.
+        wanted: the configured identity, if it differs from the entry; None with tree "unwanted".
+        unreached: why other nodes do not reach it at its address; None if no reason is known.
+        do: what to do about that; or, with tree "unfit", about the invalid value.
     """
 
     name: Text
@@ -198,7 +199,7 @@ class LockRequest(Part):
         request: its id on the ordering socket.
         node: the node asked for.
         seconds: since when.
-        why: the reason last told to the asker.
+        why: the reason that was last sent to the requester.
     """
 
     request: int
@@ -208,18 +209,18 @@ class LockRequest(Part):
 
 
 class _Report(Part):
-    """What both daemons say of themselves.
+    """The fields that both daemons report.
 
     Attributes:
         schema_version: "schema" in the document.
         version: of the program.
         pid: its process.
         incarnation: its run.
-        boot: boot id of this node's life.
+        boot: this node's boot id.
         started: UTC text.
         uptime: seconds since started.
         made: UTC text of this report; the relative times count back from it.
-        ready: law 16.
+        ready: whether it can serve requests (invariant 16).
         reason: why it is not ready; None when it is.
         cluster: the cluster's name, once known.
         local: this node's number, once known.
@@ -227,7 +228,7 @@ class _Report(Part):
         engine: the engine.
         waits: all that waits longer than five seconds, longest first.
         signals_refused: how often a signal was refused, by name.
-        violations: broken rules of clients, peers and messages, counted by kind.
+        violations: protocol violations of clients, peers and messages, counted by kind.
         notes: what an operator should know of the cluster as it is configured, or of this kernel, a sentence each.
     """
 
@@ -259,9 +260,9 @@ class O2cbReport(_Report):
     Attributes:
         daemon: "o2cb_controld".
         driver: the kernel driver: dlm, links, classic or sandbox.
-        nodes: all that are wanted or stand, by number.
+        nodes: all that are configured or have an entry, by number.
         requests: lock requests that wait, oldest first.
-        staying: why it would not end now if asked to (law 15); None when it would.
+        staying: why it would refuse to exit now (invariant 15); None when it would.
         cut_links: with the driver dlm, the members that the kernel cannot reach.
     """
 
@@ -300,13 +301,13 @@ class Ocfs2Report(_Report):
         daemon: "ocfs2_controld".
         driver: the kernel driver.
         freezes: whether a stopped group's writers are frozen (no with links: a stopped group still writes).
-        fencing: how lost nodes are made safe.
+        fencing: how failed nodes are fenced.
         o2cb: whether o2cb_controld is connected.
         groups: by label, then UUID.
         nodes: its peers on all nodes, this one included, by number.
-        unfenced: lives in no group's list that block the first mount after a cluster start.
-        last_death: the last recovered death.
-        live_regions: heartbeat regions standing in this node's kernel; with the driver dlm, lockspaces.
+        unfenced: nodes not seen since startup, which block the first mount after a cluster start.
+        last_death: the last failure that was recovered.
+        live_regions: heartbeat regions in this node's kernel; with the driver dlm, lockspaces.
         barred: why no lockspace can be joined here; None when one can.
         survives_corosync_restart: no peer fences this node while its corosync restarts, so it need not unmount.
         admissions: with the driver dlm, the MOUNTs that wait.
@@ -345,9 +346,9 @@ R = TypeVar("R", bound=_Report)
 
 
 def dump(report: O2cbReport | Ocfs2Report) -> str:
-    """The document as it travels: JSON in ASCII (so that cutting it into ITEMs splits no character), one line.
+    """The document as it is sent: JSON in ASCII (so that cutting it into ITEMs splits no character), one line.
 
-    Blanks stand inside strings only; no ITEM cut from it is empty.
+    Spaces occur only inside strings, so no ITEM is empty.
     """
     return json.dumps(report.model_dump(mode="json", by_alias=True), ensure_ascii=True, separators=(",", ":"))
 
@@ -365,9 +366,9 @@ def parse(text: str, kind: type[R]) -> R:
     try:
         document = json.loads(text)
     except (ValueError, RecursionError) as e:
-        raise ReportError(f"the daemon's report is no JSON ({e})") from e
+        raise ReportError(f"the daemon's report is not valid JSON ({e})") from e
     if not isinstance(document, dict):
-        raise ReportError("the daemon's report is no JSON object")
+        raise ReportError("the daemon's report is not a JSON object")
     if document.get("schema") != SCHEMA:
         raise ReportError(
             f"the daemon's report has schema {document.get('schema')!r}, this program reads {SCHEMA}:"

@@ -10,7 +10,7 @@ class RefusedJoin(Part):
         lockspace: its name; of an OCFS2 volume the UUID.
         errno: what the program's system call failed with.
         why: the reason.
-        do: what to do about it; None where another try will do.
+        do: what to do about it; None if trying again is enough.
         ago: seconds.
         at: UTC text.
     """
@@ -45,7 +45,7 @@ class Admission(Part):
     Attributes:
         fs: UUID.
         why: what it waits for, as it follows "waits for".
-        do: what an operator can do; None when it goes on by itself.
+        do: what an operator can do; None if it ends by itself.
         gives_up: seconds until it is answered 110.
     """
 
@@ -56,7 +56,7 @@ class Admission(Part):
 
 
 class ForgottenCondition(Part):
-    """The condition *forgotten* of a START: the kernel's entries of lost members are gone, or were made anew.
+    """A condition of recovery: the kernel's entries of the failed members have been removed or recreated.
 
     Attributes:
         ok: whether it holds.
@@ -68,12 +68,12 @@ class ForgottenCondition(Part):
 
 
 class CutLink(Part):
-    """A member that the engine reaches, but not over the network link that the DLM uses.
+    """A member that corosync reaches, but not over the network link that the DLM uses.
 
     Attributes:
         name: node name.
         number: node number.
-        link: the engine's number of that link.
+        link: corosync's number of that link.
         address: the node's on it.
         seconds: since it was noticed.
     """
@@ -86,12 +86,12 @@ class CutLink(Part):
 
 
 class JoinBar(Part):
-    """A dlm_controld on another node keeps this one from joining lockspaces. Those that run go on.
+    """A dlm_controld on another node keeps this one from joining lockspaces. Those that it has joined keep running.
 
     Attributes:
         why: the reason, with what to do.
         seconds: since when.
-        lasting: somebody has to act. Else it may be a daemon of ours that is just starting.
+        lasting: somebody has to act. Otherwise it may be a daemon of ours that is just starting.
     """
 
     why: Text

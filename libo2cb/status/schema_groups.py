@@ -1,4 +1,4 @@
-"""The parts of ocfs2_controld's report: groups, lives, changes. Import from libo2cb.status.schema."""
+"""The parts of ocfs2_controld's report: mount groups and their members. Import from libo2cb.status.schema."""
 
 from typing import Literal
 
@@ -27,7 +27,7 @@ class FenceTest(Part):
 
 
 class Fencing(Part):
-    """How a lost node is made safe.
+    """How a failed node is fenced.
 
     Attributes:
         kind: none, manual or command.
@@ -53,8 +53,8 @@ class Member(Part):
         name: node name.
         number: node number.
         life: "NUMBER/BOOTID".
-        phase: what its kernel does in this group: "running", "stopping" (owes its STOP), "stopped", "started"
-            (done with START, waits for the FINISH), "away" (its daemon is gone or silent, its node is not).
+        phase: what its kernel does in this group: "running", "stopping" (its STOP is outstanding), "stopped", "started"
+            (done with START, waits for the FINISH), "away" (the node is up, but its daemon does not respond).
     """
 
     name: Text
@@ -64,17 +64,17 @@ class Member(Part):
 
 
 class Lost(Part):
-    """A life that was lost while in a group, or that nobody has seen since the cluster came up.
+    """A node that failed while it was in a group, or that has not been seen since startup.
 
     Attributes:
         name: node name.
         number: node number.
         life: "NUMBER/BOOTID".
-        fenced: whether a fence, a reset or its own newer life has proved it dead.
-        by: name of the node that acts.
-        attempts: tries so far.
-        last_error: of the last try.
-        next_try: seconds until the next try; None when none is due.
+        fenced: whether a fence, a reset or a later boot has proved that this boot has ended.
+        by: name of the node that fences it.
+        attempts: attempts so far.
+        last_error: of the last attempt.
+        next_try: seconds until the next attempt; None when none is due.
         held: why the fence is held back; None when it is not.
         do: what an operator does about that; None when waiting is enough.
     """
@@ -92,11 +92,11 @@ class Lost(Part):
 
 
 class Holder(Part):
-    """What holds a group besides, or beneath, its mount points.
+    """A reference to a group other than a mount point.
 
     Attributes:
         service: "ocfs2" for mounts, fsck.ocfs2, tunefs.ocfs2, a hand-started region's name.
-        pid: of its process; None when nobody stays behind it (a hand-started region).
+        pid: of its process; None if it has no process (a hand-started region).
         program: name of that process.
     """
 
@@ -120,12 +120,12 @@ class Condition(Part):
 
 
 class Change(Part):
-    """The change that a group goes through.
+    """The membership change that a group is going through.
 
     Attributes:
         id: hash of the change; status shows its first four digits.
         stopped: names of those who have stopped.
-        owing: names of those whose STOP is still owed.
+        owing: names of those whose STOP is outstanding.
         start: names of those who have made the START; empty before it.
         start_owing: names of those who have not, once it was made.
         finished: whether the FINISH was made.
@@ -170,7 +170,7 @@ class Group(Part):
         state: "joining", "running", "stopped" (STOP made, conditions not met), "starting" (START made, not all have
             answered), "leaving" (this node leaves).
         members: by number.
-        lost: lost lives which this group must recover from.
+        lost: the failed nodes that this group has to recover.
         mount_points: here.
         holders: here.
         change: the change in progress, if any.
@@ -178,7 +178,7 @@ class Group(Part):
         stopped_for: seconds since the STOP; None while running.
         waits_for: what the START or the leave waits for, as it follows "waits for": "n2's STOP"; None for nothing.
         queue: joiners, in their order.
-        links: numbers of the nodes that are linked here.
+        links: numbers of the nodes that have a member entry here.
         note: a fact worth a line beside the state ("n3 never had it mounted").
         forgotten: with the driver dlm, one more condition of the next START; None while running.
     """
@@ -208,10 +208,10 @@ class PeerDaemon(Part):
     Attributes:
         name: node name.
         number: node number.
-        life: "NUMBER/BOOTID" of its last statement.
+        life: "NUMBER/BOOTID" from its last state exchange message.
         version: of its program; None when it was never seen.
         up: seconds since it started; None when it is away.
-        away: seconds since it left the channel or fell silent; None when it is up.
+        away: seconds since it left the CPG group or stopped responding; None when it is up.
         fenced_in: seconds until an away daemon's node is fenced; None when that is not due.
         up_at_least: the daemon does not tell when it started, so `up` counts from when this one first saw it.
     """
@@ -227,7 +227,7 @@ class PeerDaemon(Part):
 
 
 class LastDeath(Part):
-    """The last recovered death.
+    """The last failure that was recovered.
 
     Attributes:
         node: name.

@@ -87,7 +87,7 @@ def test_what_cannot_be_read_says_where(change: dict[str, object], says: str) ->
 
 @pytest.mark.parametrize("text", ["", "{", "[]", "null", "[" * 5000])
 def test_no_report_at_all(text: str) -> None:
-    with pytest.raises(ReportError, match="no JSON"):
+    with pytest.raises(ReportError, match=r"not (valid|a) JSON"):
         parse(text, O2cbReport)
 
 

@@ -331,7 +331,7 @@ def test_only_the_sandbox_trusts_our_own_user(node: Node) -> None:
 
 @pytest.mark.parametrize(
     ("report", "says"),
-    [("{}", "has schema None"), ("nonsense", "no JSON"), (None, "silent for 0.2 s")],
+    [("{}", "has schema None"), ("nonsense", "not valid JSON"), (None, "silent for 0.2 s")],
 )
 def test_a_report_that_cannot_be_read_counts_as_silence(node: Node, report: str | None, says: str) -> None:
     node.script.o2cb = report
