@@ -1,0 +1,191 @@
+"""What is a problem and what is not, judged on files that were captured from Debian's Linux 6.1.
+
+The capture is of the healthy node 1 of two, with one OCFS2 on dm-0, another on vdb, and a GFS2 on vdc. The faults are
+edits of it, after the kernel's source.
+"""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from ocfs2_controld.core.cluster import Engine
+from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader
+from ocfs2_controld.plugins.health.messages import describe
+from ocfs2_controld.plugins.health.monitor import INTERVAL, PROBE_INTERVAL
+from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, Reach
+from ocfs2_controld.plugins.health.replays import ReplayTracker
+from ocfs2_controld.plugins.health.sample import AbortedJournals, parse_replay_uevent, parse_retransmits
+from protocol import health
+from protocol.health import Kind, Problem, Problems
+
+CAPTURES = Path(__file__).parents[4] / "data" / "kernel"
+DEVICE = "253:0"
+DISKS = {DEVICE: "dm-0", "254:16": "vdb", "254:32": "vdc"}
+EDITS = {
+    "healthy": (),
+    "stuck": (
+        ("recover_status <==\nff", "recover_status <==\n0"),
+        ("00:00000000 00000000     0        0 13352", "01:00000280 00000005     0        0 13352"),
+    ),
+    "aborted": (("==> log <==\n", "==> log <==\nAborting journal on device dm-0-24.\n"),),
+    "corrupt": (("Flags: 0x0", "Flags: 0x5"),),
+    "withdrawn": (("withdraw <==\n0", "withdraw <==\n1"),),
+    "replaying": (("Pid: -1  Nodes: None", "Pid: 412  Nodes: 2"), ("block <==\n0", "block <==\n1")),
+    "replayed": (("   1           0", "   1           1"),),
+}
+
+
+@pytest.fixture
+def captured(tmp_path):
+    """Gives the sample of a capture, with all its lockspaces running."""
+
+    def read(name, peers=(2,)):
+        root = tmp_path / name
+        files = (CAPTURES / "healthy.txt").read_text() + "==> log <==\n==> sys/block/dm-0/dm/name <==\nvol\n"
+        for disk in DISKS.values():
+            files += f"==> sys/block/{disk}/stat <==\n7 0 56 1 9 0 72 2 0 4 3\n==> sys/block/{disk}/inflight <==\n0 0\n"
+        for old, new in EDITS[name]:
+            assert old in files
+            files = files.replace(old, new, 1)
+        parts = re.split(r"(?m)^==> (.*) <==\n", files)[1:]
+        for path, text in zip(parts[::2], parts[1::2], strict=True):
+            (root / path).parent.mkdir(parents=True, exist_ok=True)
+            (root / path).write_text(text)
+        (root / "sys/dev/block").mkdir(parents=True)
+        for device, disk in DISKS.items():
+            (root / "sys/dev/block" / device).symlink_to(root / "sys/block" / disk)
+        lockspaces = {path.name: Lockspace(frozenset(peers), start=1) for path in root.glob("sys/kernel/dlm/*")}
+        sample = KernelReader(root).read(lockspaces, {path.name: () for path in root.glob("sys/kernel/debug/ocfs2/*")})
+        aborts = AbortedJournals()
+        for line in (root / "log").read_text().splitlines():
+            aborts.read(line)
+        return lockspaces, replace(sample, aborted=aborts.among(sample.disks))
+
+    return read
+
+
+def after(seconds, lockspaces, sample, step=INTERVAL, **probes):
+    """The problems when things have been like this for so long. `sample` may be a function of the time."""
+    finder = ProblemFinder()
+    for now in range(0, int(seconds) + 1, int(step)):
+        found = finder.judge(now, lockspaces, sample(now) if callable(sample) else sample, **probes)
+    return {(problem.kind, problem.peer) for problem in found}
+
+
+def test_a_healthy_node_has_no_problem_however_long_it_stays_so(captured):
+    lockspaces, sample = captured("healthy")
+    assert sample.disks[DEVICE].title == "/dev/mapper/vol"
+    assert (sample.endpoints.port, sample.endpoints.addresses) == (7777, {1: "10.9.0.1", 2: "10.9.0.2"})
+    assert after(600, lockspaces, sample) == set()
+
+
+def test_stuck_recovery_and_a_dead_connection_are_problems_once_they_last(captured):
+    lockspaces, sample = captured("stuck")
+    assert after(6, lockspaces, sample) == set()
+    assert after(10, lockspaces, sample) == {(Kind.RECOVERY_STUCK, 2), (Kind.CONNECTION_DEAD, 2)}
+    stopped = {name: replace(space, start=None) for name, space in lockspaces.items()}
+    assert after(60, stopped, sample, ports={2: PortProbe(Reach.BLOCKED)}) == set()
+
+
+def test_a_pause_of_this_machine_is_not_counted(captured):
+    assert after(600, *captured("stuck"), step=600) == set()
+
+
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [("aborted", Kind.JOURNAL_ABORTED), ("corrupt", Kind.FILESYSTEM_ERROR), ("withdrawn", Kind.WITHDRAWN)],
+)
+def test_a_filesystem_that_has_given_up_is_a_problem_at_once(captured, name, kind):
+    assert after(0, *captured(name)) == {(kind, 0)}
+
+
+def test_a_journal_that_was_aborted_before_this_mount_is_no_problem(captured):
+    disks, aborts = captured("healthy")[1].disks, AbortedJournals()
+    aborts.read("Aborting journal on device dm-0-24.")
+    assert aborts.among(disks) == {DEVICE}
+    aborts.read("ocfs2: Mounting device (253,0) on (node 1, slot 0) with ordered data mode.")
+    assert aborts.among(disks) == set()
+
+
+def test_a_read_that_waits_for_the_disk_is_a_stall_but_one_that_waits_for_a_processor_is_not(captured):
+    lockspaces, sample = captured("healthy")
+    disks = {DEVICE: DiskProbe(pending=77)}
+    assert after(60, lockspaces, sample, disks=disks) == set()
+    # The read starts up to one probe interval and one sample late, and is first seen one sample after that.
+    left = 15 - PROBE_INTERVAL - 2 * INTERVAL
+    assert after(left, lockspaces, replace(sample, waiting={77}), disks=disks) == {(Kind.DISK_STALLED, 0)}
+
+
+@pytest.mark.parametrize(("completing", "found"), [(1, set()), (0, {(Kind.DISK_STALLED, 0)})])
+def test_a_busy_disk_is_not_stalled_while_writes_complete(captured, completing, found):
+    lockspaces, sample = captured("healthy")
+
+    def busy(now):
+        return replace(
+            sample,
+            disks={
+                **sample.disks,
+                DEVICE: replace(sample.disks[DEVICE], writes_pending=9, writes_done=completing * now),
+            },
+        )
+
+    assert after(12, lockspaces, busy) == found
+
+
+def test_a_disk_that_fails_reads_or_is_removed_is_lost_but_not_at_the_first_error(captured):
+    lockspaces, sample = captured("healthy")
+    failing = {DEVICE: DiskProbe(error="Input/output error")}
+    assert after(2, lockspaces, sample, disks=failing) == set()
+    assert after(4, lockspaces, sample, disks=failing) == {(Kind.DISK_FAILED, 0)}
+    assert after(4, lockspaces, replace(sample, disks={})) == {(Kind.DISK_FAILED, 0)}
+
+
+def test_a_test_read_returns_its_error(tmp_path):
+    assert DiskRead(str(tmp_path)).run() in {"Is a directory", "Invalid argument"}
+
+
+def test_ipv6_addresses_are_read_in_the_kernels_byte_order():
+    mapped = "0000000000000000FFFF00000200090A"
+    line = f"0: {mapped}:1E61 {mapped}:C83D 01 00000040:00000000 01:00000100 00000005 0 0 13352"
+    assert parse_retransmits(line, 7777) == {"10.9.0.2": 5}
+    assert parse_retransmits(line, 7778) == {}
+
+
+def test_a_replay_is_followed_from_the_failure_to_its_end(captured):
+    (lockspaces, during), (_, done) = captured("replaying", ()), captured("replayed", ())
+    volume = next(name for name, filesystem in during.filesystems.items() if filesystem.device == DEVICE)
+    lockspaces = {name: lockspaces[name] for name in (volume, "web")}
+    uevent = b"change@/fs/gfs2/demo:web\0SUBSYSTEM=gfs2\0JID=1\0RECOVERY=Done\0LOCKTABLE=demo:web\0"
+    assert parse_replay_uevent(uevent.replace(b"Done", b"Failed")) is None
+
+    tracker = ReplayTracker()
+    tracker.update(0, dict.fromkeys(lockspaces, Lockspace(failed=frozenset({2}))), during)
+    assert (tracker.running, tracker.expecting) == ((), False)
+    assert tracker.update(10, lockspaces, during) == []
+    assert {(x.lockspace, x.node) for x in tracker.running} == {(volume, 2), ("web", 2)}
+    ended = tracker.update(13, lockspaces, replace(done, replayed=(parse_replay_uevent(uevent),)))
+    assert {(x.lockspace, x.node, x.journal, x.ended - x.began) for x in ended} == {(volume, 2, 1, 3), ("web", 2, 1, 3)}
+    assert (tracker.update(15, lockspaces, done), tracker.running, tracker.expecting) == ([], (), False)
+
+
+@pytest.mark.parametrize("kind", list(Kind))
+def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by_itself(kind):
+    message = Problems((Problem(kind, ("vm", "web"), 2, "10.0.0.2", 7777, "", 9.0),))
+    [problem] = health.decode(health.encode(message)).problems
+    assert problem == message.problems[0]
+    what, why, do = describe(problem, 1, Engine(), str)
+    assert what.startswith("vm, web: ")
+    assert why
+    assert bool(do) == (kind is not Kind.NODE_SILENT)
+
+
+def test_messages_of_other_versions_and_garbage_are_ignored_and_long_ones_are_cut():
+    problem = Problem(Kind.WITHDRAWN, ("web",))
+    good = health.encode(Problems((problem,)))
+    assert health.decode(good.replace(b"withdrawn", b"new_kind")) == Problems(())
+    edits = [(b'"version": 1', b'"version": 2'), (b"0.0", b"NaN"), (b'["web"]', b"[]"), (b'"peer": 0', b'"peer": []')]
+    for payload in (b"", b"[]", b"\xff", b"[" * 60_000, *(good.replace(*edit) for edit in edits)):
+        assert health.decode(payload) is None
+    assert 0 < len(health.decode(health.encode(Problems((problem,) * 5000))).problems) < 5000
