@@ -1,0 +1,1 @@
+"""Fencing by SCSI reservations in guests, on iSCSI LUNs with real reservations."""

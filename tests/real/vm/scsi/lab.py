@@ -1,0 +1,174 @@
+"""A cluster whose volumes are LUNs of an iSCSI target: tgt on 127.0.0.1, with each QEMU as an initiator.
+
+One part is not real. tgt lacks PREEMPT AND ABORT, so in the guests sg_persist and mpathpersist are scripts that turn it
+into PREEMPT. The abort of commands in flight is therefore not tested.
+"""
+
+import os
+import shlex
+import socket
+import subprocess
+from dataclasses import dataclass, replace
+from typing import Final
+
+from tests.real.fence.storage import PYTHON_PACKAGES, storage_agents
+from tests.real.vm import cache
+from tests.real.vm.guest import Guest
+from tests.real.vm.lab import VmLab
+from tests.real.vm.machine import Hardware
+from tests.real.vm.stock import Rig, StockCluster
+
+IQN: Final = "iqn.2007-09.invalid.lab"
+SECTOR: Final = 512
+QEMU_PACKAGES: Final = ("qemu-block-extra", "libiscsi7")
+PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES)
+MULTIPATH_PACKAGES: Final = ("multipath-tools", "liburcu8", "udev", "libsystemd-shared", "sg3-utils-udev")
+
+_SHIM: Final = """
+mv {program} {program}.real
+printf '%s\\n' '#!/bin/bash' 'exec {program}.real "${{@/#{abort}/{preempt}}}"' >{program}
+chmod +x {program}
+"""
+_MULTIPATH: Final = """
+printf '%s\\n' 'defaults {' 'find_multipaths no' '}' >/etc/multipath.conf
+mkdir -p /etc/multipath
+modprobe -a dm_multipath dm_service_time
+/lib/systemd/systemd-udevd --daemon
+udevadm trigger --action=add --subsystem-match=block --sysname-match='sd*' --settle
+setsid multipathd -d >/out/multipathd.said 2>&1 </dev/null &
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Storage:
+    """How the guests reach and fence their LUNs.
+
+    Attributes:
+        release: of Debian, whose fence agents they have: 12 or 13.
+        paths: to each LUN. With more than one they run multipathd and use fence_mpath.
+    """
+
+    release: int = 13
+    paths: int = 1
+
+    def device(self, volume: int) -> str:
+        """A volume's stable name in the guests. tgt makes the identifier from the numbers of target and LUN."""
+        wwn = f"60000000000000000e0000000001{volume + 1:04x}"
+        return f"/dev/disk/by-id/{'dm-uuid-mpath-3' if self.paths > 1 else 'wwn-0x'}{wwn}"
+
+    def rig(self, nodes: int, volumes: int, delay: float) -> Rig:
+        """A rig without a fence device: `ocfs2_ctl fence setup scsi` adds it."""
+        fencing = f'kind = "manual"\ndelay = {delay}\ntimeout = 300\nretry = 1'
+        packages = (*PACKAGES, *(MULTIPATH_PACKAGES if self.paths > 1 else ()))
+        timeouts = "grace = 600\njoin_delay = 600\njoin = 280"  # the first mount waits for the registration
+        return Rig(nodes=nodes, volumes=volumes, packages=packages, fencing=fencing, timeouts=timeouts)
+
+
+class ScsiCluster(StockCluster):
+    """The cluster. Behind its volume each LUN has a sector for each node, to see from the host who can write."""
+
+    covered: int | None = None
+    """How many of the LUNs are set up for fencing; None for all."""
+
+    def __init__(self, storage: Storage, lab: VmLab, rig: Rig) -> None:
+        # Here and not in the threads of the nodes: two apt at once fail.
+        cache.unpacked(*rig.packages)
+        self._agents = storage_agents(storage.release)
+        self._qemu = cache.unpacked(*QEMU_PACKAGES) / "usr/lib/x86_64-linux-gnu"
+        self._tgt = cache.unpacked("tgt") / "usr/sbin"
+        super().__init__(lab, rig)
+        self.storage = storage
+        self._dismissed: list[Guest] = []
+        self.disks = [replace(disk, device=storage.device(volume)) for volume, disk in enumerate(self.disks)]
+        for disk in self.disks:
+            os.truncate(disk.image, (rig.megabytes + 1) << 20)
+        self._start_target()
+
+    def _start_target(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self._port = free.getsockname()[1]
+        environ = {**os.environ, "TGT_IPC_SOCKET": str(self.lab.home / "tgt")}
+        portal = f"portal=127.0.0.1:{self._port}"
+        with (self.lab.home / "tgt.log").open("w") as log:
+            command = ("setpriv", "--pdeathsig", "KILL", self._tgt / "tgtd", "-f", "--iscsi", portal)
+            self._target = subprocess.Popen(command, env=environ, stdout=log, stderr=log)
+
+        def admin(*words: object) -> bool:
+            command = (self._tgt / "tgtadm", "--lld", "iscsi", "--tid", "1", *map(str, words))
+            return subprocess.run(command, env=environ, check=False, capture_output=True).returncode == 0
+
+        self.until("tgtd answers", lambda: admin("--op", "new", "--mode", "target", "-T", f"{IQN}:disks"), 60)
+        for lun, disk in enumerate(self.disks, 1):
+            assert admin("--op", "new", "--mode", "logicalunit", "--lun", lun, "-b", disk.image)
+        assert admin("--op", "bind", "--mode", "target", "-I", "127.0.0.1")
+
+    def _hardware(self, number: int) -> Hardware:
+        devices = ["-device", "virtio-scsi-pci,id=hba"]
+        for lun in range(1, len(self.disks) + 1):
+            for path in range(self.storage.paths):
+                name = f"lun{lun}path{path}"
+                where = (
+                    f"portal=127.0.0.1:{self._port},target={IQN}:disks,lun={lun},initiator-name={IQN}:n{number}.{name}"
+                )
+                devices += ["-blockdev", f"driver=iscsi,node-name={name},transport=tcp,{where}"]
+                devices += ["-device", f"scsi-block,bus=hba.0,drive={name}"]
+        environ = (f"QEMU_MODULE_DIR={self._qemu}/qemu", f"LD_LIBRARY_PATH={self._qemu}")
+        return replace(super()._hardware(number), disks=(), devices=devices, environ=environ)
+
+    def _prepare(self, number: int) -> None:
+        super()._prepare(number)
+        agents = "usr/share/fence/fencing.py usr/sbin/fence_scsi usr/sbin/fence_mpath"
+        script = f"""
+            set -e
+            tar -C {shlex.quote(str(self._agents))} -c {agents} | tar -C / -xm --keep-directory-symlink
+            modprobe -a virtio_scsi sd_mod
+            until [ $(ls /dev/sd? 2>/dev/null | wc -l) = {len(self.disks) * self.storage.paths} ]; do sleep 0.2; done
+        """ + _SHIM.format(program="/usr/bin/sg_persist", abort="-A", preempt="-P")
+        if self.storage.paths > 1:
+            script += _SHIM.format(program="/usr/sbin/mpathpersist", abort="--preempt-abort", preempt="--preempt")
+            script += _MULTIPATH + "".join(f"until [ -b {it.device} ]; do sleep 0.5; done\n" for it in self.disks)
+        else:  # in place of udev
+            script += """
+                mkdir -p /dev/disk/by-id
+                for disk in /sys/block/sd?; do
+                  ln -s ../../${disk##*/} /dev/disk/by-id/wwn-0x$(cut -d. -f2 $disk/device/wwid)
+                done
+            """
+        self.run(number, script).worked()
+
+    def configure(self, number: int) -> None:
+        """Set a node up as its operator would. On a busy host a command can take the agent's 20 s, so it gets more."""
+        super().configure(number)
+        disks = " ".join(disk.device for disk in self.disks[: self.covered])
+        self.run(number, f"ours ocfs2_ctl fence setup scsi --yes {disks}").worked()
+        self.run(number, "sed -i 's/^options = {/& power_timeout = 200,/' /etc/ocfs2/controld.toml").worked()
+
+    def begin_probe(self, number: int) -> None:
+        """Have a node overwrite its sectors again and again. That needs no lock, so only the disk can stop it."""
+        seek = self._sector(number) // SECTOR
+        dd = f"dd if=/dev/urandom bs={SECTOR} seek={seek} count=1 oflag=direct conv=notrunc status=none"
+        writes = "; ".join(f"{dd} of={disk.device}" for disk in self.disks)
+        self.begin(number, f"sh -c 'while sleep 1; do {writes}; done'", "probe")
+
+    def probed(self, number: int) -> list[bytes]:
+        """What the node has last written to its sector of each LUN."""
+        found = []
+        for disk in self.disks:
+            with disk.image.open("rb") as image:
+                found.append(os.pread(image.fileno(), SECTOR, self._sector(number)))
+        return found
+
+    def _sector(self, number: int) -> int:
+        return (self.rig.megabytes << 20) + number * 4096
+
+    def dismiss(self, number: int) -> None:
+        """Do not judge the kernel of a fenced node that is off: after a failed journal write OCFS2 may panic."""
+        self.lives.remove(self.guests[number])
+        self._dismissed.append(self.guests[number])
+
+    def close(self) -> None:
+        """End the guests, and then the target."""
+        self.lives += self._dismissed
+        super().close()
+        self._target.kill()
+        self._target.wait()

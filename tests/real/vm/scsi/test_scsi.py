@@ -1,0 +1,33 @@
+"""Storage fencing on a real kernel with real reservations. series.py runs longer series, and other configurations."""
+
+import pytest
+
+from tests.real.vm.scsi.lab import ScsiCluster, Storage
+from tests.real.vm.scsi.series import Series, cluster_on
+
+pytestmark = pytest.mark.usefixtures("vms")
+
+
+@pytest.mark.long
+def test_of_two_nodes_that_fence_each_other_at_once_one_writes_on() -> None:
+    """With this agent the loser took the disk back, and fsynced files were lost."""
+    with cluster_on(Storage(release=13), nodes=2, delay=0) as cluster:
+        print(Series(cluster).strike("cut"))
+
+
+@pytest.mark.apart
+def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ScsiCluster, "covered", 1)
+    with cluster_on(Storage(), nodes=1, luns=2) as cluster:
+        cluster.mount(1, 0, ours=True).worked()
+        assert "reservations do not cover /dev/sd" in cluster.mount(1, 1, ours=True).out
+        cluster.mount(1, 1).worked()  # Debian's mount.ocfs2 asks nobody
+        cluster.until("status tells", lambda: "do not cover /mnt/1" in cluster.run(1, "ours ocfs2_ctl status").out)
+
+        setup = cluster.run(1, "ours ocfs2_ctl fence setup scsi --yes /dev/sda").worked()
+        assert all(disk.device in setup for disk in cluster.disks)
+        cluster.stop(1, "ocfs2_controld", "USR1")
+        cluster.start(1, "ocfs2_controld")
+        cluster.until("status is OK", lambda: cluster.run(1, "ours ocfs2_ctl status").code == 0)
+        assert "Key=0x" in cluster.run(1, f"sg_persist -n -i -r {cluster.disks[1].device}").worked()
+        cluster.umount_all()
