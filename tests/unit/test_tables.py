@@ -188,7 +188,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
         return after
 
     def spied_reconcile(g: Group, *rest: Any) -> tuple[Group, tuple[Life, ...]]:
-        after, out = reconcile(g, *rest, LINKS.rules)
+        after, out = reconcile(g, *rest)
         note("change", g.phase, after.phase)
         return after, out
 
@@ -312,7 +312,7 @@ def test_every_change_leads_a_group_along_an_arrow(moved: dict[str, set[tuple[En
                 )
                 for x in here
             ]
-            change.reconcile(view, statements)
+            change.reconcile(view, statements, LINKS.rules)
     assert moved["change"] == FURTHER["change"]
 
 
