@@ -76,6 +76,7 @@ NOTICED: dict[str, str] = {
     "the-fences-are-not-merged": "transcript groups/rule_table_merged_fences",
     "nobody-is-put-out-for-its-statement": "transcript groups/rule_expel_statement",
     "nobody-is-put-out-for-its-answer": "transcript groups/rule_expel_answer",
+    "no-look-before-the-device-acts": "transcript groups/60_back_before_its_fence_begins",
     "fence-a-node-that-is-coming-up": "transcript groups/53_all_daemons_restarted",
     "everybody-fences": "transcript groups/rule_ring",
     "a-fence-begins-unsaid": "transcript groups/rule_recovered",

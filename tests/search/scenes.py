@@ -388,7 +388,10 @@ _OPEN = (
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
-OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return")
+_OPEN_FENCING = tuple(
+    s.name for s in FENCING if s.name.removeprefix("fencing-") not in ("duel", "now", "now-storage", "restart")
+)
+OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return", *_OPEN_FENCING)
 """What was never searched to its end: after all others, with the time that these leave."""
 _LONGEST = (
     *("group3-cut-leave", "ordering-return-mount", "group3-return"),
@@ -422,6 +425,7 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
+    *("fencing-now", "fencing-now-storage"),
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )
