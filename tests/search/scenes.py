@@ -388,9 +388,7 @@ _OPEN = (
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
-_OPEN_FENCING = tuple(
-    s.name for s in FENCING if s.name.removeprefix("fencing-") not in ("duel", "now", "now-storage", "restart")
-)
+_OPEN_FENCING = tuple(s.name for s in FENCING if s.name.removeprefix("fencing-") not in ("duel", "now", "now-storage"))
 OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return", *_OPEN_FENCING)
 """What was never searched to its end: after all others, with the time that these leave."""
 _LONGEST = (
