@@ -185,7 +185,7 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
             f"sbd and fence_sbd cannot use the path {disk}: name the disk by one without spaces or punctuation"
         )
     with suppress(DeviceTrouble):
-        return sbd.Sbd().header(disk)
+        return sbd.Sbd(sbd.PROGRAM).header(disk)
     try:
         with open(disk, "rb", opener=lambda path, flags: os.open(path, flags | os.O_EXCL | os.O_NONBLOCK)) as file:
             if not stat.S_ISBLK(os.fstat(file.fileno()).st_mode):
@@ -194,6 +194,8 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
             start = file.read(USED_BYTES)
     except OSError as error:
         raise Failure(f"cannot use {disk} for sbd: {error.strerror}; it needs a small shared disk of its own") from None
+    if start.startswith(b"SBD_SBD_"):  # never advise erasing it: other nodes may depend on it
+        raise Failure(f"{disk} has an sbd header, but sbd cannot read it: see `sbd -d {disk} dump`")
     if len(start) < USED_BYTES:
         raise Failure(f"{disk} is too small: sbd needs {USED_BYTES >> 20} MiB")
     signatures = execute("wipefs", ("wipefs", "--no-act", "--noheadings", "--output=TYPE", disk), 60.0)

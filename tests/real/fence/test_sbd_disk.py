@@ -1,0 +1,80 @@
+"""Debian's sbd and fence_sbd on a loop device. The daemon is never started here: it would reset this machine."""
+
+import os
+import subprocess
+
+import pytest
+
+from libo2cb.config import Fencing
+from libo2cb.fence import sbd
+from libo2cb.fence.setup import sbd as setup
+from libo2cb.fence.setup.changes import Command
+from libo2cb.tools.common import Failure
+from tests.real.fence.agents import PACKAGES, agent, device, script
+from tests.real.fence.test_devices import fence, trial
+from tests.real.vm import cache
+
+pytestmark = pytest.mark.apart
+
+
+@pytest.fixture
+def disk(tmp_path):
+    (tmp_path / "image").write_bytes(bytes(8 << 20))
+    try:
+        path = cache.run("losetup", "--find", "--show", str(tmp_path / "image")).strip()
+    except cache.Unavailable as why:
+        pytest.skip(str(why))
+    yield path
+    cache.run("losetup", "--detach", path)
+
+
+@pytest.fixture
+def program(tmp_path, monkeypatch):
+    root = cache.unpacked(*cache.lacking("sbd"), *PACKAGES)
+    libraries = f"{root}/usr/lib:{root}/usr/lib/x86_64-linux-gnu"
+    path = script(tmp_path / "sbd", f'LD_LIBRARY_PATH={libraries} exec {root}/usr/sbin/sbd -R "$@"')
+    monkeypatch.setattr(sbd, "PROGRAM", str(path))
+    for name in ("ENVIRONMENT", "UNIT", "DEV"):
+        monkeypatch.setattr(setup, name, tmp_path / name)
+    return path
+
+
+def creations(directory, disk):
+    """The commands of the plan that write to a disk."""
+    path = directory / "controld.toml"
+    path.write_text('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
+    changes = setup.plan(path, Fencing(), "n1", [disk], seconds=1)
+    return [each.words for each in changes if isinstance(each, Command) and "create" in each.words]
+
+
+@pytest.mark.usefixtures("program")
+def test_a_disk_that_holds_data_is_not_overwritten(tmp_path, disk):
+    with open(disk, "r+b") as file:  # noqa: PTH123 (a device)
+        os.pwrite(file.fileno(), b"x", 900_000)
+    with pytest.raises(Failure, match="data of an unknown kind"):
+        creations(tmp_path, disk)
+    cache.run("mkswap", disk)
+    with pytest.raises(Failure, match=r"holds data \(swap\)"):
+        creations(tmp_path, disk)
+    with pytest.raises(Failure, match="not a block device"):
+        creations(tmp_path, str(tmp_path / "image"))
+
+
+def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk, program):
+    (create,) = creations(tmp_path, disk)
+    subprocess.run(create, check=True, capture_output=True)
+    assert not creations(tmp_path, disk)
+    table = device("*", agent("fence_sbd", tmp_path), devices=disk, sbd_path=program, power_timeout=3)
+    assert not fence(tmp_path, table).ok, "the sbd of n2 has never run, so it has no slot"
+
+    tool = sbd.Sbd(str(program))
+    tool.run([disk], "allocate", "n2")
+    assert (tool.header(disk), tool.slots(disk)) == ((1, 7), {0: "n2"})
+    assert trial(tmp_path, table).text == "fence_sbd answers: n2 is on (msgwait 7 s)"
+    for said in ("Powered OFF", "Already OFF"):
+        result = fence(tmp_path, table)
+        assert (result.ok, said in result.output, result.seconds >= 7) == (True, True, True)
+
+    script(program, "exit 127")
+    with pytest.raises(Failure, match="has an sbd header, but sbd cannot read it"):
+        creations(tmp_path, disk)
