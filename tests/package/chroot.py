@@ -40,11 +40,13 @@ class Chroot:
 
     Attributes:
         files: the directory in which its commands begin.
+        changes: the files that its commands have written elsewhere.
     """
 
     def __init__(self, tree: Path, home: Path) -> None:
         self._places = (str(tree), str(home))
         self.files = home / "files"
+        self.changes = home / "upper"
         for name in ("upper", "work", "root", "files"):
             (home / name).mkdir()
 

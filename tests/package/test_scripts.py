@@ -115,6 +115,26 @@ def test_an_update_restarts_the_daemons_only_if_the_new_ones_can_start(node, dri
     assert ("kernel.driver" in done.stderr) == (driver != "dlm")
 
 
+@pytest.mark.parametrize(
+    ("job", "corosync", "status", "queued"),
+    [
+        ("stop", "active", '"survives_corosync_restart": true', ["stop"]),
+        ("restart", "active", '"survives_corosync_restart": true', []),
+        ("restart", "active", '"survives_corosync_restart": false', ["try-restart"]),
+        ("restart", "active", '"ocfs2": null', ["try-restart"]),
+        ("restart", "activating", '"survives_corosync_restart": false', []),
+        ("", "active", "", []),
+    ],
+)
+def test_only_a_restart_that_the_peers_wait_for_or_a_crash_leaves_the_mounts(node, job, corosync, status, queued):
+    node.program(
+        "systemctl", f"case $* in *is-active*) [ {corosync} = active ] ;; *) echo 5 corosync.service {job} x; esac"
+    )
+    node.program("ocfs2_ctl", f"echo '{status}'; exit 1")
+    assert node.run("leave").returncode == 0
+    assert [call.split()[1] for call in node.calls("systemctl") if call.startswith("--no-block")] == queued
+
+
 def test_a_late_disk_and_a_volume_that_cannot_be_shared_block_no_other(node):
     node.program("findmnt", f"echo {node.root}/late")
     node.program("systemd-notify", "echo lvm READY >>calls")
@@ -139,12 +159,15 @@ def test_a_volume_group_that_stays_open_fails_its_stop(node):
     assert node.run("lvm-group", "stop", "vg").returncode == 5
 
 
-@pytest.mark.parametrize(("job", "stops"), [("restart", False), ("stop", True)])
-def test_a_restart_of_lvmlocks_stops_no_lockspace(node, job, stops):
-    node.program("systemctl", f"echo 71 lvmlocks.service {job} running")
+@pytest.mark.parametrize(
+    ("job", "of", "stops"), [("restart", "lvmlocks", False), ("stop", "lvmlocks", True), ("restart", "", True)]
+)
+def test_a_restart_of_lvmlocks_alone_stops_no_lockspace(node, job, of, stops):
+    node.program("systemctl", f"case $3 in {of}*) echo 71 $3 {job} running; esac")
     node.program("lvmlockctl")
     assert node.run("lvm-stop", "lvmlocks").returncode == 0
-    assert bool(node.calls("lvmlockctl")) == ("stop ocfs2-lvm@*.service" in node.calls("systemctl")) == stops
+    assert bool(node.calls("lvmlockctl")) == stops
+    assert ("stop ocfs2-lvm@*.service" in node.calls("systemctl")) == (job == "stop")
 
 
 def test_what_lvmlockd_cannot_adopt_stops_nothing_and_is_kept_for_the_next_start(node):

@@ -108,6 +108,10 @@ def test_what_an_unmount_needs_outlasts_the_volumes(before, needed):
         assert needed in before[unit], unit
 
 
+def test_nothing_that_stops_with_corosync_is_gone_before_the_unmount_is_queued(before):
+    assert set(VOTES) <= before["ocfs2-leave.service"]
+
+
 @pytest.mark.parametrize("user", [*GUESTS, "pacemaker.service"])
 def test_users_stop_before_the_last_unmount_and_never_wait_for_quorum(before, user):
     assert UNMOUNT in before[user]

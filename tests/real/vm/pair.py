@@ -6,11 +6,11 @@ They reach no mirror, so they have what the package depends on. tests/package in
 import os
 import re
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from tests.package.chroot import built, fresh, next_version
 from tests.real.vm import cache, debian
@@ -18,6 +18,7 @@ from tests.real.vm.lab import VmLab
 from tests.real.vm.system import PATIENCE, System
 from tests.unit.test_real_cluster import corosync_key, snippets, typed
 
+T = TypeVar("T")
 _BOTH: Final = (
     *(name for name in debian.PACKAGES if name != "dlm-controld"),
     *("lvm2-lockd", "libdlmcontrol3", "corosync-qdevice", "corosync-qnetd"),
@@ -38,6 +39,12 @@ ExecStart=/usr/bin/python3 -IS /root/writer.py /srv/vm/shared
 [Install]
 WantedBy=srv-vm.mount
 """
+EQUIPMENT: Final = {
+    "/root/writer.py": Path(__file__).with_name("writer.py").read_text(),
+    "/etc/systemd/system/writer.service": _WRITER,
+    "/etc/udev/rules.d/70-shared.rules": f'KERNEL=="vdb", SYMLINK+="{DISK.removeprefix("/dev/")}"\n',
+}
+"""The shared disk by the manual's name, and a service that writes to the volume."""
 
 
 @contextmanager
@@ -54,26 +61,45 @@ def machines(lab: VmLab) -> Iterator[tuple[System, System]]:
         yield n1, n2
 
 
-def files(suite: str) -> dict[str, str | bytes]:
-    """What the operator has at hand."""
+def installed(suite: str) -> Path:
+    """What an install of the package adds to a machine. Done here, for it takes an emulated machine minutes."""
+    package = built(suite)
+
+    def make(new: Path) -> None:
+        with fresh(suite, PACKAGES[suite]) as chroot:
+            shutil.copy(package, chroot.files)
+            chroot.run("dpkg --force-unsafe-io -i *.deb; rm /usr/sbin/policy-rc.d").worked()
+            for name in ("etc", "usr", "var"):
+                shutil.copytree(chroot.changes / name, new / name, symlinks=True)
+        for name in ("hosts", "resolv.conf"):
+            (new / "etc" / name).unlink()
+
+    return cache.entry(f"programs-installed-{cache.digest([str(package), *PACKAGES[suite]])}", make)
+
+
+def debians(suite: str, *names: str) -> dict[str, bytes]:
+    """Packages of Debian as files in root's home, each as NAME.deb."""
 
     def fetch(new: Path) -> None:
         with fresh(suite) as chroot:
-            chroot.run("apt-get update; apt-get download dlm-controld").worked()
+            chroot.run(f"apt-get update; apt-get download {' '.join(names)}").worked()
             shutil.copytree(chroot.files, new, dirs_exist_ok=True)
 
-    [dlm] = cache.entry(f"dlm-controld-deb-{suite}", fetch).iterdir()
+    found = cache.entry(f"{'-'.join(names)}-deb-{suite}", fetch).iterdir()
+    return {f"/root/{file.name.partition('_')[0]}.deb": file.read_bytes() for file in found}
+
+
+def files(suite: str) -> dict[str, str | bytes]:
+    """What the operator has at hand."""
     package = built(suite)
     return {
         f"/root/{package.name}": package.read_bytes(),
         f"/root/next/{package.name}": next_version(package),
-        "/root/dlm-controld.deb": dlm.read_bytes(),
+        **debians(suite, "dlm-controld"),
         # A busy host leaves a guest without time for seconds.
         "/root/corosync.conf": snippets("text corosync.conf")[0].replace("totem {", "totem {\n    token: 10000"),
         "/root/authkey": corosync_key(),
-        "/root/writer.py": Path(__file__).with_name("writer.py").read_text(),
-        "/etc/systemd/system/writer.service": _WRITER,
-        "/etc/udev/rules.d/70-shared.rules": f'KERNEL=="vdb", SYMLINK+="{DISK.removeprefix("/dev/")}"\n',
+        **EQUIPMENT,
     }
 
 
@@ -82,7 +108,7 @@ def run(machine: System, command: str) -> str:
     return machine.run(f"set -e; cd /root; {command}", PATIENCE).worked()
 
 
-def both(pair: tuple[System, System], do: Callable[[System], str]) -> list[str]:
+def both(pair: Iterable[System], do: Callable[[System], T]) -> list[T]:
     """Do something on both at the same time."""
     with ThreadPoolExecutor() as pool:
         return list(pool.map(do, pair))

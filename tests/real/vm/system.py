@@ -119,11 +119,12 @@ class System:
 
     # Power.
 
-    def boot(self, files: Mapping[str, str | bytes] | None = None) -> None:
+    def boot(self, files: Mapping[str, str | bytes] | None = None, tree: Path | None = None) -> None:
         """Switch it on, and wait until it takes commands. Services are still being started then.
 
         Args:
             files: what is written to its disk before, by path. /etc/fstab is added to.
+            tree: a directory that is laid over its root before those, with its modes and links.
 
         Raises:
             GuestDied: it does not get so far.
@@ -137,7 +138,7 @@ class System:
         for disk in self._disks:
             drive = f"file={disk},format=qcow2,if=none,id={disk.name},cache=unsafe"
             devices += ["-drive", drive, "-device", f"virtio-blk-pci,drive={disk.name}"]
-        self._guest = Guest(self._hardware, self._home, Boot(self._with(given), WORDS, devices))
+        self._guest = Guest(self._hardware, self._home, Boot(self._with(given, tree), WORDS, devices))
         self._guest.ready()
 
     def _first(self) -> dict[str, str]:
@@ -161,10 +162,12 @@ class System:
             "/etc/systemd/system/sysinit.target.d/vm-agent.conf": "[Unit]\nWants=vm-agent.service\n",
         }
 
-    def _with(self, files: Mapping[str, str | bytes]) -> Path:
+    def _with(self, files: Mapping[str, str | bytes], below: Path | None) -> Path:
         """The initrd, with files that its first program lays on the disk."""
         tree = self._home / "files"
         (tree / "given").mkdir(parents=True)
+        if below is not None:
+            shutil.copytree(below, tree / "given", symlinks=True, dirs_exist_ok=True)
         for path, content in files.items():
             file = tree / "given" / path.removeprefix("/")
             file.parent.mkdir(parents=True, exist_ok=True)

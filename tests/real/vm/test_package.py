@@ -72,7 +72,8 @@ def test_eight_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pa
         run(node, "systemctl enable --no-reload writer")
         types(node, "mount")
         # From the next start on: on a busy host an emulated processor takes that long for one.
-        run(node, rf"printf '[timeouts]\ngrace = {PATIENCE}\njoin_delay = {PATIENCE}\n' >>/etc/ocfs2/controld.toml")
+        patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart"))
+        run(node, f"echo '[timeouts]\n{patient}' >>/etc/ocfs2/controld.toml")
     write(*pair)
     assert POINT in types(n1, "status")
     types(n1, "reload")
@@ -99,8 +100,9 @@ def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: 
 def test_corosync_is_stopped_and_restarted_under_mounts(pair: Pair) -> None:
     for node, other in (pair, pair[::-1]):
         with unharmed(other):
-            run(node, "systemctl restart corosync")
-            write(node)
+            with stays_mounted(node):
+                run(node, "systemctl restart corosync")
+                write(node)
             run(node, f"mount --mkdir {DISK} '/srv/by hand'; systemctl stop corosync")
             assert not node.run("findmnt -t ocfs2; ls /sys/kernel/dlm; pidof corosync").out
             write(other)
