@@ -55,6 +55,12 @@ PLUGINS: Final = (
         blocks_joins=True,
     ),
     PluginSpec(
+        "health",
+        "plugins.health.plugin:KernelHealth",
+        _real_dlm,
+        "status does not see lost disks, blocked ports or stuck recovery, and joins are not tested",
+    ),
+    PluginSpec(
         "quorum_device",
         "plugins.quorum_device:QuorumDeviceWatch",
         _on_corosync,

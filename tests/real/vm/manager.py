@@ -46,6 +46,7 @@ PROGRAMS: Final = {
 CHOSEN: Final = (
     *(f"libo2cb.engine.corosync.{name}" for name in ("membership", "channel")),
     *(f"libo2cb.kernel.dlm.{name}" for name in ("real", "node_tree", "lockspaces")),
+    "ocfs2_controld.plugins.health.plugin",
 )
 _KCMP: Final = 312
 """The system call that compares two descriptors."""
