@@ -38,16 +38,7 @@ class LinksDriver(Driver):
 
     def adopt(self, s: Step, found: KernelFound) -> None:
         """Take over each region, with the mounts and holders that the kernel shows."""
-        for fs, numbers in sorted(found.regions.items()):
-            links: dict[int, Life | None] = dict.fromkeys(numbers)
-            local = s.quietly(fs)
-            local.region, local.links, local.mount_points = True, FrozenMap(links), s.state.mounts.get(fs, ())
-            local.found = True  # only this daemon stops a group of links
-            local.path, local.label = found.sources.get(fs, ("", ""))
-            local.services = holders.found(found.tools.get(fs, ()), found.hands.get(fs, 0))
-            local.since = local.stopped_at = s.now
-            s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
-            dispatch(s, MountEvent.ADOPTED, fs)
+        _adopt(s, found)
 
     def handle(self, s: Step, event: Event) -> bool:
         """Results of kernel calls and device checks, holders that exit, the service lock, and timers."""
@@ -105,6 +96,19 @@ class LinksDriver(Driver):
 
 
 LINKS = LinksDriver()
+
+
+def _adopt(s: Step, found: KernelFound) -> None:
+    for fs, numbers in sorted(found.regions.items()):
+        links: dict[int, Life | None] = dict.fromkeys(numbers)
+        local = s.quietly(fs)
+        local.region, local.links, local.mount_points = True, FrozenMap(links), s.state.mounts.get(fs, ())
+        local.found = True  # only this daemon stops a group of links
+        local.path, local.label = found.sources.get(fs, ("", ""))
+        local.services = holders.found(found.tools.get(fs, ()), found.hands.get(fs, 0))
+        local.since = local.stopped_at = s.now
+        s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
+        dispatch(s, MountEvent.ADOPTED, fs)
 
 
 def _process_ended(s: Step, event: ProcessEnded) -> None:
