@@ -203,7 +203,8 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 def test_every_law_is_listed_with_its_judge():
     text = section((DOCS / "invariants.md").read_text(), "## Invariants")
     table = {int(cells[0]): cells for cells in rows(text) if cells[0].isdigit()}
-    assert set(table) == set(range(1, NUMBER_OF_LAWS + 1))
+    assert list(table) == list(range(1, len(table) + 1))
+    assert len(table) >= NUMBER_OF_LAWS
     for rule in RULES:
         assert f"`{rule.__name__}`" in table[rule.law][3], rule.law
 
