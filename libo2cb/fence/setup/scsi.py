@@ -137,8 +137,10 @@ def _capabilities(path: str, agent: FenceAgent, timeout: float) -> str:
             raise
         answer, why = "", str(trouble)
     else:
-        why = 'it lacks the type "write exclusive, registrants only"'
-    if not answer or re.search(r"Write Exclusive, registrants only: 0", answer):
+        # mpathpersist 0.9.4 has denied this type for a LUN on which sg_persist reports and uses it.
+        lacking = tool is disk.SG_PERSIST and "Write Exclusive, registrants only: 0" in answer
+        why = 'it lacks the type "write exclusive, registrants only"' if lacking else ""
+    if why:
         raise Failure(f"{path} does not support persistent reservations: {why}; use `ocfs2_ctl fence setup sbd`")
     return answer
 

@@ -75,7 +75,7 @@ def test_all_shared_disks_get_one_table_with_stable_names_in_one_order(machine, 
 def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
     path, _ = machine.disk("sda", "1"), machine.disk("sdb", "1")
     machine.mapped("dm-0", "mpath-31", "sda", "sdb")
-    Lun(machine.dev / "dm-0")
+    Lun(machine.dev / "dm-0").set(type5=False)  # as mpathpersist can wrongly report
     assert machine.set_up(path) == 0
     (table,) = load(machine.config).fencing.device
     assert (table.agent, table.options) == ("fence_mpath", (("devices", f"{machine.by_id}/dm-uuid-mpath-31"),))
