@@ -1,1 +1,1 @@
-"""How a program speaks to the daemons: joining a filesystem, asking for a report, an external manager's words."""
+"""Clients of the daemons: joining a mount group, fetching reports, and requests from external cluster managers."""

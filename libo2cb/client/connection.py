@@ -1,6 +1,6 @@
-"""A client's connection to a daemon: who listens there, records out and in, and waiting that can be watched.
+"""A client's connection to a daemon: checks the server's uid, exchanges records, and reports progress while waiting.
 
-Blocking, for programs that a person or the kernel runs.
+Calls block. This is for programs run by a user or by the kernel.
 """
 
 import errno as errnos
@@ -21,26 +21,26 @@ from protocol.framing import RECORD, BadMessage, Decoder, to_text
 ROOT_ONLY = frozenset({0})
 
 CONNECT_TIMEOUT = 30.0
-"""Seconds for a place in the daemon's queue of connections, which is short when hundreds come at once."""
+"""Seconds to wait for room in the daemon's listen backlog, which fills up when hundreds of clients connect at once."""
 
 Waiting = Callable[[float], None]
-"""Called while an answer is awaited, with the seconds so far. What it raises ends the wait."""
+"""Progress callback, called with the seconds waited so far. An exception from it aborts the wait."""
 
 
 class Connection:
-    """One connection to a daemon's client socket.
+    """A connection to a daemon's client socket.
 
-    Leaving its context closes it.
+    As a context manager, it closes the connection on exit.
 
     Args:
         name: "@abstract" or a path.
-        trusted_uids: who may be the server: root, and in the sandbox our own user.
-        daemon: whose socket it is, for the sentences of errors.
+        trusted_uids: uids that the server may run as: root, and in the sandbox also the current user.
+        daemon: the daemon's name, for error messages.
 
     Raises:
-        ServiceUnavailable: nobody listens there, or it cannot be reached from here.
-        PermissionDenied: somebody listens whom we do not trust, or the path is not for us.
-        ConfigurationError: the name is no name of a socket.
+        ServiceUnavailable: nothing listens on the socket, or it is unreachable.
+        PermissionDenied: the server is not trusted, or this user may not access the path.
+        ConfigurationError: the socket name is invalid.
     """
 
     def __init__(self, name: str, trusted_uids: frozenset[int] = ROOT_ONLY, *, daemon: str = "ocfs2_controld") -> None:
@@ -60,12 +60,12 @@ class Connection:
             raise
 
     def _connect(self) -> None:
-        # A non-blocking connect fails at once with EAGAIN while the daemon's queue is full; a blocking one waits for
-        # its turn. So the limit is the kernel's, on sending, and not Python's, which would make it non-blocking.
+        # A non-blocking connect fails at once with EAGAIN while the daemon's backlog is full; a blocking one waits.
+        # So use the kernel's send timeout: Python's timeout would make the socket non-blocking.
         seconds = int(CONNECT_TIMEOUT)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("@ll", seconds, 0))
         subject = f"socket {shown(self.name, 120)}"
-        if "\0" in self.name or self.name in {"", "@"}:  # the kernel would cut a path at its NUL, and go elsewhere
+        if "\0" in self.name or self.name in {"", "@"}:  # the kernel would truncate the path at a NUL
             raise ConfigurationError(subject, says="is no name of a socket", why="it is empty or holds a NUL byte")
         try:
             connect_to_daemon(self._socket, self.name)
@@ -78,7 +78,7 @@ class Connection:
                 raise ServiceUnavailable(subject, says="is jammed", why=why, do="look into its log") from error
             if error.errno in {errnos.EACCES, errnos.EPERM}:
                 raise PermissionDenied(subject, says="is not for this user", do="do it as root") from error
-            if error.errno is None:  # Python's own: the path is too long
+            if error.errno is None:  # raised by Python itself: the path is too long
                 raise ConfigurationError(subject, says="is no name of a socket") from error
             raise self._unreachable(error) from error
         except ValueError as error:
@@ -90,7 +90,7 @@ class Connection:
         return ServiceUnavailable(f"socket {shown(self.name, 120)}", says="cannot be reached", why=why, do=do)
 
     def _check_server(self, trusted_uids: frozenset[int]) -> None:
-        """Anyone may take an abstract name before the daemon does."""
+        """Check the server's uid, because any user can bind an abstract name before the daemon does."""
         pid, uid, _ = peer_credentials(self._socket)
         if uid not in trusted_uids:
             program = f"{program_name(pid)} (pid {pid})" if pid else "a program that this namespace does not show"
@@ -108,14 +108,14 @@ class Connection:
         self.close()
 
     def fileno(self) -> int:
-        """The descriptor; readable when something came. -1 after close."""
+        """Return the descriptor, which is readable when data has arrived; -1 after close."""
         return self._socket.fileno()
 
     def send(self, record: bytes) -> None:
         """Send one record.
 
         Raises:
-            IoError: the daemon is gone, or takes nothing.
+            IoError: the daemon is gone or is not reading.
         """
         try:
             self._socket.sendall(record, socket.MSG_NOSIGNAL)
@@ -125,10 +125,10 @@ class Connection:
         sent(Scope.O2CB, self.name, len(record), to_text(record.rstrip(b"\0")))
 
     def receive(self) -> client.ClientMessage | None:
-        """The next message if it is there, else None; never waits.
+        """Return the next message, or None if none has arrived. Never blocks.
 
         Raises:
-            IoError: the connection ended, or what came is no message.
+            IoError: the connection ended, or the data is not a valid message.
         """
         if not self._texts:
             self._read()
@@ -140,10 +140,10 @@ class Connection:
             raise self._broken("answers what is no message", "look who listens there") from error
 
     def idle(self) -> None:
-        """Assert that the daemon says nothing unasked.
+        """Check that the daemon has sent nothing unsolicited.
 
         Raises:
-            IoError: it does, or the connection ended.
+            IoError: it has, or the connection ended.
         """
         if not self._texts and not self._decoder.pending:
             self._read()
@@ -170,16 +170,16 @@ class Connection:
     def wait(
         self, what: str, timeout: float | None, waiting: Waiting | None = None, every: float = 1.0
     ) -> client.ClientMessage:
-        """The next message, waited for.
+        """Wait for the next message and return it.
 
         Args:
-            what: what it answers, for the error.
-            timeout: seconds; None for as long as the daemon likes.
-            waiting: called each time that `every` seconds passed.
-            every: seconds, more than 0 (else ValueError).
+            what: describes the request, for the error message.
+            timeout: seconds; None waits indefinitely.
+            waiting: progress callback.
+            every: seconds between calls of `waiting`; must be positive (else ValueError).
 
         Raises:
-            IoError: see receive; or the time is over.
+            IoError: see `receive`; also on timeout.
         """
         if every <= 0:
             raise ValueError(f"every must be more than 0 seconds, not {every}")
@@ -206,7 +206,7 @@ class Connection:
             poll.poll(None if left is None else max(0, int(left * 1000) + 1))
 
     def close(self) -> None:
-        """Close it. May be called twice."""
+        """Close the connection. Safe to call twice."""
         self._socket.close()
 
     def _broken(self, says: str, do: str) -> IoError:

@@ -1,16 +1,15 @@
-"""A client's side of the mount protocol: join a filesystem's group, tell how the mount went, leave.
+"""Client side of the mount protocol: join a filesystem's mount group, report the mount's result, and leave.
 
     join = begin_group_join(uuid, "demo", "/dev/vdb")     # MOUNT; may wait as long as the daemon does, 300 s
     ... mount(2) ...
     join.complete(0)                                      # MRESULT, on the same connection
+    group_leave(uuid)                                     # UNMOUNT, on a separate connection
 
-    group_leave(uuid)                                     # UNMOUNT, on a connection of its own
+Unlike the libo2cb of ocfs2-tools, it allows several open joins at once, puts the daemon's message into errors, checks
+the reply to MRESULT, lets a wait show progress and be aborted, and requires a trusted server.
 
-Unlike with the libo2cb of ocfs2-tools several joins may be open at once, an error carries the daemon's own sentence,
-the answer to MRESULT counts, a wait can show progress and be given up, and the server must be somebody we trust.
-
-Blocking, for programs that a person or the kernel runs. A program with a loop of its own uses GroupJoin directly: watch
-`fileno()`, and call `receive()` when it is readable.
+Calls block. This is for programs run by a user or by the kernel. A program with its own event loop uses GroupJoin
+directly: watch `fileno()`, and call `receive()` when it is readable.
 """
 
 import errno as errnos
@@ -28,15 +27,15 @@ from protocol.framing import BadMessage, TextTooLong
 CLIENT_SOCKET = "@ocfs2_controld_sock"
 FSTYPE = "ocfs2"
 ANSWER_TIMEOUT = 60.0
-"""Seconds for what a daemon answers at once: MRESULT and UNMOUNT."""
+"""Timeout in seconds for MRESULT and UNMOUNT, which the daemon answers immediately."""
 
 
 class DaemonRefused(ConfigurationError):
-    """The daemon answered with an error.
+    """The daemon replied with an error.
 
     Attributes:
-        status: its code, as a rule a positive errno; never 0.
-        said: its own sentence.
+        status: the error code, usually a positive errno; never 0.
+        said: the daemon's error message.
     """
 
     def __init__(self, subject: str, says: str, status: int, said: str) -> None:
@@ -47,7 +46,7 @@ class DaemonRefused(ConfigurationError):
 
 
 class JoinState(Enum):
-    """How far a join is."""
+    """Progress of a join."""
 
     ASKED = "asked"
     JOINED = "joined"
@@ -55,26 +54,26 @@ class JoinState(Enum):
 
 
 class GroupJoin:
-    """One join of a filesystem's group, from MOUNT to MRESULT. Making it connects and sends MOUNT.
+    """One join of a filesystem's mount group, from MOUNT to MRESULT. The constructor connects and sends MOUNT.
 
-    Left without `complete`, by `close` or by death, the join is resolved by the daemon: it asks the kernel whether the
-    filesystem is mounted.
+    If the client closes the join or dies without calling `complete`, the daemon resolves the join by asking the kernel
+    whether the filesystem is mounted.
 
     Args:
         uuid: the volume's UUID, 32 hexadecimal digits.
-        cluster: the cluster that the volume names.
-        device: path of the volume; only with the service "ocfs2" it may hold a blank.
-        service: "ocfs2" for a mount; a tool's name, or any text, for other uses of the volume.
+        cluster: the cluster name on the volume.
+        device: path of the volume; may contain a space only with the service "ocfs2".
+        service: "ocfs2" for a mount; a tool's name, or any string, for other uses of the volume.
         socket_name: the daemon's socket.
-        trusted_uids: who may be the server.
+        trusted_uids: uids that the server may run as.
 
     Attributes:
-        state: how far it is.
-        already: once joined, whether this node was in the group before: go on and mount all the same.
-        said: once joined, the daemon's words.
+        state: progress of the join.
+        already: once joined, whether this node was already in the group. The caller should mount either way.
+        said: once joined, the text of the daemon's reply.
 
     Raises:
-        O2cbError: MOUNT cannot be written or sent; see Connection.
+        O2cbError: MOUNT cannot be encoded or sent; see Connection.
     """
 
     def __init__(
@@ -101,18 +100,18 @@ class GroupJoin:
             raise
 
     def fileno(self) -> int:
-        """The connection's descriptor: readable when the answer is there. -1 once closed."""
+        """Return the connection's descriptor, which is readable when the reply has arrived; -1 once closed."""
         return self._connection.fileno()
 
     def receive(self) -> bool:
-        """Take in what came; never waits.
+        """Process the reply if it has arrived. Never blocks.
 
         Returns:
             Whether the node has joined.
 
         Raises:
-            DaemonRefused: the daemon says no. The join is over then, as with any other error.
-            IoError, InternalFailure: the connection broke, or something else came than an answer.
+            DaemonRefused: the daemon refused. This ends the join, as does any other error.
+            IoError, InternalFailure: the connection broke, or an unexpected message arrived.
         """
         return self._step(self._connection.receive)
 
@@ -120,13 +119,13 @@ class GroupJoin:
         """Wait until the node has joined.
 
         Args:
-            waiting: called each time that `every` seconds passed, with the seconds so far.
-            every: seconds.
-            timeout: seconds; None for as long as the daemon's own deadline.
+            waiting: progress callback, called with the seconds waited so far.
+            every: seconds between calls of `waiting`.
+            timeout: seconds; None waits until the daemon's own deadline.
 
         Raises:
-            O2cbError: see receive; IoError also when the time is over. The connection is closed then, and the daemon
-                undoes what it began.
+            O2cbError: see `receive`; also IoError on timeout. The connection is then closed, and the daemon rolls back
+                the join.
         """
         what = f"the join of filesystem {shown(self.uuid)}"
         self._step(lambda: self._connection.wait(what, timeout, waiting, every))
@@ -155,17 +154,17 @@ class GroupJoin:
         self.said = status.text
 
     def complete(self, result: int, timeout: float | None = ANSWER_TIMEOUT) -> None:
-        """Tell the daemon how the mount went, and close.
+        """Report the mount's result to the daemon, and close the connection.
 
         Args:
-            result: 0, or the mount's errno, or a com_err code.
-            timeout: seconds for the answer.
+            result: 0, the mount's errno, or a com_err code.
+            timeout: seconds to wait for the reply.
 
         Raises:
             ServiceUnavailable: there is no join to complete.
-            DaemonRefused: the daemon did not take it.
-            IoError, InternalFailure: the connection broke, or something else came than an answer. A mount that worked
-                stands all the same: the daemon learns it from the kernel.
+            DaemonRefused: the daemon rejected the result.
+            IoError, InternalFailure: the connection broke, or an unexpected message arrived. A successful mount stays
+                valid: the daemon learns of it from the kernel.
         """
         if self.state is not JoinState.JOINED:
             raise _over(self.uuid)
@@ -182,7 +181,7 @@ class GroupJoin:
             self.close()
 
     def close(self) -> None:
-        """Give it up, or be done with it. May be called twice."""
+        """Close the connection, abandoning the join if it is not complete. Safe to call twice."""
         self.state = JoinState.OVER
         self._connection.close()
 
@@ -205,10 +204,10 @@ def begin_group_join(
     every: float = 1.0,
     timeout: float | None = None,
 ) -> GroupJoin:
-    """Ask the daemon to join the group, and wait until this node may mount. Arguments as for GroupJoin and its wait.
+    """Ask the daemon to join the group, and wait until this node may mount. Arguments: see GroupJoin and its `wait`.
 
     Raises:
-        O2cbError: it may not mount. Nothing is left behind: the connection is closed, and the daemon undoes the join.
+        O2cbError: the node may not mount. The connection is closed, and the daemon rolls back the join.
     """
     join = GroupJoin(uuid, cluster, device, service, socket_name=socket_name, trusted_uids=trusted_uids)
     join.wait(waiting, every, timeout)
@@ -216,7 +215,7 @@ def begin_group_join(
 
 
 def complete_group_join(join: GroupJoin, result: int) -> None:
-    """Tell how the mount went; see GroupJoin.complete."""
+    """Report the mount's result; see GroupJoin.complete."""
     join.complete(result)
 
 
@@ -228,14 +227,14 @@ def group_leave(
     trusted_uids: frozenset[int] = ROOT_ONLY,
     timeout: float | None = ANSWER_TIMEOUT,
 ) -> str:
-    """Tell the daemon that a service of the filesystem ends.
+    """Tell the daemon that a service has stopped using the filesystem.
 
     Returns:
-        The daemon's words.
+        The text of the daemon's reply.
 
     Raises:
-        DaemonRefused: the daemon says no.
-        O2cbError: it could not be asked, or did not answer.
+        DaemonRefused: the daemon refused.
+        O2cbError: the request could not be sent, or got no reply.
     """
     record = _encode(client.Unmount(FSTYPE, uuid, service), uuid)
     connection = Connection(socket_name, trusted_uids)

@@ -1,16 +1,17 @@
-"""For external cluster managers: putting a node up or down in a filesystem's region.
+"""For external cluster managers: marking a node up or down in a filesystem's region (its mount group).
 
-A manager of 2007 kept the regions itself: on each node it linked every node that it took for alive, and unlinked those
-that it took for dead. Here a link means more than that. All members hold the node's lock before it is made, and no link
-goes before the life that it means has left or is fenced. So a manager says what it wants, and the daemons decide:
+In 2007 a cluster manager maintained the regions itself: on each node it linked the nodes that it considered alive and
+unlinked those that it considered dead. Here a link carries guarantees. All members hold the node-entry lock before the
+link is made, and it is not removed until that boot of the node has left or been fenced. So a manager only makes
+requests, and the daemons decide:
 
-    up, this node       it joins the group and holds the region, under the service MANAGER, until it is put down
-    up, another node    confirmed when it is linked here and not lost; else refused: a node joins by its own word, there
-    down, this node     its hold ends, and it leaves; refused while it is mounted, or held by others: it would stay up.
-                        Holders whose name a restart of the daemon has lost are taken for the manager's, one at a time
-    down, another node  confirmed when it is not linked here; else refused, with what it takes (law 11)
+    up, this node       joins the group and holds a reference under the service MANAGER until it is marked down
+    up, another node    confirmed if it is linked here and has not failed; else refused: a node must join by itself
+    down, this node     drops the reference and leaves; refused while mounted or otherwise in use, as it would stay up.
+                        References whose name was lost in a daemon restart count as the manager's, one per request
+    down, another node  confirmed if it is not linked here; else refused, with what to do instead (invariant 11)
 
-Whatever was refused has changed nothing, and may be said again.
+A refused request changes nothing and can be repeated.
 """
 
 import os
@@ -29,28 +30,28 @@ from libo2cb.status.setup import Setup
 from protocol.client import MOUNT_SERVICE
 
 MANAGER: Final = "external manager"
-"""The service under which a manager holds a region."""
+"""The service name of a manager's reference to a region."""
 _COMMAND: Final = "ocfs2_ctl"
 
 
 def node_up(config: Config, region: str, node: str, device: Callable[[], str], waiting: Waiting | None = None) -> str:
-    """Have a node alive in a region.
+    """Mark this node up in a region, or verify that another node is up.
 
     Args:
-        config: of the daemons.
+        config: the daemons' configuration.
         region: UUID of the filesystem.
         node: name or number.
-        device: finds the volume, where this node has to join.
-        waiting: called while the daemon waits, with the seconds so far.
+        device: returns the volume's path; called only if this node has to join.
+        waiting: progress callback, called with the seconds waited so far.
 
     Returns:
-        A sentence: what is so now.
+        A message describing the resulting state.
 
     Raises:
-        NodeExists: a manager holds the region on this node already.
-        RegionInUse: another node that is not up; the text says what to do.
-        O2cbError: the daemon refuses; its own sentence is in it.
-        Unanswered: the daemon is silent.
+        NodeExists: a manager already holds a reference to the region on this node.
+        RegionInUse: it is another node and is not up; the message says what to do.
+        O2cbError: the daemon refused; its message is included.
+        Unanswered: the daemon did not respond.
     """
     report = _report(config)
     name, number = _node(report, node)
@@ -73,7 +74,7 @@ def node_up(config: Config, region: str, node: str, device: Callable[[], str], w
     join = begin_group_join(
         volume.uuid,
         volume.cluster,
-        os.path.abspath(path),  # noqa: PTH100 (the name that the user knows, without resolving links)
+        os.path.abspath(path),  # noqa: PTH100 (keep the name that the user knows: do not resolve symlinks)
         MANAGER,
         socket_name=config.sockets.clients,
         trusted_uids=server_uids(config),
@@ -84,21 +85,21 @@ def node_up(config: Config, region: str, node: str, device: Callable[[], str], w
 
 
 def node_down(config: Config, region: str, node: str) -> str:
-    """Have a node no longer alive in a region.
+    """Mark this node down in a region, or verify that another node is down.
 
     Args:
-        config: of the daemons.
+        config: the daemons' configuration.
         region: UUID of the filesystem.
         node: name or number.
 
     Returns:
-        A sentence: what is so now.
+        A message describing the resulting state.
 
     Raises:
-        RegionInUse: it would not be down: it is alive, or not known to be dead; the text says what to do.
-        UnknownRegion: no manager holds it on this node.
-        O2cbError: the daemon refuses; its own sentence is in it.
-        Unanswered: the daemon is silent.
+        RegionInUse: the node would stay up: it is alive, or not known to be dead; the message says what to do.
+        UnknownRegion: no manager holds a reference to the region on this node.
+        O2cbError: the daemon refused; its message is included.
+        Unanswered: the daemon did not respond.
     """
     report = _report(config)
     name, number = _node(report, node)
@@ -109,7 +110,7 @@ def node_down(config: Config, region: str, node: str) -> str:
     unnamed = [h for h in group.holders if h.program is None] if group is not None else []
     if group is None or not (ours or unnamed):
         raise UnknownRegion(f"region {region}", says=f"is not held by a manager on {name}")
-    # Where there are mount points, the service of mounts is they.
+    # If there are mount points, list them instead of the mount service.
     others = [h.service for h in group.holders if h not in ours and h not in unnamed]
     users = [*group.mount_points, *(s for s in others if s != MOUNT_SERVICE or not group.mount_points)]
     if users:
@@ -140,7 +141,7 @@ def _down_elsewhere(setup: Setup, group: Group | None, region: str, name: str, n
 
 
 def _not_lost(setup: Setup, group: Group, name: str, number: int, *, says: str) -> None:
-    """Refuse for a lost node: its link may stand for long yet, and means neither that it lives nor that it does not."""
+    """Refuse if the node has failed: its link may remain for a long time and says nothing about whether it is alive."""
     for lost in group.lost:
         if lost.number != number or (lost.fenced and number not in group.links):
             continue
@@ -157,11 +158,11 @@ def _report(config: Config) -> Ocfs2Report:
 
 
 def _node(report: Ocfs2Report, node: str) -> tuple[str, int]:
-    """Name and number of a node."""
+    """Resolve a node's name or number to (name, number)."""
     known = {peer.name: peer.number for peer in report.nodes}
     if report.local is not None and report.local_name is not None:
         known[report.local_name] = report.local
-    if node in known:  # first, for a node's name may be another's number
+    if node in known:  # names first: one node's name may be another's number
         return node, known[node]
     for name, number in known.items():
         if node == str(number):

@@ -1,7 +1,7 @@
-"""Asking a daemon over its socket: REPORT, and the words that get one STATUS.
+"""Querying a daemon over its socket: REPORT, DUMP, and the requests that are answered by one STATUS.
 
-Blocking, for programs that a person or the kernel runs. Every way in which a daemon can fail to answer becomes one
-Unanswered, which says what happened and what to do: status prints it instead of the report.
+Calls block. This is for programs run by a user or by the kernel. Every failure to get an answer raises Unanswered,
+which says what happened and what to do; the status command prints it in place of the report.
 """
 
 import errno
@@ -20,21 +20,21 @@ from protocol import client
 from protocol.framing import RECORD
 
 TIMEOUT: Final = 10.0
-"""Seconds after which a daemon counts as silent: it answers REPORT always, also while the engine hangs."""
+"""Seconds until a daemon counts as not responding. It always answers REPORT, even while corosync hangs."""
 MAX_REPORT: Final = 64 << 20
-"""Bytes of records read for one report; beyond that the server is no daemon of ours."""
+"""Limit on the bytes read for one report. A server that sends more is not one of our daemons."""
 START_IT: Final = "start it"
 
 R = TypeVar("R", O2cbReport, Ocfs2Report)
 
 
 class Unanswered(Exception):
-    """A daemon did not answer, or not as one of ours.
+    """A daemon did not answer, or its answer was invalid.
 
     Attributes:
-        daemon: its name.
+        daemon: the daemon's name.
         why: what happened, as a clause.
-        do: what to do about it; START_IT when nobody listens.
+        do: the suggested remedy; START_IT if nothing listens on the socket.
     """
 
     def __init__(self, daemon: str, why: str, do: str) -> None:
@@ -45,7 +45,7 @@ class Unanswered(Exception):
 
     @classmethod
     def from_error(cls, daemon: str, error: O2cbError, begun: float, timeout: float) -> "Unanswered":
-        """The same said of a daemon whose connection failed; begun is the monotonic time of the question."""
+        """Convert a connection error. `begun` is the monotonic time at which the request started."""
         if isinstance(error, IoError) and time.monotonic() - begun >= timeout:
             return cls(daemon, f"it was silent for {timeout:g} s", "look into its log: it may hang")
         why = f"{error.head()}: {error.why}" if error.why else error.head()
@@ -53,24 +53,24 @@ class Unanswered(Exception):
 
 
 def server_uids(config: Config) -> frozenset[int]:
-    """Who may hold the daemons' sockets: root; in the sandbox also whoever we are (law 14)."""
+    """Return the uids that may own the daemons' sockets: root, and in the sandbox the current user (invariant 14)."""
     return frozenset({0, os.geteuid()}) if in_sandbox(config) else frozenset({0})
 
 
 def ask_report(
     kind: type[R], name: str, uids: frozenset[int], timeout: float = TIMEOUT, *, max_bytes: int = MAX_REPORT
 ) -> R:
-    """A daemon's report.
+    """Fetch a daemon's report.
 
     Args:
-        kind: O2cbReport or Ocfs2Report; it also names the daemon.
-        name: its socket.
+        kind: O2cbReport or Ocfs2Report; also determines the daemon's name.
+        name: the daemon's socket.
         uids: see `server_uids`.
-        timeout: seconds for the whole.
-        max_bytes: of the answer.
+        timeout: seconds for the whole report.
+        max_bytes: size limit of the reply.
 
     Raises:
-        Unanswered: it gave none that we can read.
+        Unanswered: no readable report arrived.
     """
     daemon = str(kind.model_fields["daemon"].default)
     with _asking(daemon, name, uids, timeout) as connection:
@@ -78,14 +78,14 @@ def ask_report(
 
 
 def ask_dump(daemon: str, name: str, uids: frozenset[int], timeout: float = TIMEOUT) -> str:
-    """A daemon's log buffer. Arguments and errors are as for `ask_report`."""
+    """Fetch a daemon's log buffer. Arguments and errors are as for `ask_report`."""
     with _asking(daemon, name, uids, timeout) as connection:
         return _document(connection, client.Dump(), timeout, MAX_REPORT)
 
 
 @contextmanager
 def _asking(daemon: str, name: str, uids: frozenset[int], timeout: float) -> Iterator[Connection]:
-    """A connection on which every failure becomes Unanswered."""
+    """Open a connection, and convert every failure on it to Unanswered."""
     begun = time.monotonic()
     try:
         with Connection(name, uids, daemon=daemon) as connection:
@@ -101,7 +101,7 @@ def _asking(daemon: str, name: str, uids: frozenset[int], timeout: float) -> Ite
 
 
 class _EndlessError(Exception):
-    """More came than any report can be."""
+    """The reply exceeded the size limit."""
 
 
 def _document(connection: Connection, question: client.Report | client.Dump, timeout: float, max_bytes: int) -> str:
@@ -119,11 +119,11 @@ def _document(connection: Connection, question: client.Report | client.Dump, tim
 def ask(
     daemon: str, name: str, uids: frozenset[int], message: client.ClientMessage, timeout: float = TIMEOUT
 ) -> client.Status:
-    """The STATUS that answers one message.
+    """Send one message and return the STATUS reply.
 
     Raises:
-        Unanswered: none came.
-        BadMessage: the message cannot travel.
+        Unanswered: no STATUS arrived.
+        BadMessage: the message cannot be encoded.
     """
     record = client.encode(message)
     begun = time.monotonic()
