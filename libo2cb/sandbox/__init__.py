@@ -1,1 +1,1 @@
-"""The embedded default: a whole cluster on one machine, with real daemons and without root."""
+"""The sandbox: a whole cluster on one machine, with the real daemons and without root."""

@@ -1,4 +1,4 @@
-"""What is typed behind the words of `o2cb_sandbox`: each argument is checked here, or a wrong guess would fill it."""
+"""Arguments of the `o2cb_sandbox` commands. Each is validated here, so that a mistake is not silently misread."""
 
 import argparse
 import os
@@ -23,7 +23,7 @@ _OPTIONS: Final = {
 
 
 def of_up(up: argparse.ArgumentParser) -> None:
-    """Add what `up` takes."""
+    """Add the arguments of `up`."""
     up.add_argument("directory", nargs="?", help="the sandbox's directory, as with --home")
     up.add_argument("--nodes", type=int, default=3, help="how many (default 3)")
     text = "what the kernels have: heartbeat links (the default), or the DLM of a stock kernel"
@@ -44,18 +44,18 @@ def of_up(up: argparse.ArgumentParser) -> None:
 
 
 def default_home() -> str:
-    """The sandbox's directory when none is named."""
+    """Return the default sandbox directory."""
     return os.environ.get(HOME) or str(Path.home() / ".o2cb_sandbox")
 
 
 def home(option: str | None, directory: str | None) -> Path:
-    """The sandbox's directory: what `up DIR` names, else --home, else the default.
+    """Return the sandbox directory: DIR of `up DIR`, else --home, else the default.
 
     Raises:
-        SandboxError: the two name different ones, or DIR is a number: how many nodes was meant.
+        SandboxError: DIR and --home differ, or DIR is a number and was probably meant as the node count.
     """
     if directory is None:
-        return Path(os.path.abspath(option or default_home()))  # noqa: PTH100 (resolve() follows links, which may lengthen it)
+        return Path(os.path.abspath(option or default_home()))  # noqa: PTH100 (resolve() follows symlinks, which may lengthen it)
     path = Path(os.path.abspath(directory))  # noqa: PTH100 (as above)
     if directory.isdigit() and not path.exists():
         raise SandboxError(
@@ -68,15 +68,15 @@ def home(option: str | None, directory: str | None) -> Path:
 
 
 def names(text: str) -> tuple[str, ...]:
-    """Nodes, with commas between them."""
+    """Parse a comma-separated list of names."""
     return tuple(name.strip() for name in text.split(",") if name.strip())
 
 
 def listeners(text: str) -> list[str]:
-    """Daemons in the order in which they hear.
+    """Parse the order in which the daemons receive events; "-" means no order.
 
     Raises:
-        ArgumentTypeError: one is no daemon, and so would be waited for in vain; or there is one alone.
+        ArgumentTypeError: a name is not a daemon and would be waited for in vain, or fewer than two are given.
     """
     found = [] if text == "-" else list(names(text))
     if unknown := [name for name in found if name not in DAEMONS]:
@@ -87,10 +87,10 @@ def listeners(text: str) -> list[str]:
 
 
 def address(text: str) -> str:
-    """An address as an engine's configuration has it. IPv6 is one, which the tree then refuses.
+    """Parse a nodelist address. IPv6 is accepted here, although the configfs tree later rejects it.
 
     Raises:
-        ArgumentTypeError: it is none.
+        ArgumentTypeError: it is not an IP address.
     """
     try:
         return str(ip_address(text.strip()))
@@ -99,10 +99,10 @@ def address(text: str) -> str:
 
 
 def cluster(text: str) -> str:
-    """A cluster's name.
+    """Validate a cluster name.
 
     Raises:
-        ArgumentTypeError: no volume could carry it.
+        ArgumentTypeError: the name could not be stored on a volume.
     """
     try:
         check_cluster_name(text, REMEDIES["sandbox"])
@@ -112,10 +112,10 @@ def cluster(text: str) -> str:
 
 
 def check_written(config: Path) -> None:
-    """See whether the daemons will read what `up` has written.
+    """Check that the daemons will accept the configuration that `up` wrote.
 
     Raises:
-        SandboxError: names the option whose value they refuse.
+        SandboxError: they will not; the message names the option with the invalid value.
     """
     try:
         load(config)

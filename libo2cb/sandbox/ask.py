@@ -1,4 +1,4 @@
-"""The client of the hub's control words (libo2cb.sandbox.control)."""
+"""Client for the control requests (libo2cb.sandbox.control) of the hub, the simulated corosync."""
 
 import socket
 from pathlib import Path
@@ -8,25 +8,25 @@ from libo2cb.wording import shortage
 
 
 class HubError(Exception):
-    """The hub refused, or does not answer. Its text is a sentence."""
+    """The hub refused a request or did not answer. The message is meant for the user."""
 
 
 class HubAway(HubError):
-    """No hub answers."""
+    """The hub is not responding."""
 
 
 def ask(hub: Path, op: str, *, patience: float = 30.0, **fields: object) -> Json:
-    """Say one control word and return the answer. Blocks: for commands and tests, never on a loop.
+    """Send one control request and return the reply. Blocks: for commands and tests, never on an event loop.
 
     Args:
         hub: the hub's socket.
-        op: the word.
-        patience: seconds to wait for the answer.
-        fields: what comes with it.
+        op: the operation.
+        patience: seconds to wait for the reply.
+        fields: the operation's arguments.
 
     Raises:
-        HubAway: no hub answers.
-        HubError: it refused; the text says why.
+        HubAway: the hub is not responding.
+        HubError: the hub refused; the message says why.
     """
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:

@@ -35,9 +35,9 @@ from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.plan import Plan
 
 STREAMS: Final = tuple(f"{daemon}{stream}" for daemon in DAEMONS for stream in ("", ".membership", ".channel"))
-"""What of a node can be kept from delivering."""
+"""The event streams of a node that `hold` can delay."""
 MAX_NODES: Final = 244
-"""As many addresses as 10.0.0.11 to 10.0.0.254 are."""
+"""The number of addresses from 10.0.0.11 to 10.0.0.254."""
 
 _HEAD: tuple[str, ...] = ("NODE", "ADDRESS", "POWER", "ENGINE", "RING", "QUORATE", "MEMBERS", "PROCESSES", "FORCED")
 
@@ -45,7 +45,7 @@ Daemons = Sequence[tuple[str, Sequence[str]]]
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command. Exit codes: 0 done, 1 refused or failed (the text says what to do), 2 wrong usage."""
+    """Run the command. Exit codes: 0 success, 1 refused or failed (the message says what to do), 2 usage error."""
     options = _parser().parse_args(argv)
     try:
         sandbox = Sandbox(arguments.home(options.home, getattr(options, "directory", None)))
@@ -72,7 +72,7 @@ def _print(text: str, to: TextIO | None = None) -> None:
     try:
         print(text, file=stream, flush=True)
     except BrokenPipeError:
-        # Whoever would read it was switched off by this very command. The exit must not stumble over it again.
+        # This command has just powered off the reader. Redirect, so that the flush at exit does not fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
 
 
@@ -100,8 +100,8 @@ def _parser() -> argparse.ArgumentParser:
         word(name, run, text).add_argument("node")
     start, kill = words.choices["start"], words.choices["kill"]
     start.add_argument("--address", type=arguments.address, help="its address from now on")
-    for made in (up, start):  # for tests of this command: other programs in place of the daemons
-        # --d meant this option before there was --driver.
+    for made in (up, start):  # for tests of this command: run other programs in place of the daemons
+        # Keep --d as an abbreviation of this option; --driver would make it ambiguous.
         made.add_argument("--daemon", "--d", action="append", metavar="NAME=COMMAND", help=argparse.SUPPRESS)
     cut = word("cut", _cut, "partition the network: n1,n2|n3 (unnamed nodes form one more side)")
     cut.add_argument("groups")
@@ -171,7 +171,7 @@ def _up(sandbox: Sandbox, options: argparse.Namespace) -> int:
     for name in names:
         write_config(sandbox, name, settings)
         arguments.check_written(sandbox.node(name).config)
-        power.power_off(sandbox, name)  # what an earlier sandbox here may have left
+        power.power_off(sandbox, name)  # clean up after an earlier sandbox in this directory
     plan.write(sandbox.plan)
     _start_hub(sandbox)
     for name in names:
@@ -289,7 +289,7 @@ def _start(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 
 def _wait_for_daemons(sandbox: Sandbox, names: Iterable[str], options: argparse.Namespace) -> None:
-    """Wait until the daemons of these nodes take connections: a mount right after `up` must not find nobody."""
+    """Wait until these nodes' daemons accept connections, so that a mount right after `up` works."""
     if options.daemon is not None:
         return
     deadline = time.monotonic() + 4 * PATIENCE
@@ -390,7 +390,7 @@ def _lockspace(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 
 def _tool(sandbox: Sandbox, name: str, tool: str, arguments: Sequence[str]) -> int:
-    """Run one of our tools as if on that node. Returns its exit code."""
+    """Run one of our tools as if on that node, and return its exit code."""
     config = sandbox.existing(name).config
     command = [sys.executable, "-m", f"libo2cb.tools.{tool}", "--config", str(config), *arguments]
     return subprocess.run(command, check=False).returncode  # noqa: S603 (our own tool)

@@ -1,9 +1,8 @@
-"""One client's connection to the hub: lines in, lines out, each on its own.
+"""One client's connection to the hub, line-based, with reading independent of writing.
 
-Reading and writing must not share their fate, as they do in asyncio's transports: A says its last word and is killed;
-the hub, about to tell A something, is refused (EPIPE) and drops the connection with A's last word unread; B never hears
-it. A cluster engine does not lose it (measured on corosync). So what is written goes out on a descriptor of its own,
-and what was sent is read to its end, whatever became of the sender.
+In asyncio's transports a write error also ends reading. A sends its last message and is killed; the hub writes to A,
+gets EPIPE and drops the connection with that message unread; B never receives it. corosync does not lose such a message
+(measured). So writes use a separate descriptor, and input is read to EOF whatever has happened to the sender.
 """
 
 import asyncio
@@ -21,11 +20,11 @@ class Connection(asyncio.Protocol):
 
     Args:
         hear: called with each message.
-        lost: called once, when there will be no more.
+        lost: called once, after the last message.
 
     Attributes:
-        pid: the process at the other end, as it was when it connected.
-        uid: its user.
+        pid: the peer's pid at the time it connected.
+        uid: the peer's uid.
     """
 
     def __init__(self, hear: Callable[["Connection", Json], None], lost: Callable[["Connection"], None]) -> None:
@@ -40,30 +39,30 @@ class Connection(asyncio.Protocol):
 
     @property
     def unsent(self) -> int:
-        """Bytes that the client has not taken yet."""
+        """Bytes still buffered for the client."""
         return len(self._unsent)
 
     def say(self, message: Json) -> None:
-        """Send a message; to a client that is gone, nothing. Never waits."""
+        """Send a message, or do nothing if the client is gone. Never blocks."""
         if self._out is not None:
             self._unsent += encode(message)
             self._flush()
 
     def close(self) -> None:
-        """End the connection; what can go out at once has gone."""
+        """Close the connection, discarding output that could not be sent without blocking."""
         self._hush()
         if self._transport is not None:
             self._transport.close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Called by the loop."""
+        """Duplicate the socket for writing, and record the peer's credentials."""
         self._transport = transport
         self._out = socket.socket(fileno=os.dup(transport.get_extra_info("socket").fileno()))
         self._out.setblocking(False)
         self.pid, self.uid, _ = peer_credentials(self._out)
 
     def data_received(self, data: bytes) -> None:
-        """Called by the loop."""
+        """Handle each complete line. On an invalid one, send an error and close."""
         *lines, self._unread = (self._unread + data).split(b"\n")
         try:
             for line in lines:
@@ -78,7 +77,7 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Called by the loop: all that was sent has been read."""
+        """Report the end of the connection. Everything that the client sent has been read."""
         del exc
         self._hush()
         self._lost(self)
@@ -94,13 +93,13 @@ class Connection(asyncio.Protocol):
         except BlockingIOError:
             loop.add_writer(out, self._flush)
         except OSError:
-            self._hush()  # nobody reads any more; what was said is still to be read
+            self._hush()  # the client no longer reads, but its input must still be read
         else:
             loop.remove_writer(out)
 
     def _hush(self) -> None:
         if self._out is not None:
-            with contextlib.suppress(RuntimeError):  # the loop has ended
+            with contextlib.suppress(RuntimeError):  # the event loop has stopped
                 asyncio.get_running_loop().remove_writer(self._out)
             self._out.close()
             self._out = None

@@ -1,19 +1,19 @@
-"""The control words of the hub (libo2cb.sandbox.ask says them).
+"""The hub's control requests, as sent by libo2cb.sandbox.ask.
 
-    {"op": "status"}                                            everything, as a JSON object
-    {"op": "boot", "node", "boot"}                              a new life of the node begins
-    {"op": "power_off", "node"}                                 the engine and all processes are off, for the others
+    {"op": "status"}                                            the whole state, as a JSON object
+    {"op": "boot", "node", "boot"}                              the node has booted
+    {"op": "power_off", "node"}                                 the others see its corosync and all its processes die
     {"op": "dead", "node"}                                      the power-off is verified
     {"op": "engine", "node", "do"}                              start, stop, kill, restart (fast), hang, resume
-    {"op": "cut", "groups"}   {"op": "heal"}                    groups of names; unnamed nodes are one more side
+    {"op": "cut", "groups"}   {"op": "heal"}                    groups of names; unnamed nodes form one more partition
     {"op": "readdress", "node", "address"}
     {"op": "add", "number", "name", "address"}   {"op": "remove", "node"}
-    {"op": "ask_shutdown", "node", "timeout"}                   puts the question; stops the engine when allowed
+    {"op": "ask_shutdown", "node", "timeout"}                   asks the listeners; stops corosync if they allow it
     {"op": "order", "node", "listeners"}   {"op": "hold" | "release", "node", "what"}
     {"op": "quit"}
 
 kill, restart, hang, power_off and cut take `unreceived`: names of nodes whose last messages the others never got.
-Each answer has either "error", a sentence, or what the word asks for.
+Each reply contains either "error", with a message, or the requested data.
 """
 
 import asyncio
@@ -25,14 +25,14 @@ from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.exchange import Exchange, Word
 
 SHUTDOWN_TIMEOUT: Final = 5.0
-"""Seconds until silence is a veto, as in corosync."""
+"""Seconds after which a missing answer counts as a veto, as in corosync."""
 
 
 class Control:
-    """Does what the control words say.
+    """Executes control requests.
 
     Args:
-        hub: whose words they are.
+        hub: the hub that they act on.
     """
 
     def __init__(self, hub: Exchange) -> None:
@@ -56,7 +56,7 @@ class Control:
         }
 
     async def answer(self, message: Json) -> Json:
-        """Do one word and answer it."""
+        """Execute one request and return the reply."""
         word = self._words.get(str(message.get("op")))
         if word is None:
             return {"error": f"the hub knows no {message.get('op')!r}; it knows {', '.join(self._words)}"}
@@ -106,7 +106,7 @@ class Control:
     async def _power_off(self, message: Json) -> Json:
         hub, node, unreceived = self._hub, self._node(message), self._unreceived(message)
         hub.history.write("power_off", node=node, boot=hub.boots.get(node))
-        # The engine first: its processes' ends are no deaths that it could still tell anybody of.
+        # Power off corosync first, so that it cannot report the deaths of the node's processes to other nodes.
         hub.model.power_off(node, unreceived=unreceived)
         hub.drop_node(node)
         hub.settle("power_off")
@@ -185,7 +185,7 @@ class Control:
         hub.settle()
         try:
             async with asyncio.timeout(float(message.get("timeout", SHUTDOWN_TIMEOUT))):
-                # One no is enough; but each that is heard out tells the operator its own reason.
+                # One veto decides, but wait for all answers so that the operator sees every reason.
                 while (asked := hub.model.question(node)) and asked.silent:
                     hub.answered.clear()
                     await hub.answered.wait()

@@ -1,8 +1,8 @@
-"""Who is connected to the hub, and what passes between them and the model.
+"""Tracks the hub's clients, and passes messages and events between them and the corosync model.
 
-The hub never waits for a client. What one does not read is buffered, up to MAX_UNREAD bytes; what is held back from it,
-or from its engine while that hangs, waits up to MAX_WAITING events. Then it is dropped, with a line in the history and
-on stderr, and is for the others a dead process.
+The hub never blocks on a client. It buffers up to MAX_UNREAD bytes that a client has not read, and queues up to
+MAX_WAITING events held back from the client, or messages from it while its engine hangs. Beyond that the client is
+dropped: this is logged in the history and on stderr, and the others see the process die.
 """
 
 import asyncio
@@ -23,13 +23,13 @@ from libo2cb.sandbox.skew import Skew
 
 MAX_UNREAD: Final = 8 * 1024 * 1024
 MAX_WAITING: Final = 20_000
-"""Events that may wait for one listener, or words of one for an engine that hangs."""
+"""Limit on the events queued for one listener, and on its messages queued for a hung engine."""
 MAX_WORDS: Final = 1000
-"""Control words of one connection that may wait for their answer."""
+"""Limit on the unanswered control requests of one connection."""
 MAX_NAME: Final = 128
 
 Word: TypeAlias = Callable[[Json], Awaitable[Json]]
-"""Answers a control message."""
+"""Handler for a control request."""
 
 
 @dataclass(slots=True, eq=False)
@@ -39,9 +39,9 @@ class Listener:
     Attributes:
         key: its queue in the model.
         pid: the process.
-        connection: the way to it.
-        sent: how many events it was sent.
-        acked: how many of them it has given to its sink.
+        connection: its connection.
+        sent: number of events sent to it.
+        acked: number of those that it has passed to its sink.
     """
 
     key: Key
@@ -52,21 +52,21 @@ class Listener:
 
 
 class Exchange:
-    """The engines of a cluster and those who listen to them.
+    """The simulated corosync instances of a cluster, and the clients connected to them.
 
     Args:
-        plan: the cluster, as written in the home.
-        history: where to write what happens.
-        changed: called with the new plan when the configuration was changed.
+        plan: the cluster definition from the sandbox directory.
+        history: the event log.
+        changed: called with the new plan when the nodelist changes.
 
     Attributes:
-        model: the engines; settle() follows each operation on it.
-        history: what happened.
-        skew: who delivers when.
-        listeners: who is connected.
-        boots: the life of each node that is on, by number.
-        stopped: set when the hub is to end.
-        answered: set whenever a shutdown question may have been answered.
+        model: the corosync model; call settle() after each operation on it.
+        history: the event log.
+        skew: decides when each stream delivers.
+        listeners: the connected streams.
+        boots: boot id of each node that is on, by node number.
+        stopped: set when the hub should exit.
+        answered: set whenever a shutdown request may have been answered.
     """
 
     def __init__(self, plan: Plan, history: History, changed: Callable[[Plan], None]) -> None:
@@ -89,10 +89,10 @@ class Exchange:
         history.write("hub_up", pid=os.getpid(), cluster=plan.cluster, seed=plan.seed, nodes=nodes)
 
     def node(self, name: object) -> int:
-        """The number of the node of this name.
+        """Return the number of the node with this name or number.
 
         Raises:
-            ModelError: there is none.
+            ModelError: there is no such node.
         """
         for n in self.model.nodes:
             if name in (n.name, n.number):
@@ -100,10 +100,10 @@ class Exchange:
         raise ModelError(f"there is no node {name}; the nodes are {', '.join(n.name for n in self.model.nodes)}")
 
     def settle(self, cause: str = "") -> None:
-        """After each operation of the model: write down what it changed, and let the streams deliver.
+        """Record what an operation on the model changed, and schedule deliveries.
 
         Args:
-            cause: why engines changed their state.
+            cause: why engines changed state.
         """
         for n, engine in self.model.engines.items():
             if self._states.get(n, "down") != engine.state.value:
@@ -121,7 +121,7 @@ class Exchange:
         self.pump()
 
     def pump(self) -> None:
-        """Give each stream that may deliver its moment."""
+        """Drop listeners that are too far behind, and schedule a delivery for each stream that may deliver."""
         for listener in [x for k, x in self.listeners.items() if self._is_behind(k)]:
             self._drop(listener, f"more than {MAX_WAITING} events wait for it")
         busy = self._busy()
@@ -131,16 +131,16 @@ class Exchange:
                 self._timers[key] = loop.call_later(self.skew.delay(), self._deliver, key)
 
     def drop_node(self, node: int) -> None:
-        """A power-off: the node's processes are heard and told nothing more."""
+        """Disconnect all processes of a node that is powered off."""
         for listener in [x for k, x in self.listeners.items() if k.node == node]:
             self._detach(listener, "power_off")
             listener.connection.close()
 
     def hear(self, connection: Connection, message: Json, control: Word) -> None:
-        """Take one message; control answers what no listener says.
+        """Handle one message. Messages on a connection that is not a listener's go to `control`.
 
         Raises:
-            ValueError, KeyError, TypeError: it makes no sense.
+            ValueError, KeyError, TypeError: the message is invalid.
         """
         listener = self._connected.get(connection)
         if listener is not None:
@@ -151,7 +151,7 @@ class Exchange:
         elif message.get("op") in ("listen", "join"):
             self._listen(connection, message)
         else:
-            # One connection's control words are done one after the other.
+            # The control requests of one connection run in order.
             if self._waiting[connection] >= MAX_WORDS or connection.unsent > MAX_UNREAD:
                 raise ValueError("more words, or answers that were not read, than one connection may have waiting")
             self._waiting[connection] += 1
@@ -159,7 +159,7 @@ class Exchange:
             self._words[connection] = asyncio.create_task(self._answer(connection, message, control, before))
 
     def lost(self, connection: Connection) -> None:
-        """A connection has ended: whoever was behind it is dead."""
+        """Handle a closed connection as the death of its process."""
         self._words.pop(connection, None)
         self._waiting.pop(connection, None)
         listener = self._connected.get(connection)
@@ -167,7 +167,7 @@ class Exchange:
             self._detach(listener, "died")
 
     def finish(self) -> None:
-        """Let go of everything: each client sees its connection end."""
+        """Cancel pending deliveries and close every listener's connection."""
         for timer in self._timers.values():
             timer.cancel()
         connections = list(self._connected)
@@ -227,7 +227,7 @@ class Exchange:
                 payload = base64.b64decode(message["payload"], validate=True)
                 if len(payload) > MAX_PAYLOAD:
                     raise ValueError(f"a message has {MAX_PAYLOAD} bytes at most")
-                # Written first: nobody may be shown reading what nobody has sent.
+                # Log first, so that the history never shows a delivery before its send.
                 self.history.write(
                     "send", node=key.node, listener=key.listener, size=len(payload), digest=digest(payload)
                 )

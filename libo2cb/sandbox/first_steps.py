@@ -1,4 +1,4 @@
-"""What a new sandbox offers its user: a volume to mount, and the commands to type next."""
+"""First steps in a new sandbox: a volume to mount, and the commands to try next."""
 
 import os
 import shlex

@@ -1,19 +1,18 @@
-"""The hub's history: DIR/hub.jsonl, one JSON object a line, in the order in which things happened in the hub.
+"""The hub's event log, DIR/hub.jsonl: one JSON object per line, in the order in which the hub saw the events.
 
-Every line has `time` (time.monotonic_ns of the machine, comparable with the daemons' on the same machine) and `op`.
+Every line has `time` (time.monotonic_ns, comparable with that of the daemons on the same machine) and `op`.
 `node` and `nodes` are node numbers, `ring` is "REPRESENTATIVE.SEQUENCE", `boot` a boot id. The operations:
 
     hub_up          pid, cluster, seed, nodes ([number, name, address] each)
     hub_down
     configured      nodes, as above
-    boot            node, boot: a new life begins
-    power_off       node, boot: the node's engine and its processes are off for the others; whether every process is
-                    really gone is said by
-    dead            node, boot: verified; no process of the home lives, its kernel tree and mount table are cleared
+    boot            node, boot: the node has booted
+    power_off       node, boot: the others see the node's corosync and processes as off; `dead` confirms it
+    dead            node, boot: verified that none of its processes is alive; its kernel and mount table are cleared
     engine          node, state (up, down, hung, stopping), cause (start, stop, kill, restart, hang, resume, power_off,
                     put_out)
-    ring            node, ring, members, quorate: the node's engine entered a ring, or its quorum changed
-    cut             groups (of node numbers); all others are one more side
+    ring            node, ring, members, quorate: the node's corosync entered a ring, or its quorum changed
+    cut             groups (of node numbers); all other nodes form one more partition
     heal
     attach          node, listener, stream (membership, channel), pid
     detach          node, listener, stream, pid, cause (left, died, dropped, power_off)
@@ -22,9 +21,9 @@ Every line has `time` (time.monotonic_ns of the machine, comparable with the dae
                     ([number, pid]), size, digest where the event has them
     asked           node, question
     answered        node, listener, question, allow, reason
-    put_out         node, listener, target (the number of the node that the engine is to evict), reason
+    put_out         node, listener, target (number of the node to evict), reason
     verdict         node, question, verdict (allowed, vetoed), vetoes ([listener, reason])
-    order           node, listeners (the first hears everything first; empty: no order)
+    order           node, listeners (the first receives every event first; empty: no order)
     hold, release   node, what
 """
 
@@ -40,12 +39,12 @@ from libo2cb.sandbox.engine.wire import Json, encode, event_to_json
 
 
 def digest(payload: bytes) -> str:
-    """Names a payload in the history."""
+    """Return the hash that identifies a payload in the history."""
     return hashlib.blake2b(payload, digest_size=8).hexdigest()
 
 
 class History:
-    """Appends to the history. Each line is written at once, in one write, so that a killed hub loses none.
+    """Appends to the history. Each line is one unbuffered write, so none is lost if the hub is killed.
 
     Args:
         path: the file.
@@ -68,7 +67,7 @@ class History:
 
 
 def delivery(event: Event) -> Json:
-    """The fields that a delivery of this event has in the history."""
+    """Return the history fields for a delivery of this event."""
     fields = event_to_json(event)
     fields["kind"] = fields.pop("event")
     if isinstance(event, Delivered):

@@ -1,14 +1,14 @@
-"""The homes of a sandbox: where everything lies, and the power of each node.
+"""Layout of a sandbox directory, with each node's configuration, process records and power lock.
 
     DIR/hub.sock hub.jsonl hub.log hub.lock hub.json nodes.json
     DIR/n1/config/controld.toml     the node's configuration
-    DIR/n1/kernel/ mounts/          its kernel's tree, its mount table
-    DIR/n1/run/                     sockets and locks of its daemons; on (the boot id of a node that is on)
-    DIR/n1/run/processes/           one record for each process that a power-off must end
-    DIR/n1/log/                     what its daemons write; the journals of kernel and mount table
-    DIR/n1/power.lock               exclusive: the power changes; shared: a process registers
+    DIR/n1/kernel/ mounts/          its simulated kernel and mount table
+    DIR/n1/run/                     its daemons' sockets and locks; the file `on` has the boot id while the node is on
+    DIR/n1/run/processes/           one record for each process that a power-off must kill
+    DIR/n1/log/                     its daemons' logs, and the journals of the kernel and the mount table
+    DIR/n1/power.lock               exclusive to change the power state; shared to register a process
 
-What happens in them is in power.py.
+Powering nodes on and off is in power.py.
 """
 
 import contextlib
@@ -28,17 +28,17 @@ from protocol.frozen import frozen
 
 SUN_PATH: Final = 108
 PATIENCE: Final = 10.0
-"""Seconds for killed processes to be gone, for a lock to come free, for the hub to answer."""
+"""Seconds to wait for killed processes to exit, for a lock, or for the hub to answer."""
 STEP: Final = 0.005
 
 
 class SandboxError(Exception):
-    """Something in a sandbox cannot be done. Its text says what, why, and what to do."""
+    """A sandbox operation failed. The message says what failed, why, and what to do."""
 
 
 @frozen
 class NodeHome:
-    """The home of one node.
+    """The directory of one node.
 
     Attributes:
         root: DIR/NAME.
@@ -73,11 +73,11 @@ class NodeHome:
 
     @property
     def store(self) -> Path:
-        """The socket of its descriptor store."""
+        """The socket of its file descriptor store."""
         return self.run / "store.sock"
 
     def has_dlm(self) -> bool:
-        """Whether its configuration names the driver dlm. What is wrong with the file, the daemons say."""
+        """Return whether the node is configured with the dlm driver. Errors in the file are left to the daemons."""
         try:
             return bool(parse_toml(read_text(self.config), self.config)["kernel"]["driver"] == "dlm")
         except (ConfigError, KeyError, TypeError):
@@ -85,12 +85,12 @@ class NodeHome:
 
     @property
     def mark(self) -> Path:
-        """Exists while the node is on; holds its boot id."""
+        """A file that exists while the node is on and contains its boot id."""
         return self.run / "on"
 
     @property
     def processes(self) -> Path:
-        """The records of its processes."""
+        """The directory of its process records."""
         return self.run / "processes"
 
     @property
@@ -104,7 +104,7 @@ class NodeHome:
         return self.root / "log"
 
     def make(self) -> None:
-        """Make the directories."""
+        """Create the directories."""
         for d in (self.config.parent, self.root / "kernel", self.mounts, self.processes, self.log):
             d.mkdir(parents=True, exist_ok=True)
 
@@ -126,28 +126,28 @@ class Sandbox:
 
     @property
     def history(self) -> Path:
-        """The hub's history."""
+        """The hub's event log."""
         return self.root / "hub.jsonl"
 
     @property
     def plan(self) -> Path:
-        """What the cluster is made of."""
+        """The cluster definition."""
         return self.root / "nodes.json"
 
     @property
     def hub_record(self) -> Path:
-        """The hub's process."""
+        """The hub's process record."""
         return self.root / "hub.json"
 
     def node(self, name: str) -> NodeHome:
-        """The home of a node, which need not exist."""
+        """Return a node's directory, which need not exist."""
         return NodeHome(self.root / name)
 
     def existing(self, name: str) -> NodeHome:
-        """The home of a node.
+        """Return the directory of an existing node.
 
         Raises:
-            SandboxError: there is none.
+            SandboxError: there is no such node.
         """
         names = [p.parent.parent.name for p in sorted(self.root.glob("*/config/controld.toml"))]
         if name not in names:
@@ -156,10 +156,10 @@ class Sandbox:
         return self.node(name)
 
     def check_room(self, names: Iterable[str]) -> None:
-        """Refuse a directory whose sockets would have names that the kernel cannot hold.
+        """Check that all socket paths in this directory fit into sun_path.
 
         Raises:
-            SandboxError: it is too long.
+            SandboxError: the directory's path is too long.
         """
         sockets = [self.hub, *(s for n in names for s in (self.node(n).clients, self.node(n).ordering))]
         longest = max(sockets, key=lambda p: len(os.fsencode(p)))
@@ -173,15 +173,15 @@ class Sandbox:
 
 @frozen
 class NodeSettings:
-    """What `up` writes into each node's configuration.
+    """The settings that `up` writes into each node's configuration.
 
     Attributes:
-        fencing: command (a power-off of the node's home), manual, or none, which is unsafe.
+        fencing: command (powers off the sandbox node), manual, or none, which is unsafe.
         port: TCP port of the cluster.
         mount: seconds that a MOUNT may wait.
-        grace: seconds that a daemon may be away.
-        join_delay: seconds that a cluster that starts waits for nodes that it has not seen.
-        driver: what the directory tree stands for: links, or dlm.
+        grace: seconds that a daemon may be absent.
+        join_delay: seconds that a starting cluster waits for nodes that it has not seen.
+        driver: the kernel interface to simulate: links or dlm.
         join: with dlm, seconds that a join may wait inside the kernel.
     """
 
@@ -195,7 +195,7 @@ class NodeSettings:
 
 
 def write_config(sandbox: Sandbox, name: str, settings: NodeSettings) -> None:
-    """Make a node's home and its configuration."""
+    """Create a node's directory and write its configuration."""
     node = sandbox.node(name)
     node.make()
     command = [sys.executable, "-m", "libo2cb.sandbox.cli", "--home", str(sandbox.root), "kill"]
@@ -215,24 +215,24 @@ def write_config(sandbox: Sandbox, name: str, settings: NodeSettings) -> None:
         tables["fencing"] |= {"command": command, "timeout": 20.0}
     lines = ["# Written by o2cb_sandbox up."]
     for table, keys in tables.items():
-        # JSON's strings, numbers and lists of strings are TOML's as well.
+        # JSON strings, numbers and lists of strings are also valid TOML.
         lines += ["", f"[{table}]", *(f"{k} = {json.dumps(v, ensure_ascii=False)}" for k, v in keys.items())]
     node.config.write_text("\n".join(lines) + "\n")
 
 
 def register_process(home: Path, program: str = "client", process: Process | None = None) -> None:
-    """Enter a process (default: this one) among those that a power-off of the node ends.
+    """Register a process to be killed when the node is powered off.
 
-    Every process that acts on behalf of a node and is not one of its daemons does this first. Waits while the node's
-    power changes. Records of clients that have ended are removed.
+    Every process that acts for a node, other than its daemons, must call this first. Waits while the node's power state
+    is changing. Also removes the records of clients that have exited.
 
     Args:
-        home: the node's home, DIR/NAME.
-        program: what it is, for people.
-        process: which one.
+        home: the node's directory, DIR/NAME.
+        program: a name to display.
+        process: the process; by default the current one.
 
     Raises:
-        SandboxError: the node is off; the caller must not go on.
+        SandboxError: the node is off; the caller must not continue.
     """
     node = NodeHome(home)
     with power_lock(node, fcntl.LOCK_SH):
@@ -247,7 +247,7 @@ def register_process(home: Path, program: str = "client", process: Process | Non
 
 
 def read_record(path: Path) -> Process | None:
-    """The process in a record; None without one."""
+    """Return the process in a record, or None if the record is missing or invalid."""
     try:
         raw = json.loads(path.read_bytes())
         return Process(int(raw["pid"]), int(raw["started"]))
@@ -256,7 +256,7 @@ def read_record(path: Path) -> Process | None:
 
 
 def _leads_session(path: Path) -> bool:
-    """Whether the record is of a daemon: its children may live on in its session, so it is kept until a power-off."""
+    """Return whether this is a daemon's record. It is kept until power-off, as children may survive in its session."""
     try:
         return bool(json.loads(path.read_bytes())["session"])
     except (OSError, ValueError, KeyError, TypeError):
@@ -264,7 +264,7 @@ def _leads_session(path: Path) -> bool:
 
 
 def write_record(path: Path, process: Process, program: str, *, session: bool) -> None:
-    """Record a process. session: it leads a session of its own, whose members go with it."""
+    """Write a process record. With `session`, the process leads a session whose members are killed along with it."""
     plain = {"pid": process.pid, "started": process.started, "program": program, "session": session}
     aside = path.with_name(f".{path.name}.{os.getpid()}")
     aside.write_text(json.dumps(plain) + "\n")
@@ -273,14 +273,14 @@ def write_record(path: Path, process: Process, program: str, *, session: bool) -
 
 @contextlib.contextmanager
 def power_lock(node: NodeHome, how: int) -> Iterator[None]:
-    """Hold the lock of a node's power.
+    """Hold a node's power lock.
 
     Args:
-        node: whose.
-        how: LOCK_EX to change it, LOCK_SH to rely on it.
+        node: the node.
+        how: LOCK_EX to change the power state, LOCK_SH to rely on it.
 
     Raises:
-        SandboxError: it does not come free.
+        SandboxError: timed out waiting for the lock.
     """
     deadline = time.monotonic() + 2 * PATIENCE
     with (node.root / "power.lock").open("a") as lock:

@@ -1,9 +1,8 @@
-"""The hub: the engines of a whole sandbox cluster in one process, behind one Unix socket.
+"""The hub: one process that simulates corosync for all nodes of a sandbox, behind one Unix socket.
 
-The model (libo2cb.sandbox.engine.model) decides what happens; the hub gives it processes (a connection's peer is a
-process, and the end of the connection its death: exchange.py), time (skew.py), words that change it (control.py), and a
-memory (history.py, where the fields of DIR/hub.jsonl are described). What is said on the socket:
-libo2cb.sandbox.engine.wire.
+The model (libo2cb.sandbox.engine.model) decides what happens. The hub adds processes (exchange.py: each connection is a
+process, and its end is that process's death), timing (skew.py), control requests (control.py) and an event log
+(history.py, which describes DIR/hub.jsonl). The socket protocol is in libo2cb.sandbox.engine.wire.
 """
 
 import argparse
@@ -20,11 +19,11 @@ from libo2cb.sandbox.plan import Plan
 
 
 async def run(home: Path) -> None:
-    """Run the hub of a home until it is told to end.
+    """Run the hub of a sandbox directory until it is told to quit.
 
     Raises:
-        BlockingIOError: the home has a running hub.
-        OSError, ValueError: the home, its plan or its socket cannot be used.
+        BlockingIOError: the sandbox already has a running hub.
+        OSError, ValueError: the directory, its nodes.json or the socket cannot be used.
     """
     path, plan_file = home / "hub.sock", home / "nodes.json"
     with (home / "hub.lock").open("w") as lock, History(home / "hub.jsonl") as history:
@@ -53,10 +52,10 @@ def main() -> int:
     try:
         asyncio.run(run(home))
     except BlockingIOError:
-        print(f"hub: {home} has a hub already; end it with: o2cb_sandbox --home {home} down", file=sys.stderr)  # noqa: T201 (for people)
+        print(f"hub: {home} has a hub already; end it with: o2cb_sandbox --home {home} down", file=sys.stderr)  # noqa: T201 (user output)
         return 1
     except (OSError, ValueError) as error:
-        print(f"hub: cannot serve {home}: {error}", file=sys.stderr)  # noqa: T201 (for people)
+        print(f"hub: cannot serve {home}: {error}", file=sys.stderr)  # noqa: T201 (user output)
         return 1
     return 0
 

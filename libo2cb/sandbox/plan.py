@@ -1,4 +1,4 @@
-"""What a sandbox cluster is made of: DIR/nodes.json, written by `up`, and by the hub when the configuration changes."""
+"""The definition of a sandbox cluster, DIR/nodes.json. Written by `up`, and by the hub when the nodelist changes."""
 
 import json
 import os
@@ -13,13 +13,13 @@ from protocol.frozen import frozen
 
 @frozen
 class Plan:
-    """A sandbox cluster.
+    """The definition of a sandbox cluster.
 
     Attributes:
-        nodes: the configured nodes, by number.
-        cluster: its name.
-        two_node: with two nodes, one is a quorum once it has seen both.
-        seed: of the skew between streams.
+        nodes: the nodelist, sorted by number.
+        cluster: the cluster's name.
+        two_node: with two nodes, one alone has quorum once it has seen both.
+        seed: random seed for the skew between streams.
     """
 
     nodes: tuple[ConfiguredNode, ...]
@@ -29,7 +29,7 @@ class Plan:
 
     @classmethod
     def of(cls, count: int, *, cluster: str = "demo", seed: int = 0, two_node: bool = False) -> Self:
-        """Nodes n1, n2, ... with the addresses 10.0.0.11, 10.0.0.12, ..."""
+        """Return a plan with nodes n1, n2, ... at the addresses 10.0.0.11, 10.0.0.12, ..."""
         nodes = tuple(ConfiguredNode(i, f"n{i}", f"10.0.0.{10 + i}") for i in range(1, count + 1))
         return cls(nodes, cluster, two_node, seed)
 
@@ -39,7 +39,7 @@ class Plan:
 
         Raises:
             OSError: it cannot be read.
-            ValueError: it is not what write() makes.
+            ValueError: it is not in the format of write().
         """
         try:
             raw = json.loads(path.read_bytes())
@@ -49,7 +49,7 @@ class Plan:
             raise ValueError(f"{path} is not what `o2cb_sandbox up` writes: {error}") from error
 
     def write(self, path: Path) -> None:
-        """Replace the file by one rename."""
+        """Replace the file atomically."""
         nodes = [(n.number, n.name, n.address) for n in self.nodes]
         plain = {"cluster": self.cluster, "two_node": self.two_node, "seed": self.seed, "nodes": nodes}
         aside = path.with_name(f"{path.name}.{os.getpid()}")
@@ -57,5 +57,5 @@ class Plan:
         aside.replace(path)
 
     def with_nodes(self, nodes: Iterable[ConfiguredNode]) -> Self:
-        """The same cluster with other nodes."""
+        """Return a copy with another nodelist."""
         return replace(self, nodes=tuple(nodes))

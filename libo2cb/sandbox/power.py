@@ -1,8 +1,7 @@
-"""The power of a sandbox's nodes: on, off, paused.
+"""Powering sandbox nodes on and off, and pausing them.
 
-A power-off is what fencing in the sandbox relies on: it returns only when every recorded process, named by pid and
-start time, with its children, is gone. It may be repeated, also after it was itself killed half-way, and it works
-without the hub.
+Fencing in the sandbox relies on the power-off. It returns only when every recorded process, identified by pid and start
+time, is gone along with its children. It can be repeated, even after being killed halfway, and works without the hub.
 """
 
 import contextlib
@@ -30,31 +29,31 @@ from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 
 _SOURCE: Final = Path(__file__).resolve().parents[2]
-# The shell waits until its record is written, or ends with whoever started it; exec keeps pid and start time.
+# The shell waits until its record is written, and exits if its parent dies first. exec keeps the pid and start time.
 _WHEN_RECORDED: Final = 'read -r go && cd / && exec "$@" </dev/null'
 
 
 def start(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequence[str]]], address: str | None = None) -> str:
-    """Switch a node on: a new life, its engine, its daemons.
+    """Power on a node: boot it, and start its simulated corosync and its daemons.
 
     Args:
-        sandbox: where.
+        sandbox: the sandbox.
         name: the node.
         daemons: name and command line of each, started in this order; their output is appended to log/NAME.jsonl.
-        address: the node's address from now on.
+        address: a new address for the node.
 
     Returns:
         The boot id.
 
     Raises:
-        SandboxError: it is on already, or cannot be started.
-        HubError: the hub refuses or is away.
+        SandboxError: the node is already on, or cannot be started.
+        HubError: the hub refused or is not responding.
     """
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
         if node.mark.exists():
             raise SandboxError(f"node {name} is on already; switch it off first with: o2cb_sandbox kill {name}")
-        _end(sandbox, node)  # what a power-off that was itself killed may have left
+        _end(sandbox, node)  # clean up after an interrupted power-off
         if address is not None:
             ask(sandbox.hub, "readdress", node=name, address=address)
         boot = kernel.boot(node.root)
@@ -71,10 +70,10 @@ def start(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequence[str
 
 
 def start_again(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequence[str]]]) -> list[str]:
-    """Start those daemons of a node that have ended, in the same life. Returns their names; none when the node is off.
+    """Restart a node's exited daemons without rebooting it. Returns their names; empty if the node is off.
 
     Raises:
-        SandboxError: one cannot be started.
+        SandboxError: a daemon cannot be started.
     """
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
@@ -88,18 +87,18 @@ def start_again(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequen
 
 
 def power_off(sandbox: Sandbox, name: str, unreceived: Iterable[str] = ()) -> tuple[bool, str]:
-    """Switch a node off, and verify it. A node that is off already is verified to be so.
+    """Power off a node and verify that it is off, even if it was off already.
 
     Args:
-        sandbox: where.
+        sandbox: the sandbox.
         name: the node.
         unreceived: nodes whose last messages the survivors never got.
 
     Returns:
-        Whether it was on, and a remark ("" or what could not be told to the hub).
+        Whether it was on, and a remark: "", or why the hub could not be notified.
 
     Raises:
-        SandboxError: some process is still there: the node must be taken for alive.
+        SandboxError: a process is still running, so the node must be assumed alive.
     """
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
@@ -111,7 +110,7 @@ def power_off(sandbox: Sandbox, name: str, unreceived: Iterable[str] = ()) -> tu
 
 
 def pause(sandbox: Sandbox, name: str) -> None:
-    """Stop a node for a while: SIGSTOP for all of its processes, and a hung engine."""
+    """Pause a node: hang its simulated corosync, and send SIGSTOP to all its processes."""
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
         if not node.mark.exists():
@@ -121,7 +120,7 @@ def pause(sandbox: Sandbox, name: str) -> None:
 
 
 def resume(sandbox: Sandbox, name: str) -> None:
-    """Let a paused node go on."""
+    """Resume a paused node."""
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
         ask(sandbox.hub, "engine", node=name, do="resume")
@@ -130,12 +129,12 @@ def resume(sandbox: Sandbox, name: str) -> None:
 
 
 def living(node: NodeHome) -> list[tuple[str, Process]]:
-    """The recorded processes of a node that live: (program, process)."""
+    """Return (program, process) for each recorded process of a node that is alive."""
     return [(r["program"], p) for r, p in _records(node) if p.alive()]
 
 
 def start_daemon(node: NodeHome, daemon: str, command: Sequence[str], *, parks: bool = True) -> Process:
-    """Start a daemon of a node. With the driver dlm ocfs2_controld has a descriptor store, unless `parks` is false.
+    """Start a node's daemon. With the dlm driver, ocfs2_controld gets a descriptor store unless `parks` is false.
 
     Raises:
         SandboxError: it could not be started.
@@ -155,7 +154,7 @@ def start_daemon(node: NodeHome, daemon: str, command: Sequence[str], *, parks: 
 
 
 def _parked(node: NodeHome) -> list[tuple[str, int]]:
-    """What the node's store keeps. Starts one where none runs."""
+    """Return the descriptors in the node's store, starting the store if it is not running."""
     record = node.processes / "store.json"
     try:
         if (running := read_record(record)) is not None and running.alive():
@@ -175,14 +174,14 @@ def _parked(node: NodeHome) -> list[tuple[str, int]]:
 def spawn(
     command: Sequence[str], log: Path, record: Path, *, config: Path | None = None, handed: Sequence[int] = ()
 ) -> Process:
-    """Start a process in a session of its own, and record it before it does anything.
+    """Start a process in its own session, and record it before it does anything.
 
     Args:
         command: its command line; the program is looked up in PATH.
-        log: where its output is appended.
-        record: where it is recorded.
-        config: for the environment, so that the tools it starts find the same configuration.
-        handed: descriptors that it gets, as numbers 3, 4 and so on.
+        log: file that its output is appended to.
+        record: path of its process record.
+        config: exported in the environment, so that the tools it starts find the same configuration.
+        handed: descriptors to pass to it, as numbers 3, 4 and so on.
 
     Raises:
         SandboxError: it could not be started.
@@ -194,7 +193,7 @@ def spawn(
     read, write = os.pipe()
     copies: list[int] = []
     try:
-        # Above the numbers that they get, so that none is overwritten before its turn.
+        # Duplicate them above the target numbers, so that dup2 overwrites none that is still needed.
         copies.extend(fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, store.FIRST + len(handed)) for each in handed)
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
         actions = (
@@ -204,7 +203,7 @@ def spawn(
             *((os.POSIX_SPAWN_DUP2, copy, number) for number, copy in enumerate(copies, store.FIRST)),
         )
         shell = ("/bin/sh", "-c", _WHEN_RECORDED, "sh", *command)
-        ignored = (signal.SIGPIPE, signal.SIGXFSZ)  # Python ignores them, and exec would hand that on
+        ignored = (signal.SIGPIPE, signal.SIGXFSZ)  # Python ignores them, and the child would inherit that
         pid = os.posix_spawn("/bin/sh", shell, environ, file_actions=actions, setsid=True, setsigdef=ignored)
         process = Process.of(pid)
         if process is None:
@@ -223,7 +222,7 @@ def end(processes: Iterable[Process]) -> None:
     """Kill processes and wait until they are gone.
 
     Raises:
-        SandboxError: one does not go.
+        SandboxError: a process did not exit in time.
     """
     left = list(processes)
     for process in left:
@@ -239,13 +238,13 @@ def end(processes: Iterable[Process]) -> None:
 
 
 def _end(sandbox: Sandbox, node: NodeHome, unreceived: Iterable[str] = ()) -> str:
-    """The power-off itself, under the lock."""
-    family = _freeze(node)  # nothing of the node acts from here on
+    """Power off a node and return the remark for `power_off`. The caller holds the power lock."""
+    family = _freeze(node)  # from here on, no process of the node runs
     lived = node.mark.exists() or bool(family)
     remark = _tell(sandbox, "power_off", node=node.name, unreceived=list(unreceived)) if lived else ""
     while family:
         end(family)
-        family = _family(node)  # forked while it was being stopped
+        family = _family(node)  # children forked while the node was being stopped
     if (node.root / "kernel" / "boot_id").exists():
         kernel.clear(node.root)
     if (node.root / "kernel" / "dlm").exists():
@@ -272,7 +271,7 @@ def _tell(sandbox: Sandbox, op: str, **fields: object) -> str:
 
 
 def _freeze(node: NodeHome) -> set[Process]:
-    """Stop all processes of a node, also those that are being forked meanwhile."""
+    """Send SIGSTOP to all processes of a node, including any forked meanwhile, and return them."""
     frozen: set[Process] = set()
     while new := _family(node) - frozen:
         for process in new:
@@ -282,7 +281,7 @@ def _freeze(node: NodeHome) -> set[Process]:
 
 
 def _family(node: NodeHome) -> set[Process]:
-    """The living processes of a node: the recorded ones, their children, and the sessions of its daemons; never we."""
+    """Return a node's live processes except the caller: recorded ones, their children, and its daemons' sessions."""
     found: set[Process] = set()
     sessions: set[int] = set()
     for record, root in _records(node):
@@ -290,7 +289,7 @@ def _family(node: NodeHome) -> set[Process]:
             found.add(root)
             with contextlib.suppress(psutil.Error):
                 found |= {p for c in psutil.Process(root.pid).children(recursive=True) if (p := Process.of(c.pid))}
-        # A session's number is not given to a new process while one of its members lives.
+        # A session id is not reused as a pid while any member of the session is alive.
         if record["session"] and Process.of(root.pid) in (None, root):
             sessions.add(root.pid)
     for pid in psutil.pids():

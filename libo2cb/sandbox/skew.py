@@ -1,9 +1,9 @@
-"""Which stream may deliver now: the seeded skew between the streams of a node, and what `order` and `hold` force.
+"""Decides when each stream may deliver: a seeded skew between a node's streams, or what `order` and `hold` force.
 
-As long as nothing is forced, each stream that has something new waits for a moment of its own, up to LONGEST_SKEW, and
-then gives all it has; so each order between two streams is seen, as on corosync. With `order n1 A,B` no stream of B on
-n1 delivers while one of A there has anything undelivered, or delivered and not yet acknowledged. A held stream
-delivers nothing until it is released; whoever is ordered behind it waits too.
+By default, a stream with new events waits a random time of up to LONGEST_SKEW and then delivers them all, so every
+order between two streams occurs, as with corosync. With `order n1 A,B`, no stream of B on n1 delivers while a stream of
+A there has undelivered or unacknowledged events. A held stream delivers nothing until it is released, and also blocks
+the listeners ordered after it.
 """
 
 from collections.abc import Collection
@@ -12,45 +12,45 @@ from typing import Final
 
 from libo2cb.sandbox.engine.model import Key, ModelError, Stream
 
-LONGEST_SKEW: Final = 0.0023  # seconds, as measured on a failure
+LONGEST_SKEW: Final = 0.0023  # seconds, as measured during a failure
 SHORTEST_STOP: Final = 0.003
-LONGEST_STOP: Final = 0.055  # between PROCDOWN and the change of membership, on a clean stop
+LONGEST_STOP: Final = 0.055  # between PROCDOWN and the membership change, on a clean stop
 
 
 class Skew:
-    """Decides about deliveries.
+    """Decides when events are delivered.
 
     Args:
-        seed: of the delays.
+        seed: random seed for the delays.
 
     Attributes:
-        orders: node to (first, second).
-        holds: (node, listener, stream); None stands for both streams.
+        orders: maps a node to its (first, second) listener.
+        holds: the held (node, listener, stream); None means both streams.
     """
 
     def __init__(self, seed: int) -> None:
-        self._random = Random(seed)  # noqa: S311 (skew, no secret)
+        self._random = Random(seed)  # noqa: S311 (not used for security)
         self.orders: dict[int, tuple[str, ...]] = {}
         self.holds: set[tuple[int, str, Stream | None]] = set()
 
     def delay(self) -> float:
-        """Seconds that a stream waits before it gives what it has."""
+        """Return the seconds that a stream waits before it delivers."""
         return self._random.uniform(0, LONGEST_SKEW)
 
     def stop_time(self) -> float:
-        """Seconds between the halves of a clean stop; none where an order is forced, so that both wait together."""
+        """Return the seconds between a clean stop's phases; 0 if an order is forced, so that both queue together."""
         return 0.0 if self.orders else self._random.uniform(SHORTEST_STOP, LONGEST_STOP)
 
     def singleton_time(self) -> float:
-        """Seconds that a fresh engine is alone."""
+        """Return the seconds that a newly started corosync spends in its singleton ring."""
         return self._random.uniform(0.001, 0.010)
 
     def ring_first(self) -> bool:
-        """Whether a joiner hears of the ring before its own join."""
-        return self._random.random() < 0.5  # noqa: PLR2004 (a coin)
+        """Choose whether a joining process receives the ring event before its own join."""
+        return self._random.random() < 0.5  # noqa: PLR2004 (a coin toss)
 
     def may(self, key: Key, busy: Collection[Key]) -> bool:
-        """Whether a stream may deliver; busy: the streams with anything undelivered or unacknowledged."""
+        """Return whether a stream may deliver. `busy` has the streams with undelivered or unacknowledged events."""
         if (key.node, key.listener, None) in self.holds or (key.node, key.listener, key.stream) in self.holds:
             return False
         order = self.orders.get(key.node, ())
@@ -58,7 +58,7 @@ class Skew:
         return not any(b.node == key.node and b.listener in before for b in busy)
 
     def order(self, node: int, listeners: tuple[str, ...]) -> None:
-        """Force an order between listeners; none: back to the seeded skew."""
+        """Force a delivery order between listeners. An empty tuple restores the random skew."""
         if len(set(listeners)) != len(listeners) or not all(listeners):
             raise ModelError("an order names each listener once: FIRST,SECOND")
         if listeners:
@@ -71,7 +71,7 @@ class Skew:
         self.holds.add((node, *_held(what)))
 
     def release(self, node: int, what: str) -> None:
-        """Release what was held; a whole listener releases its streams as well."""
+        """Release a hold. Naming a whole listener also releases the holds on its single streams."""
         listener, stream = _held(what)
         known = {h for h in self.holds if h[:2] == (node, listener) and stream in (None, h[2])}
         if not known:

@@ -1,7 +1,7 @@
-"""The descriptor store of a sandbox node: what systemd does for ocfs2_controld on a real one (sd_notify(3), FDSTORE).
+"""A sandbox node's file descriptor store, standing in for systemd's (sd_notify(3), FDSTORE) for ocfs2_controld.
 
-It is a process of the node, so it outlives the daemon and ends with the power. It gets its socket as descriptor 3, and
-writes one JSON line when it begins. Whoever starts the daemon fetches the descriptors, and hands them on.
+It runs as a process of the node, so it outlives the daemon and ends at power-off. It gets its socket as descriptor 3,
+and writes one JSON line at startup. The code that starts the daemon fetches the descriptors and passes them on.
 """
 
 import os
@@ -10,14 +10,14 @@ import time
 from typing import Final
 
 FIRST: Final = 3
-"""Number of the first descriptor that a process is handed."""
+"""Number of the first descriptor passed to a process."""
 MOST: Final = 64
 _FETCH: Final = b"FETCH=1"
 _BYTES: Final = 1 << 16
 
 
 def serve(sock: socket.socket) -> None:
-    """Keep what is parked, and close every other descriptor that comes along. Never returns."""
+    """Keep the descriptors sent with FDSTORE=1, and close all others that arrive. Never returns."""
     kept: list[tuple[bytes, int]] = []
     while True:
         text, descriptors, _, _ = socket.recv_fds(sock, _BYTES, MOST)
@@ -40,14 +40,14 @@ def _hand_out(to: int, kept: list[tuple[bytes, int]]) -> None:
         with socket.socket(fileno=to) as asker:
             socket.send_fds(asker, [b":".join(name for name, _ in kept)], [descriptor for _, descriptor in kept])
     except OSError:
-        return  # who asked was killed
+        return  # the requester was killed
 
 
 def fetch(path: str, patience: float) -> list[tuple[str, int]]:
-    """Name and a copy of each descriptor in the store at this socket. The caller closes them.
+    """Return the name and a copy of each descriptor in the store at this socket. The caller closes them.
 
     Raises:
-        OSError: it does not answer.
+        OSError: the store does not answer.
     """
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with ours, theirs, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:

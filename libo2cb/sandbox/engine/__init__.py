@@ -1,1 +1,1 @@
-"""The embedded engine: virtual synchrony as a pure value, and both ports over it."""
+"""The simulated corosync: a pure model of virtual synchrony, and the membership and CPG ports on top of it."""

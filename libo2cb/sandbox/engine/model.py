@@ -1,21 +1,21 @@
-"""Virtual synchrony as one pure value: the engine of a whole cluster, for the sandbox, the simulation and the search.
+"""A pure model of corosync's virtual synchrony for a whole cluster, used by the sandbox, simulation and state search.
 
-The theory in a page. Each node runs an *engine*. The engines that can reach each other form a *ring*; a ring's
-sequence is greater than that of each ring its members were in before, also across restarts, and its representative,
-the lowest member, tells apart the rings of two sides. Whoever came into a new ring from the same old one stays
-*together*; all others are, to each other, gone or new, or both in one event.
+Each node runs an *engine*, its simulated corosync. Engines that can reach each other form a *ring*. A ring's sequence
+number is greater than that of every earlier ring of its members, even across restarts. Its representative, the lowest
+member, distinguishes the rings of two partitions. Nodes that enter a new ring from the same old ring stay *together*.
+All others see each other as having left or joined, or both in one event.
 
-A *listener* is a process on a node. It may hear two *streams*: membership, and the channel of its own name. What the
-engine hands out waits in a queue, one for each (node, listener, stream), until the caller delivers it; so the caller
-owns each skew between streams, and nothing here knows a clock. Within a queue the order is the engine's, and messages
-have one order for all who are in one ring.
+A *listener* is a process on a node. It can subscribe to two *streams*: membership, and the *channel*, the CPG group
+named after the listener. Events wait in one queue per (node, listener, stream) until the caller delivers them, so the
+caller controls the skew between streams and the model needs no clock. Each queue keeps the engine's order, and messages
+are totally ordered within a ring.
 
-Delivery is *agreed*, as corosync's: a sender may read its own message before any other node holds it. So when a ring is
-lost, those who stay together may never get what a departed node had sent last, if none of them has read it or
-anything after it (`unreceived`); the sender keeps its own copy. In that case whatever other departed nodes sent
-later is lost as well, since no survivor can fill the gap before it.
+Delivery is *agreed*, as in corosync: a sender may receive its own message before any other node has it. So when a ring
+breaks up, the nodes that stay together may never get a departed node's last messages, provided that none of them has
+read those or any later one (`unreceived`). The sender keeps its own copy. Later messages from other departed nodes are
+then lost too, because no survivor can fill the gap before them.
 
-All operations change the object in place and raise ModelError, changing nothing, where they make no sense.
+All operations modify the object in place. An invalid operation raises ModelError and changes nothing.
 """
 
 from collections.abc import Collection, Iterable
@@ -64,21 +64,21 @@ __all__ = [
     "Verdict",
 ]
 
-SEQUENCE_STEP = 4  # as corosync counts; any positive step would do
+SEQUENCE_STEP = 4  # as in corosync; any positive step would do
 
 
 class Cluster(Switchboard):
-    """The engines of a cluster.
+    """The simulated corosync instances of a cluster.
 
     Args:
-        nodes: the configured nodes; numbers and names are unique.
+        nodes: the nodelist; numbers and names are unique.
         name: the cluster's name.
-        two_node: with exactly two nodes configured, one of them is a quorum once it has seen both.
+        two_node: with exactly two nodes configured, one alone has quorum once it has seen both.
 
     Attributes:
-        nodes: the configured nodes, by number.
-        engines: by number; also of a node that runs although it was taken out of the configuration.
-        ports: the queues.
+        nodes: the nodelist, sorted by number.
+        engines: by node number; includes nodes that have been removed from the nodelist and may still run.
+        ports: the event queues.
     """
 
     def __init__(self, nodes: Iterable[ConfiguredNode], *, name: str = "sandbox", two_node: bool = False) -> None:
@@ -89,21 +89,21 @@ class Cluster(Switchboard):
         self.ports: dict[Key, Port] = {}
 
     def copy(self) -> "Cluster":
-        """An independent copy; cheap, since all values are immutable."""
+        """Return an independent copy. This is cheap because all values are immutable."""
         other = Cluster((), name=self.name, two_node=self.two_node)
         other.nodes, other.engines, other.ports = self.nodes, dict(self.engines), dict(self.ports)
         return other
 
     def key(self) -> tuple[object, ...]:
-        """A hashable value, equal for equal states."""
+        """Return a hashable value that is equal for equal states."""
         return (self.name, self.two_node, self.nodes, *sorted(self.engines.items()), *sorted(self.ports.items()))
 
     def pending(self) -> list[Key]:
-        """The queues that have something to deliver, sorted."""
+        """Return the sorted keys of the queues that have events to deliver."""
         return sorted(k for k, p in self.ports.items() if p.queue)
 
     def deliver(self, node: int, listener: str, stream: Stream) -> Event:
-        """Take the next event from a queue: the caller has given it to the listener."""
+        """Pop and return a queue's next event, which counts as delivered to the listener."""
         key = Key(node, listener, stream)
         port = self._port(key)
         if not port.queue:
@@ -114,14 +114,14 @@ class Cluster(Switchboard):
             self.engines[node] = replace(engine, heard=max(engine.heard, first.place))
         return first.event
 
-    # the configuration
+    # Nodelist.
 
     def configure(self, nodes: Iterable[ConfiguredNode]) -> None:
-        """Read a new configuration, on all nodes at once.
+        """Load a new nodelist on all nodes at once.
 
-        A node that is taken out while its engine runs is lost to the others, and is itself told nothing more than the
-        configuration: it goes on with its last ring and quorum (measured on corosync). Put in again, it finds itself
-        alone, and meets the others at the next merge().
+        If a node is removed while its engine runs, the others see it fail. The node itself receives only the new
+        nodelist, and keeps its last ring and quorum (measured on corosync). If it is added again, it finds itself
+        alone and rejoins the others at the next merge().
         """
         self.nodes = _checked(nodes)
         here = {n.number for n in self.nodes}
@@ -135,63 +135,63 @@ class Cluster(Switchboard):
         self._recount()
 
     def add_node(self, node: ConfiguredNode) -> None:
-        """Add a node to the configuration."""
+        """Add a node to the nodelist."""
         self.configure((*self.nodes, node))
 
     def remove_node(self, node: int) -> None:
-        """Take a node out of the configuration."""
+        """Remove a node from the nodelist."""
         self.configured(node)
         self.configure(n for n in self.nodes if n.number != node)
 
     def readdress(self, node: int, address: str) -> None:
-        """Give a configured node another address."""
+        """Change a node's address in the nodelist."""
         changed = replace(self.configured(node), address=address)
         self.configure(changed if n.number == node else n for n in self.nodes)
 
     def configured(self, node: int) -> ConfiguredNode:
-        """The configured node of this number."""
+        """Return the nodelist entry with this number."""
         for n in self.nodes:
             if n.number == node:
                 return n
         raise ModelError(f"no node {node} is configured")
 
-    # engines
+    # Engines.
 
     def start_engine(self, node: int, *, singleton: bool = True, merge: bool = True) -> None:
-        """Start an engine; waiting listeners of the node attach at once.
+        """Start an engine. The node's waiting listeners attach immediately.
 
         Args:
-            node: its node.
-            singleton: it is alone in its first ring, as corosync's is; listeners attach there.
-            merge: it then meets the others of its side; else it waits for merge().
+            node: the node's number.
+            singleton: form a first ring alone, as corosync does; listeners attach in that ring.
+            merge: then join the other nodes of its partition, instead of waiting for merge().
         """
         self.configured(node)
         self._need(node, Activity.DOWN)
         self._boot(node, singleton=singleton, merge=merge)
 
     def fast_restart(self, node: int, *, singleton: bool = True, unreceived: Collection[int] = ()) -> None:
-        """End an engine and start it again before the others miss it: ONE membership event, same members."""
+        """Restart an engine before the others notice. They get a single membership event, with the same members."""
         self._need(node, Activity.UP)
         self._lose_ports(node, "the engine died")
         self.engines[node] = self.engines[node].off()
         self._boot(node, singleton=singleton, merge=True, unreceived=unreceived)
 
     def crash(self, node: int, *, unreceived: Collection[int] = ()) -> None:
-        """Kill an engine. Its node's processes live on and lose it."""
+        """Kill an engine. The node's processes keep running and lose their connections to it."""
         engine = self._need(node, Activity.UP, Activity.HUNG, Activity.STOPPING)
         if engine.state is not Activity.STOPPING:
             self._lose_ports(node, "the engine died")
         self._end(node, unreceived)
 
     def power_off(self, node: int, *, unreceived: Collection[int] = ()) -> None:
-        """Take a node's power: engine and listeners, all at once. A node that is off already stays so."""
+        """Power off a node, ending its engine and listeners at once. Does nothing if it is already off."""
         state = self._engine(node).state
         self.ports = {k: p for k, p in self.ports.items() if k.node != node}
         if state is not Activity.DOWN:
             self._end(node, unreceived)
 
     def begin_stop(self, node: int) -> None:
-        """First half of a clean stop: the channel hears PROCDOWN, the node is still a member."""
+        """Begin a clean stop: the CPG groups get PROCDOWN while the node is still a member."""
         self._need(node, Activity.UP)
         waiting = {k: p for k, p in self.ports.items() if k.node == node}
         for key in self._ports(node, Stream.CHANNEL):
@@ -201,17 +201,17 @@ class Cluster(Switchboard):
         self.engines[node] = replace(self.engines[node], state=Activity.STOPPING, question=None)
 
     def finish_stop(self, node: int) -> None:
-        """Second half: the membership changes, and the channel hears of the ring alone."""
+        """Finish a clean stop: the membership changes, and the CPG groups get only the new ring."""
         self._need(node, Activity.STOPPING)
         self._end(node, ())
 
     def stop_engine(self, node: int) -> None:
-        """A clean stop, both halves."""
+        """Stop an engine cleanly: `begin_stop`, then `finish_stop`."""
         self.begin_stop(node)
         self.finish_stop(node)
 
     def hang(self, node: int, *, unreceived: Collection[int] = ()) -> None:
-        """Pause an engine for so long that the others lose it. It hands out nothing more, and knows of nothing."""
+        """Pause an engine for so long that the others see it fail. It produces no more events and notices nothing."""
         engine = self._need(node, Activity.UP)
         self.engines[node] = replace(engine, state=Activity.HUNG)
         self._split(engine.ring, unreceived)
@@ -219,10 +219,10 @@ class Cluster(Switchboard):
     def resume(
         self, node: int, *, singleton: bool = True, merge: bool = True, unreceived: Collection[int] = ()
     ) -> None:
-        """Let a hung engine go on: it sees all others leave, in a ring of its own or not, and come back.
+        """Resume a hung engine. It sees all others leave, with or without a singleton ring, and then rejoin.
 
-        First it says what its processes sent meanwhile, in the ring that it still believes in: so they read their own
-        words, as from one who is with them, and nobody else ever does (measured on corosync).
+        First it sends what its processes multicast during the hang, in the ring that it still believes it is in. They
+        receive their own messages as if nothing had happened, and no other node ever does (measured on corosync).
         """
         engine = self._need(node, Activity.HUNG)
         self.engines[node] = replace(engine, state=Activity.UP)
@@ -236,7 +236,7 @@ class Cluster(Switchboard):
         self._attach(node)
 
     def cut(self, groups: Iterable[Iterable[int]], *, unreceived: Collection[int] = ()) -> None:
-        """Part the network into these groups; nodes that none names are one more side, together."""
+        """Partition the network into these groups. Nodes in no group form one more partition."""
         parts = [tuple(g) for g in groups]
         named = [n for g in parts for n in g]
         for n in named:
@@ -251,19 +251,18 @@ class Cluster(Switchboard):
         self.merge()
 
     def heal(self) -> None:
-        """Join all sides of the network."""
+        """End the network partition."""
         self.cut(())
 
     def merge(self, *, unreceived: Collection[int] = ()) -> None:
-        """Let those who reach each other form one ring, where they have not yet."""
+        """Form one ring in each partition, unless it has one already."""
         for side in sorted({e.side for e in self.engines.values()}):
             self._meet(tuple(n for n in self._running() if self.engines[n].side == side), unreceived)
 
     def evict(self, node: int, target: int) -> None:
-        """One of a node's processes asks its engine to evict a node: that engine exits, where the word reaches it.
+        """Evict `target` at the request of a process on `node`: the target's engine exits if the request reaches it.
 
-        The target may be the node itself. A word to one that nobody knows, or that is not in the same ring, goes
-        nowhere.
+        The target may be the node itself. The request has no effect if the target is unknown or in another ring.
         """
         by, engine = self._engine(node), self.engines.get(target, Engine())
         if by.state is engine.state is Activity.UP and by.ring == engine.ring:
@@ -271,25 +270,25 @@ class Cluster(Switchboard):
 
     put_out = evict  # the name in older releases
 
-    # listeners
+    # Listeners.
 
     def listen(self, node: int, listener: str, pid: int = 0) -> None:
-        """A process begins to listen to the membership."""
+        """Subscribe a process to membership events."""
         self._open(Key(node, listener, Stream.MEMBERSHIP), Port(pid), EngineDown("the engine does not run"))
 
     def join(self, node: int, listener: str, pid: int, *, ring_first: bool = False) -> None:
-        """A process joins the channel of its name. It hears the ring before or after its own join."""
+        """Join a process to the CPG group of its name. With `ring_first`, the ring event precedes its own join."""
         port = Port(pid, ring_first=ring_first)
         self._open(Key(node, listener, Stream.CHANNEL), port, ChannelDown("the engine does not run"))
 
     def leave(self, node: int, listener: str) -> None:
-        """A process leaves the channel in good order."""
+        """Remove a process from its CPG group with a clean leave."""
         key = Key(node, listener, Stream.CHANNEL)
         self._port(key)
         self._gone(key, Reason.LEAVE)
 
     def disconnect(self, node: int, listener: str, stream: Stream) -> None:
-        """A process ends, as far as this stream can tell."""
+        """Disconnect one stream, as if the process had exited."""
         key = Key(node, listener, stream)
         self._port(key)
         if stream is Stream.CHANNEL:
@@ -302,7 +301,7 @@ class Cluster(Switchboard):
             self.engines[node] = replace(engine, question=heard)
 
     def process_died(self, node: int, listener: str) -> None:
-        """A process ends: both its streams."""
+        """Disconnect both streams of a process."""
         keys = [k for k in self.ports if k.node == node and k.listener == listener]
         if not keys:
             raise ModelError(f"no {listener} listens on node {node}")
@@ -310,7 +309,7 @@ class Cluster(Switchboard):
             self.disconnect(*key)
 
     def send(self, node: int, listener: str, payload: bytes) -> None:
-        """Multicast to the channel of that name; lost while the engine is down, held while it hangs (see resume)."""
+        """Multicast to the listener's CPG group. Lost if the engine is down, queued while it hangs (see `resume`)."""
         key = Key(node, listener, Stream.CHANNEL)
         port, engine = self._port(key), self._engine(node)
         if engine.state is Activity.HUNG and port.attached:
@@ -318,10 +317,10 @@ class Cluster(Switchboard):
         elif engine.state is Activity.UP:
             self._say(key, payload)
 
-    # the shutdown question
+    # Shutdown requests.
 
     def ask_shutdown(self, node: int) -> int:
-        """Ask all membership listeners of a node whether it may shut down. Returns the question's number."""
+        """Ask all membership listeners of a node whether its engine may shut down. Returns the request's number."""
         engine = self._need(node, Activity.UP)
         if engine.question:
             raise ModelError(f"node {node} has an open shutdown question")
@@ -334,7 +333,7 @@ class Cluster(Switchboard):
         return number
 
     def answer_shutdown(self, node: int, listener: str, question: int, *, allow: bool, reason: str = "") -> None:
-        """Take an answer; one that comes late, twice or unasked does nothing."""
+        """Record an answer. A late, duplicate or unsolicited answer is ignored."""
         engine = self._engine(node)
         asked = engine.question
         if not asked or asked.number != question or listener not in asked.silent:
@@ -344,11 +343,11 @@ class Cluster(Switchboard):
         self.engines[node] = replace(engine, question=heard)
 
     def question(self, node: int) -> Question | None:
-        """The open question, with the answers so far."""
+        """Return the open shutdown request with the answers so far, if there is one."""
         return self._engine(node).question
 
     def close_question(self, node: int) -> Question:
-        """Take the question back and return it; whoever is silent still has vetoed. Stops nothing."""
+        """Close the shutdown request and return it. A missing answer counts as a veto. Does not stop the engine."""
         engine = self._engine(node)
         if not engine.question:
             raise ModelError(f"node {node} has no open shutdown question")
@@ -357,7 +356,7 @@ class Cluster(Switchboard):
         silence = tuple((who, "no answer") for who in sorted(asked.silent))
         return replace(asked, vetoes=asked.vetoes + silence)
 
-    # rings
+    # Rings.
 
     def _boot(self, node: int, *, singleton: bool, merge: bool, unreceived: Collection[int] = ()) -> None:
         self.engines[node] = replace(self.engines[node], state=Activity.UP, configuration=self.nodes)
@@ -374,7 +373,7 @@ class Cluster(Switchboard):
         self._split(ring, unreceived)
 
     def _running(self) -> list[int]:
-        """The configured nodes whose engines take part in rings."""
+        """Return the configured nodes whose engines take part in rings."""
         here = (n.number for n in self.nodes)
         return [n for n in here if self.engines[n].state in (Activity.UP, Activity.STOPPING)]
 
@@ -382,7 +381,7 @@ class Cluster(Switchboard):
         return sorted({e.ring for e in self.engines.values() if e.ring})
 
     def _split(self, ring: Ring | None, unreceived: Collection[int] = ()) -> None:
-        """Each side of a ring that has lost a member forms a ring anew."""
+        """Form a new ring in each partition of a ring that has lost a member."""
         here = [n for n in self._running() if self.engines[n].ring == ring]
         for side in sorted({self.engines[n].side for n in here}):
             self._meet(tuple(n for n in here if self.engines[n].side == side), unreceived)
@@ -419,7 +418,7 @@ class Cluster(Switchboard):
         return 2 * len(set(here) & {n.number for n in self.nodes}) > len(self.nodes)
 
     def _recount(self) -> None:
-        """A configuration that changes the quorum is told on the same ring."""
+        """Report quorum changes caused by a new nodelist, without forming a new ring."""
         for n in self._running():
             engine = self.engines[n]
             quorate = self._quorate(engine.members)

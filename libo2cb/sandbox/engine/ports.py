@@ -1,4 +1,4 @@
-"""The sandbox's engine as a daemon sees it: both ports, as clients of the hub (libo2cb.sandbox.hub)."""
+"""The simulated corosync as a daemon sees it: membership and CPG ports that connect to libo2cb.sandbox.hub."""
 
 import asyncio
 import base64
@@ -16,21 +16,21 @@ from libo2cb.wording import os_words
 FIRST_PAUSE: Final = 0.02
 LONGEST_PAUSE: Final = 1.0
 MAX_UNSENT: Final = 32 * 1024 * 1024
-"""Bytes that may wait for a hub that does not read; beyond them the connection is given up."""
+"""Limit on the bytes buffered for a hub that is not reading. Beyond it the connection is aborted."""
 LEAVE_TIME: Final = 2.0
-"""Seconds that close() waits for the hub to have taken what was sent."""
+"""Seconds that close() waits for the hub to read what was sent."""
 
 E = TypeVar("E", MembershipEvent, ChannelEvent)
 
 
 class _Client(Generic[E]):
-    """One connection to the hub, made again whenever it is lost.
+    """A connection to the hub that reconnects whenever it is lost.
 
     Args:
         hub: the hub's socket: a path, or "@NAME".
-        hello: the first line.
-        read: makes an event of a message.
-        down: makes the event that says why there is no engine.
+        hello: the first message on each connection.
+        read: converts a message to an event.
+        down: builds the event that reports why corosync is unavailable.
     """
 
     def __init__(self, hub: str, hello: Json, read: Callable[[Json], E], down: Callable[[str], E]) -> None:
@@ -44,7 +44,7 @@ class _Client(Generic[E]):
         self._writer: asyncio.StreamWriter | None = None
 
     async def start(self, sink: Callable[[E], None]) -> None:
-        """Begin to deliver events, from the running loop."""
+        """Start delivering events on the running loop."""
         if self._task is not None:
             raise RuntimeError("this port was started before")
         self._sink = sink
@@ -52,7 +52,7 @@ class _Client(Generic[E]):
         self._task.add_done_callback(_report)
 
     def say(self, message: Json) -> None:
-        """Send a line; without a connection it is lost."""
+        """Send a message. It is dropped if there is no connection."""
         writer = self._writer
         if writer is None or writer.is_closing():
             return
@@ -61,7 +61,7 @@ class _Client(Generic[E]):
             writer.transport.abort()
 
     async def close(self, last: Json | None = None) -> None:
-        """Stop. The last line, where there is one, is said after all others, and the hub then ends the connection."""
+        """Stop. If `last` is given, send it as the final message and wait for the hub to close the connection."""
         task, self._sink = self._task, None
         if task is None or task.done():
             return
@@ -92,7 +92,7 @@ class _Client(Generic[E]):
             await asyncio.sleep(pause)
 
     async def _session(self) -> tuple[str, bool]:
-        """One connection, to its end. Returns why it ended, and whether the hub had said anything worth hearing."""
+        """Run one connection until it ends. Returns the reason, and whether it delivered events with no error reply."""
         try:
             sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         except OSError as error:
@@ -145,18 +145,18 @@ class _Client(Generic[E]):
 
 
 def _report(task: asyncio.Task[None]) -> None:
-    """A sink that raises is a bug of its owner: the loop's handler hears of it, and the port is silent from then on."""
+    """Pass a sink's exception, a bug in the caller, to the loop's exception handler. The port delivers nothing more."""
     if not task.cancelled() and (error := task.exception()):
         task.get_loop().call_exception_handler({"message": f"{task.get_name()}: a sink failed", "exception": error})
 
 
 class SandboxMembership:
-    """MembershipPort of a node of the sandbox.
+    """MembershipPort of a sandbox node.
 
     Args:
         hub: the hub's socket.
         node: name of this node.
-        listener: name of this daemon; one process a node has it.
+        listener: name of this daemon; only one process per node may use it.
     """
 
     def __init__(self, hub: str, node: str, listener: str) -> None:
@@ -164,15 +164,15 @@ class SandboxMembership:
         self._client: _Client[MembershipEvent] = _Client(hub, hello, membership_event, EngineDown)
 
     async def start(self, sink: Callable[[MembershipEvent], None]) -> None:
-        """Begin to deliver events to sink, from the running loop."""
+        """Start delivering events to `sink` on the running loop."""
         await self._client.start(sink)
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
-        """Answer a ShutdownAsked. A late answer does nothing."""
+        """Answer a ShutdownAsked. A late answer is ignored."""
         self._client.say({"op": "answer", "question": question, "allow": allow, "reason": reason})
 
     def evict(self, node: int, reason: str) -> None:
-        """Ask the engine to evict a node. Never counts as fencing; best effort, never blocks."""
+        """Ask corosync to evict a node. Never counts as fencing; best effort, never blocks."""
         self._client.say({"op": "put_out", "node": node, "reason": reason})
 
     put_out = evict  # the name in older releases
@@ -183,12 +183,12 @@ class SandboxMembership:
 
 
 class SandboxChannel:
-    """ChannelPort of a node of the sandbox.
+    """ChannelPort (CPG) of a sandbox node.
 
     Args:
         hub: the hub's socket.
         node: name of this node.
-        listener: name of the channel; one process a node is on it.
+        listener: name of the CPG group; only one process per node may join it.
     """
 
     def __init__(self, hub: str, node: str, listener: str) -> None:
@@ -196,7 +196,7 @@ class SandboxChannel:
         self._client: _Client[ChannelEvent] = _Client(hub, hello, channel_event, ChannelDown)
 
     async def start(self, sink: Callable[[ChannelEvent], None]) -> None:
-        """Join, and begin to deliver events to sink, from the running loop."""
+        """Join the group, and start delivering events to `sink` on the running loop."""
         await self._client.start(sink)
 
     def send(self, payload: bytes) -> None:
@@ -210,5 +210,5 @@ class SandboxChannel:
         self._client.say({"op": "send", "payload": base64.b64encode(payload).decode("ascii")})
 
     async def close(self) -> None:
-        """Leave the channel, after all that was sent has gone out, and stop."""
+        """Leave the group once all pending messages have been sent, and stop."""
         await self._client.close({"op": "leave"})

@@ -1,4 +1,4 @@
-"""Who hears what: the queues of the engine's model, and the rules by which each event reaches them."""
+"""The event queues of the corosync model, and the rules that route each event to them."""
 
 from collections.abc import Collection
 
@@ -23,14 +23,14 @@ TWO = 2
 
 
 class Switchboard:
-    """The queues of all listeners. The part of the model that knows no operation: Cluster has those.
+    """The queues of all listeners. Base class of Cluster, which adds the public operations.
 
     Attributes:
         name: the cluster's name.
-        two_node: with exactly two nodes configured, one of them is a quorum once it has seen both.
-        nodes: the configured nodes, by number.
-        engines: by number; also of a node that was taken out of the configuration.
-        ports: the queues.
+        two_node: with exactly two nodes configured, one alone has quorum once it has seen both.
+        nodes: the nodelist, sorted by number.
+        engines: by node number; includes nodes that have been removed from the nodelist.
+        ports: the event queues.
     """
 
     name: str
@@ -40,11 +40,11 @@ class Switchboard:
     ports: dict[Key, Port]
 
     def _ports(self, node: int, stream: Stream) -> list[Key]:
-        """The attached ports of a node."""
+        """Return a node's attached ports for one stream."""
         return sorted(k for k, p in self.ports.items() if k.node == node and k.stream is stream and p.attached)
 
     def _channel(self, listener: str, engine: Engine) -> list[Key]:
-        """The members of a channel in an engine's ring, but for those whose engine hangs: they hear nothing of it."""
+        """Return a CPG group's members in an engine's ring, except those on hung engines, which receive nothing."""
         keys = (Key(n, listener, Stream.CHANNEL) for n in engine.members if self._hears(n, engine.ring))
         return [k for k in keys if k in self.ports and self.ports[k].attached]
 
@@ -66,7 +66,7 @@ class Switchboard:
             self._queue(key, Underway(down))
 
     def _attach(self, node: int) -> None:
-        """Attach what waits for this engine."""
+        """Attach the ports that are waiting for this node's engine."""
         for key in sorted(k for k in self.ports if k.node == node):
             port, engine = self.ports[key], self.engines[node]
             if engine.ring is None:
@@ -82,7 +82,7 @@ class Switchboard:
                     self._queue(key, Underway(members))
 
     def _say_held(self, node: int) -> None:
-        """Send what a node's processes sent while their engine hung."""
+        """Send the messages that a node's processes multicast while its engine was hung."""
         for key in self._ports(node, Stream.CHANNEL):
             held = self.ports[key].outbox
             self.ports[key] = replace(self.ports[key], outbox=())
@@ -104,7 +104,7 @@ class Switchboard:
             self._queue(key, seated)
 
     def _say(self, key: Key, payload: bytes) -> None:
-        """Put a message into the one order of the sender's ring."""
+        """Append a message to the total order of the sender's ring."""
         engine = self.engines[key.node]
         said = Delivered(ChannelMember(key.node, self.ports[key].pid), payload)
         place = engine.spoken + 1
@@ -115,7 +115,7 @@ class Switchboard:
             self._queue(k, Underway(said, engine.ring, place))
 
     def _gone(self, key: Key, reason: Reason) -> None:
-        """A process is off the channel, and its port with it; those who are left hear of it."""
+        """Remove a process and its port from the CPG group, and notify the remaining members."""
         port, engine = self.ports.pop(key), self.engines[key.node]
         if not port.attached or engine.state is not Activity.UP:
             return
@@ -126,14 +126,14 @@ class Switchboard:
             self._queue(k, Underway(ChannelMembers(view, (), ((gone, reason),))))
 
     def _lose_ports(self, node: int, reason: str) -> None:
-        """The engine ends under its listeners: what it had for them is lost, as with corosync's connections."""
+        """Detach the listeners of an engine that exits. Their undelivered events are lost, as with corosync."""
         for key in [k for k in self.ports if k.node == node]:
             down: Event = ChannelDown(reason) if key.stream is Stream.CHANNEL else EngineDown(reason)
             old = self.ports[key]
             self.ports[key] = Port(old.pid, queue=(Underway(down),), ring_first=old.ring_first)
 
     def _reseat(self, key: Key, ring: Ring, joined: tuple[int, ...], left: tuple[int, ...]) -> None:
-        """Tell one member of the channel of a new ring: who is down, who is up, the ring."""
+        """Report a new ring to one CPG member: the members that left, those that joined, and then the ring."""
         engine, port = self.engines[key.node], self.ports[key]
         gone = tuple((m, Reason.NODEDOWN) for m in port.view if m.node in left)
         stay = tuple(m for m in port.view if m.node not in left)
@@ -151,7 +151,7 @@ class Switchboard:
         self._queue(key, Underway(ChannelRing(ring, engine.members)))
 
     def _forget(self, ring: Ring, together: list[int], unreceived: Collection[int]) -> None:
-        """Drop what none of those who stay together will ever get."""
+        """Drop the queued messages that none of the nodes that stay together will ever receive."""
         keys = [k for k in self.ports if k.node in together and k.stream is Stream.CHANNEL]
         known = max(self.engines[n].heard for n in together)
 

@@ -1,4 +1,4 @@
-"""The values of the engine's model: what an engine is, and what waits for whom."""
+"""Value types of the corosync model: the state of each node's engine, and the queued events."""
 
 from enum import StrEnum
 from typing import NamedTuple
@@ -11,7 +11,7 @@ Event = MembershipEvent | ChannelEvent
 
 
 class ModelError(ValueError):
-    """An operation that makes no sense in this state; nothing was changed."""
+    """The operation is invalid in this state. Nothing was changed."""
 
 
 class Stream(StrEnum):
@@ -22,7 +22,7 @@ class Stream(StrEnum):
 
 
 class Activity(StrEnum):
-    """What an engine does: STOPPING has told the channel that its processes are gone, and is still a member."""
+    """State of an engine. A STOPPING one has reported its processes as gone from CPG, but is still a member."""
 
     DOWN = "down"
     UP = "up"
@@ -31,7 +31,7 @@ class Activity(StrEnum):
 
 
 class ShutdownVerdict(StrEnum):
-    """What became of a shutdown question."""
+    """Outcome of a shutdown request."""
 
     OPEN = "open"
     ALLOWED = "allowed"
@@ -39,7 +39,7 @@ class ShutdownVerdict(StrEnum):
 
 
 class Key(NamedTuple):
-    """Names a queue."""
+    """Identifies an event queue."""
 
     node: int
     listener: str
@@ -48,12 +48,12 @@ class Key(NamedTuple):
 
 @frozen
 class Question:
-    """A shutdown question.
+    """A request to shut down an engine, which its listeners may veto.
 
     Attributes:
-        number: names it in the answers.
-        silent: the listeners who have not answered.
-        vetoes: (listener, reason) of those who said no.
+        number: identifies the request in answers.
+        silent: the listeners that have not answered.
+        vetoes: (listener, reason) for each refusal.
     """
 
     number: int
@@ -62,7 +62,7 @@ class Question:
 
     @property
     def verdict(self) -> ShutdownVerdict:
-        """One no is enough; a yes needs everybody."""
+        """The outcome so far: one veto refuses the shutdown, and allowing it takes every listener."""
         if self.vetoes:
             return ShutdownVerdict.VETOED
         return ShutdownVerdict.OPEN if self.silent else ShutdownVerdict.ALLOWED
@@ -70,21 +70,21 @@ class Question:
 
 @frozen
 class Engine:
-    """The engine of one node.
+    """The simulated corosync of one node.
 
     Attributes:
-        state: what it does.
-        side: its side of the network; equal numbers reach each other.
-        ring: the ring it is in, or was in when it hung; None before the first.
+        state: whether it is down, up, hung or stopping.
+        side: its network partition; engines with equal numbers reach each other.
+        ring: its current ring, or the one it was in when it hung; None before the first.
         members: that ring's members, ascending.
         quorate: whether that ring has quorum.
-        sequence: the greatest ring sequence that it has known; survives a restart.
-        whole: it has seen all configured nodes at once since it started (two_node).
-        spoken: how many messages this ring has had.
-        heard: place of the last of them that a process here was given.
-        configuration: what it was last told.
-        question: the open shutdown question.
-        asked: the number of the last one.
+        sequence: the highest ring sequence number it has seen; survives a restart.
+        whole: it has seen all configured nodes at once since it started (for two_node).
+        spoken: number of messages sent in this ring.
+        heard: position of the last of them that was delivered to a local process.
+        configuration: the nodelist that it last loaded.
+        question: the open shutdown request.
+        asked: number of the last shutdown request.
     """
 
     state: Activity = Activity.DOWN
@@ -101,13 +101,13 @@ class Engine:
     asked: int = 0
 
     def off(self) -> "Engine":
-        """This engine after its end: what a restart keeps."""
+        """Return this engine as down, with only the state that survives a restart."""
         return Engine(side=self.side, sequence=self.sequence, asked=self.asked)
 
 
 @frozen
 class Underway:
-    """An event on its way. For a message: the ring it was sent in, and its place in that ring's order, from 1."""
+    """A queued event. A message also has the ring it was sent in and its position in that ring's order, from 1."""
 
     event: Event
     ring: Ring | None = None
@@ -120,11 +120,11 @@ class Port:
 
     Attributes:
         pid: the process.
-        attached: the engine knows of it; else it waits for an engine that is down or hung.
-        queue: what is not delivered yet.
-        view: the channel's members as last queued for it.
-        outbox: what it sent while the engine hung.
-        ring_first: it hears of the ring before its own join.
+        attached: connected to the engine; otherwise waiting for an engine that is down or hung.
+        queue: the undelivered events.
+        view: the CPG membership that was last queued for it.
+        outbox: messages that it sent while the engine was hung.
+        ring_first: it receives the ring event before its own join.
     """
 
     pid: int

@@ -1,15 +1,15 @@
-"""What the sandbox's hub and its clients say to each other: one JSON object a line, UTF-8.
+"""Protocol between the sandbox's hub and its clients: one JSON object per line, in UTF-8.
 
-A client's first line decides what its connection is:
+A client's first line determines the type of the connection:
 
-    {"op": "listen", "node": "n1", "listener": "o2cb_controld"}    a membership listener; the process is the peer's pid
-    {"op": "join", "node": "n1", "listener": "ocfs2_controld"}     a member of the channel of that name
+    {"op": "listen", "node": "n1", "listener": "o2cb_controld"}    a membership listener, identified by the peer's pid
+    {"op": "join", "node": "n1", "listener": "ocfs2_controld"}     a member of the CPG group of that name
     {"op": ANYTHING ELSE, ...}                                     control: each line is answered by one line
 
-A listener then says `{"op": "ack", "count": N}` (N events have been given to the sink, all told), `answer` (question,
-allow, reason), and `put_out` (node, a number; reason); a member of the channel `ack`, `send` (payload, base64) and
-`leave`. The hub sends events: their class as "event", their fields by name, a payload as base64; or once
-{"error": "..."}, and closes.
+A membership listener then sends `{"op": "ack", "count": N}` (N events passed to the sink in total), `answer` (question,
+allow, reason) and `put_out` (node number, reason). A CPG member sends `ack`, `send` (payload in base64) and `leave`.
+The hub sends events, with the class name in "event", the fields by name and any payload in base64. On an error it sends
+{"error": "..."} and closes the connection.
 """
 
 import base64
@@ -36,33 +36,33 @@ from protocol.identity import Ring
 
 MAX_PAYLOAD: Final = 64 * 1024
 MAX_LINE: Final = 4 * MAX_PAYLOAD
-"""No line is longer: a whole payload in base64, or a few thousand members."""
+"""Maximum line length: enough for a full payload in base64, or a few thousand members."""
 
 Json = dict[str, Any]
 
 
 def encode(message: Json) -> bytes:
-    """A message as a line."""
+    """Encode a message as a line."""
     return json.dumps(message, separators=(",", ":")).encode() + b"\n"
 
 
 def decode(line: bytes) -> Json:
-    """A line as a message.
+    """Decode a line into a message.
 
     Raises:
-        ValueError: it is no JSON object.
+        ValueError: it is not a JSON object.
     """
     try:
         message = json.loads(line)
     except RecursionError:
         raise ValueError("a message is nested too deeply") from None
     if not isinstance(message, dict):
-        raise ValueError("a message is a JSON object")  # noqa: TRY004 (whoever sent it hears one kind of error)
+        raise ValueError("a message is a JSON object")  # noqa: TRY004 (one exception type for all invalid input)
     return message
 
 
 def event_to_json(event: MembershipEvent | ChannelEvent) -> Json:
-    """An event as a JSON object."""
+    """Convert an event to a JSON object."""
     return {"event": type(event).__name__, **_fields(event)}
 
 
@@ -90,10 +90,10 @@ def _fields(event: MembershipEvent | ChannelEvent) -> Json:
 
 
 def membership_event(message: Json) -> MembershipEvent:
-    """The membership event in a message.
+    """Convert a message to a membership event.
 
     Raises:
-        ValueError, KeyError, TypeError: it is none.
+        ValueError, KeyError, TypeError: it is not one.
     """
     match message.get("event"):
         case "EngineUp":
@@ -112,10 +112,10 @@ def membership_event(message: Json) -> MembershipEvent:
 
 
 def channel_event(message: Json) -> ChannelEvent:
-    """The channel event in a message.
+    """Convert a message to a CPG event.
 
     Raises:
-        ValueError, KeyError, TypeError: it is none.
+        ValueError, KeyError, TypeError: it is not one.
     """
     match message.get("event"):
         case "ChannelMembers":

@@ -1,1 +1,1 @@
-"""The embedded kernel: a directory tree that obeys configfs's rules, and a mount table beside it."""
+"""The simulated kernel: a directory tree that follows configfs's rules, and a mount table."""

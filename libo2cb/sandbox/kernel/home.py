@@ -1,4 +1,4 @@
-"""A sandbox home: its places, the lock of its tree, and the renames that change it. sandbox.py tells the whole idea."""
+"""Storage of a node's simulated configfs: paths, lock, renames and fault injection. See tree.py for the design."""
 
 import contextlib
 import fcntl
@@ -17,10 +17,10 @@ _PAGE = 4096  # no attribute is longer
 
 
 class SandboxHome:
-    """The places of a home, its lock, and the three renames that change the tree.
+    """The paths in a node's directory, its lock, and helpers that change the tree by renames.
 
     Args:
-        home: the node's home.
+        home: the node's directory.
     """
 
     def __init__(self, home: Path) -> None:
@@ -34,18 +34,18 @@ class SandboxHome:
         self.journal = home / "log" / "kernel.jsonl"
         self._aside = kernel / "aside"
         self._lock = kernel / "lock"
-        # As text for what every call needs: a Path costs more than the system call that it is for.
+        # Every call uses these, so keep them as strings: a Path costs more than the system call itself.
         self.root = os.fspath(self.tree)
         self._beside = os.fspath(self._aside)
 
     def make(self) -> None:
-        """Make the directories of a home that is new."""
+        """Create the directories of a new node."""
         self._aside.mkdir(parents=True, exist_ok=True)
         self.journal.parent.mkdir(parents=True, exist_ok=True)
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[Journal]:
-        """Hold the lock, with the journal open and what a killed caller left put right."""
+        """Take the lock, clean up after any killed caller, and yield the open journal."""
         fd = os.open(self._lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX)
@@ -55,7 +55,7 @@ class SandboxHome:
                 self.settle(journal)
                 yield journal
         finally:
-            # Unlocked and not only closed: a child that this process forks just now has a copy of fd until it execs.
+            # Unlock explicitly: a child that this process has just forked has a copy of fd until it execs.
             fcntl.flock(fd, fcntl.LOCK_UN)
             os.close(fd)
 
@@ -66,7 +66,7 @@ class SandboxHome:
             journal.append({"call": "undone", "path": last["path"], "errno": 0, "undoes": last["seq"]})
 
     def _stands(self, entry: Entry) -> bool:
-        """Whether the effect of the last line of the journal is there."""
+        """Return whether the last journal line took effect."""
         path = f"{self.root}/{entry['path']}"
         match entry["call"]:
             case "mkdir" | "symlink":
@@ -83,7 +83,7 @@ class SandboxHome:
                 return True
 
     def prepare_directory(self, content: dict[str, dict[str, bytes] | bytes]) -> Path:
-        """A directory in aside/ with these attributes and directories of attributes, none ever written."""
+        """Create a directory in aside/ with these attributes and subdirectories, all marked as never written."""
         root = self._aside / "new"
         root.mkdir()
         for name, what in content.items():
@@ -97,22 +97,22 @@ class SandboxHome:
         return root
 
     def prepare_file(self, content: bytes) -> Path:
-        """A file in aside/."""
+        """Create a file in aside/."""
         path = self._aside / "new"
         path.write_bytes(content)
         return path
 
     def prepare_link(self, text: str) -> Path:
-        """A symbolic link in aside/."""
+        """Create a symbolic link in aside/."""
         path = self._aside / "new"
         path.symlink_to(text)
         return path
 
     def move_out(self, path: str) -> None:
-        """Make the path vanish at once, and take apart what it was."""
+        """Remove a path from the tree atomically, then delete its contents."""
         gone = f"{self._beside}/gone"
         os.rename(path, gone)  # noqa: PTH104 (see __init__)
-        with contextlib.suppress(OSError):  # it is gone from the tree; the next caller tries again
+        with contextlib.suppress(OSError):  # already out of the tree; the next caller retries
             _remove(gone)
 
 
@@ -126,7 +126,7 @@ def _default(path: str, text: bytes) -> None:
 
 
 def read_if_written(path: str) -> bytes | None:
-    """The content of an attribute; None when it was never written."""
+    """Return an attribute's content, or None if it was never written."""
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         if os.fstat(fd).st_mtime_ns == 0:
@@ -144,11 +144,11 @@ def _remove(path: str) -> None:
 
 
 def boot(home: Path, addresses: frozenset[str] | None = None) -> str:
-    """Begin a new life of the node: a new boot id and an empty tree. Makes the home's directories where needed.
+    """Boot the node with a new boot id and an empty tree, creating its directories if needed.
 
     Args:
-        home: the node's home.
-        addresses: the addresses of this host, which alone a local node may have; None: any.
+        home: the node's directory.
+        addresses: this host's addresses, one of which the local node must have; None allows any.
 
     Returns:
         The boot id.
@@ -171,7 +171,7 @@ def boot(home: Path, addresses: frozenset[str] | None = None) -> str:
 
 
 def clear(home: Path) -> None:
-    """What a power-off leaves of the tree: nothing, at once. Every call is ENOENT until the next boot."""
+    """Remove the whole tree atomically, as a power-off does. Every call fails with ENOENT until the next boot."""
     at = SandboxHome(home)
     with at.locked() as journal:
         if at.tree.exists():
@@ -190,46 +190,46 @@ def _change_faults(home: Path, call: str, path: str, code: int | None) -> None:
 
 
 def set_fault(home: Path, call: str, path: str, code: int) -> None:
-    """Let a call answer this errno until clear_fault: rmdir of "c/node/n3" EBUSY stands for "something else pins it".
+    """Make a call fail with this errno until `clear_fault`.
 
-    It is answered where configfs would answer it: after the path itself was looked up (ENOENT, EEXIST), before all
-    other rules. Faults outlive a boot.
+    For example, EBUSY for rmdir of "c/node/n3" simulates another reference to that node. The fault is raised where
+    configfs would raise it: after the path lookup (ENOENT, EEXIST) and before all other checks. Faults survive reboots.
 
     Args:
-        home: the node's home.
+        home: the node's directory.
         call: mkdir, rmdir, symlink, unlink, write, read, listdir or readlink.
-        path: below the cluster root; a shell pattern ("*/heartbeat/*/*": a kernel whose regions allow no links).
+        path: a glob relative to the cluster root ("*/heartbeat/*/*" simulates a kernel whose regions allow no links).
         code: the errno.
     """
     _change_faults(home, call, path, code)
 
 
 def clear_fault(home: Path, call: str, path: str) -> None:
-    """Take a fault back; nothing when there is none."""
+    """Remove an injected fault, if it is set."""
     _change_faults(home, call, path, None)
 
 
 def read_faults(path: str | os.PathLike[str]) -> list[tuple[str, str, int]]:
-    """The faults that are set, as (call, pattern, errno)."""
+    """Return the injected faults as (call, pattern, errno)."""
     return [(c, p, e) for c, p, e in _read_list(path)]
 
 
 def set_stop(home: Path, call: str, path: str) -> None:
-    """Let whoever makes this call be stopped (SIGSTOP) right after its effect, and before it learns of it.
+    """Stop any process that makes this call (SIGSTOP) after the call takes effect and before it returns.
 
-    So a test has all the time that it wants between two system calls of a daemon. The lock is free by then. Until
-    clear_stop; a refused call stops nobody.
+    This gives a test unlimited time between two system calls of a daemon. The lock is already released by then. It
+    applies until `clear_stop`, and only to calls that succeed.
 
     Args:
-        home: the node's home.
+        home: the node's directory.
         call: mkdir, rmdir, symlink, unlink or write.
-        path: below the cluster root; a shell pattern.
+        path: a glob relative to the cluster root.
     """
     _change_stops(home, lambda stops: [*stops, (call, path)])
 
 
 def clear_stop(home: Path, call: str, path: str) -> None:
-    """Take a stop back; nothing when there is none. Whoever is stopped needs a SIGCONT all the same."""
+    """Undo `set_stop`, if it is set. A process that is already stopped still needs SIGCONT."""
     _change_stops(home, lambda stops: [stop for stop in stops if stop != (call, path)])
 
 
@@ -240,12 +240,12 @@ def _change_stops(home: Path, change: Callable[[list[tuple[str, str]]], list[tup
 
 
 def read_stops(path: str | os.PathLike[str]) -> list[tuple[str, str]]:
-    """The stops that are set, as (call, pattern)."""
+    """Return the stops set by `set_stop`, as (call, pattern)."""
     return [(c, p) for c, p in _read_list(path)]
 
 
 def _read_list(path: str | os.PathLike[str]) -> list[Any]:
-    """A list that is kept as JSON; empty without its file, which is so in all but some tests."""
+    """Read a JSON list; empty if the file is missing, as it is except in some tests."""
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:

@@ -1,22 +1,23 @@
-"""The sandbox kernel's journal: one JSON line for each call that changes the tree, or tries to.
+"""The simulated kernel's journal: one JSON line for each call that changes the tree, or tries to.
 
-A line is written before the effect, under the lock of the tree, with its errno already decided. So of all lines only
-the last can lack its effect, when its writer was killed between the two; the next caller sees that in the tree and
-adds a line "undone". A reader that skips each undone line has the true history of the tree.
+A line is written under the tree's lock before the call takes effect, with the errno already decided. So only the last
+line can lack its effect, if its writer was killed in between. The next caller detects that from the tree and adds an
+"undone" line. Skipping the undone lines gives the true history of the tree.
 
 Fields of a line:
+
     seq      counts from 1, without gaps
     mono     time.monotonic_ns() when it was written
-    pid      the caller's
+    pid      the caller's pid
     call     mkdir, rmdir, symlink, unlink or write; boot, clear and power_off; undone
-    path     below the cluster root; "" for the calls on the whole tree
-    errno    0, or the refusal
-    number, address, port, local   the node as it stood before the call, where the call is about a node or its link
+    path     relative to the cluster root; "" for calls on the whole tree
+    errno    0, or the error
+    number, address, port, local   the node's attributes before the call, if the call concerns a node or its link
     target   symlink: the path of the node
-    value    write: what was written, cut at 200 characters; content: what the attribute then reads
+    value    write: the value written, truncated to 200 characters; content: what the attribute reads afterwards
     boot     boot: the new boot id
     why      power_off: the reason
-    undoes   undone: the seq of the line without an effect
+    undoes   undone: the seq of the line that had no effect
 """
 
 import contextlib
@@ -37,7 +38,7 @@ _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class Journal:
-    """The journal, open. Only who holds the lock of the tree may have it open for more than reading."""
+    """The journal, open for writing. The caller must hold the tree's lock."""
 
     def __init__(self, path: Path) -> None:
         self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
@@ -55,7 +56,7 @@ class Journal:
         return self._last
 
     def append(self, entry: Entry) -> None:
-        """Add a line; seq, mono and pid are put in front."""
+        """Append a line, prefixed with seq, mono and pid."""
         seq = 1 + (self._last["seq"] if self._last else 0)
         self._last = {"seq": seq, "mono": time.monotonic_ns(), "pid": os.getpid(), **entry}
         line = _encode(self._last).encode() + b"\n"
@@ -72,13 +73,13 @@ class Journal:
             if begin or not start:
                 break
         if whole != len(tail):
-            # A writer was killed inside write(2). Its effect would have come after the line, so nothing is lost.
+            # A writer was killed inside write(2). The effect would have followed the line, so truncating loses nothing.
             os.ftruncate(self._fd, start + whole)
         return dict(json.loads(tail[begin:whole])) if whole else None
 
 
 def read(path: Path) -> list[Entry]:
-    """All whole lines of a journal, undone ones included; empty when there is none."""
+    """Return all complete lines of a journal, including undone ones; empty if the file is missing."""
     try:
         text = path.read_bytes()
     except FileNotFoundError:
@@ -87,7 +88,7 @@ def read(path: Path) -> list[Entry]:
 
 
 def read_from(path: Path, offset: int, upto: int) -> tuple[list[Entry], int]:
-    """The lines from an offset on, up to one of this number, and the offset behind them."""
+    """Return the lines from a byte offset through sequence number `upto`, and the offset after them."""
     entries: list[Entry] = []
     with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
         file.seek(offset)
@@ -100,7 +101,7 @@ def read_from(path: Path, offset: int, upto: int) -> tuple[list[Entry], int]:
 
 
 def effects(entries: list[Entry]) -> list[Entry]:
-    """The lines that changed the tree: errno 0 and not undone."""
+    """Return the lines that changed the tree: errno 0 and not undone."""
     undone = {entry["undoes"] for entry in entries if entry["call"] == "undone"}
     return [
         entry for entry in entries if entry["errno"] == 0 and entry["seq"] not in undone and entry["call"] != "undone"

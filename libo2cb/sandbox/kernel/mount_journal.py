@@ -1,13 +1,13 @@
-"""The journal of a sandbox node's mount table: HOME/log/mounts.jsonl, one JSON object a line.
+"""The journal of a sandbox node's mount table: HOME/log/mounts.jsonl, one JSON object per line.
 
     mono         time.monotonic_ns() when it was written
-    call         mount, umount, or clear (the power went: every mount is gone)
+    call         mount, umount, or clear (a power-off removed every mount)
     uuid         the volume's UUID; null with clear
-    mount_point  where; null with clear
+    mount_point  the mount point; null with clear
 
-A line is written under the table's lock before its effect, so nobody's reaction to a mount is dated before the mount.
-A caller that is killed between the two leaves a line without an effect: the next holder of the lock takes it back, and
-a power-off is such a holder. So the journal of a node that was switched off is the true history of its mounts.
+A line is written under the table's lock before it takes effect, so no reaction to a mount is dated before the mount.
+A caller killed in between leaves a line with no effect, which the next holder of the lock removes. A power-off takes
+the lock too, so the journal of a powered-off node is the true history of its mounts.
 """
 
 import json
@@ -26,10 +26,10 @@ _TAIL = 1 << 16
 
 
 class MountJournal:
-    """The journal. Only the holder of the table's lock may call it.
+    """The mount journal. Callers must hold the table's lock.
 
     Args:
-        directory: the home's log directory; where there is none, the table is nobody's home and nothing is written.
+        directory: the node's log directory. If it is missing, the table belongs to no node and nothing is written.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -37,10 +37,10 @@ class MountJournal:
         self._path = directory / JOURNAL
 
     def append(self, call: str, uuid: str | None = None, mount_point: str | None = None) -> None:
-        """Say what is done next.
+        """Record an operation before it is performed.
 
         Raises:
-            ServiceUnavailable: it cannot be written; then nothing is to be done.
+            ServiceUnavailable: the journal cannot be written; the operation must not be performed.
         """
         if not self._directory.is_dir():
             return
@@ -54,7 +54,7 @@ class MountJournal:
             raise ServiceUnavailable(f"the journal {self._path}", says="cannot be written") from error
 
     def settle(self, mounted: Collection[str]) -> None:
-        """Take a last line back that is torn, or whose effect never came.
+        """Remove the last line if it is incomplete or never took effect.
 
         Args:
             mounted: the mount points in the table.
@@ -79,7 +79,7 @@ class MountJournal:
 
 
 def _has_come(line: bytes, mounted: Collection[str]) -> bool:
-    """Whether the effect of the last line stands in the table; a line that is none of ours is left alone."""
+    """Return whether the table reflects this line. An unrecognized line counts as reflected, so that it is kept."""
     try:
         entry = json.loads(line)
         call, mount_point = entry["call"], entry["mount_point"]

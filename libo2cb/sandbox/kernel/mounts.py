@@ -1,11 +1,11 @@
-"""The mount table of a sandbox node: one file in a directory, shared by every process of the node.
+"""The mount table of a sandbox node: one file, shared by all processes of the node.
 
-The file is replaced by one rename under a lock, so any reader sees a whole table, and so does whoever comes after a
-kill -9 at any point. Watchers are told by inotify. What comes and goes is journalled (mount_journal.py).
+The file is replaced by one rename under a lock, so readers always see a complete table, even after a kill -9 at any
+point. Watchers are notified through inotify. Mounts and unmounts are journalled (mount_journal.py).
 
-A device is in use while the table shows it, and also while it is *held*. That is the state in which a real umount(2)
-waits for its helper: out of the table, and the device still taken. A mount in another namespace, or after `umount -l`,
-looks the same.
+A device is busy while it is in the table, and also while it is *held*: out of the table but still open. That is the
+state in which a real umount(2) waits for its helper. A mount in another namespace, or after `umount -l`, looks the
+same.
 """
 
 import asyncio
@@ -34,14 +34,14 @@ FSTYPE = "ocfs2"
 
 @frozen
 class SandboxMount:
-    """A line of the table.
+    """An entry of the mount table.
 
     Attributes:
         uuid: the volume's UUID.
-        device: path of its device or image, as named at the mount.
-        mount_point: where.
-        pid: the process that mounted it; it may be long gone.
-        identity: which device the path was.
+        device: path of its device or image, as given to mount.
+        mount_point: where it is mounted.
+        pid: the process that mounted it, which may have exited.
+        identity: the device that the path referred to at mount time.
     """
 
     uuid: str
@@ -53,12 +53,12 @@ class SandboxMount:
 
 @frozen
 class Hold:
-    """A device that stays in use although the table may not show it.
+    """Keeps a device busy even if it is not in the mount table.
 
     Attributes:
-        device: path, for people.
-        identity: which device.
-        holder: the process that ends the hold with its death; None for a hold that stays until it is released.
+        device: its path, for display.
+        identity: identifies the device.
+        holder: the process whose exit ends the hold; None if it lasts until it is released.
     """
 
     device: str
@@ -67,7 +67,7 @@ class Hold:
 
     @property
     def lasts(self) -> bool:
-        """Whether it still holds."""
+        """Whether the hold is still in effect."""
         return self.holder is None or self.holder.alive()
 
 
@@ -78,11 +78,11 @@ class _Table:
 
 
 class SandboxMounts:
-    """The mount table of the node that lives in a directory.
+    """The mount table of a sandbox node.
 
     Args:
-        directory: where the table lies; made when it is missing. The journal lies in log/ beside it, and the node's
-            tree in kernel/.
+        directory: the table's directory, created if missing. Its siblings log/ and kernel/ contain the journal and the
+            node's configfs tree.
     """
 
     def __init__(self, directory: str | os.PathLike[str]) -> None:
@@ -92,29 +92,29 @@ class SandboxMounts:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def entries(self) -> list[SandboxMount]:
-        """The table with all that it knows, in order of mounting."""
+        """Return the full table entries, in mount order."""
         return list(self._read().mounts)
 
     def holds(self) -> list[Hold]:
-        """What is held, without the holds of processes that died."""
+        """Return the holds, except those of processes that have exited."""
         return [h for h in self._read().held if h.lasts]
 
     def mounts(self) -> list[Mount]:
-        """All mounts, in order of mounting."""
+        """Return all mounts, in mount order."""
         return [Mount(e.identity, e.mount_point, FSTYPE, e.device) for e in self._read().mounts]
 
     def enter(self, device: str, mount_point: str, uuid: str, *, clustered: bool = False) -> None:
-        """Mount: put the volume into the table.
+        """Mount a volume by adding it to the table.
 
         Args:
             device: path of the volume.
-            mount_point: where.
-            uuid: of the volume.
-            clustered: mount it as a kernel with links does, which looks for the region of the volume first.
+            mount_point: where to mount it.
+            uuid: the volume's UUID.
+            clustered: require the volume's heartbeat region to exist, as a kernel for the links driver does.
 
         Raises:
-            NoDevice: the path leads to no device or image.
-            KernelRefusal: EBUSY, something is mounted there; EINVAL, no region stands for it.
+            NoDevice: the path is not a device or image.
+            KernelRefusal: EBUSY, something is mounted there; EINVAL, the volume has no region.
         """
         entry = SandboxMount(uuid, device, mount_point, os.getpid(), identify(device))
         with self._change() as table:
@@ -139,14 +139,14 @@ class SandboxMounts:
         verbosef(Scope.OCFS2, "mount", device, mount_point, FSTYPE)
 
     def leave(self, mount_point: str, *, hold: bool = False) -> SandboxMount:
-        """Unmount: take it out of the table.
+        """Unmount a volume by removing it from the table.
 
         Args:
-            mount_point: where it was mounted.
-            hold: in the same instant let the calling process hold the device, until it releases it or dies.
+            mount_point: where it is mounted.
+            hold: atomically make the calling process hold the device, until it releases it or exits.
 
         Returns:
-            What was mounted there.
+            The removed entry.
 
         Raises:
             KernelRefusal: EINVAL, nothing is mounted there.
@@ -166,10 +166,10 @@ class SandboxMounts:
         return gone
 
     def hold(self, device: str) -> None:
-        """Let a device stay in use until it is released, whatever the table shows. Holding twice is holding once.
+        """Keep a device busy until it is released, whether or not it is mounted. Idempotent.
 
         Raises:
-            NoDevice: the path leads to no device or image.
+            NoDevice: the path is not a device or image.
         """
         hold = Hold(device, identify(device))
         with self._change() as table:
@@ -177,7 +177,7 @@ class SandboxMounts:
                 self._write(_Table(table.mounts, (*table.held, hold)))
 
     def release(self, device: str) -> None:
-        """End all holds on a device. None held: nothing happens. The path may have gone meanwhile."""
+        """Release all holds on a device, if there are any. The path need not exist any more."""
         try:
             identity = identify(device)
         except NoDevice:
@@ -188,7 +188,7 @@ class SandboxMounts:
                 self._write(_Table(table.mounts, kept))
 
     def clear(self) -> None:
-        """Forget everything: the node was powered off."""
+        """Remove all mounts and holds, as a power-off does."""
         with self._change() as table:
             if table.mounts:
                 self._journal.append(CLEAR)
@@ -196,7 +196,7 @@ class SandboxMounts:
                 self._write(_Table())
 
     def busy(self, path: str, device: DeviceId | None = None) -> Busy:
-        """BUSY while the table shows the device or it is held, else FREE; UNKNOWN for a path that is another device."""
+        """Return BUSY if the device is mounted or held, else FREE; UNKNOWN if the path is gone or is not `device`."""
         try:
             found = identify(path)
         except NoDevice:
@@ -210,9 +210,9 @@ class SandboxMounts:
         return Busy.BUSY if used else Busy.FREE
 
     def watch(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
-        """Call back on the loop after every change of the table or of what is held.
+        """Call `callback` on the loop after every change to the mounts or holds.
 
-        The death of a process that holds a device is no change of the table: ask busy again after a while.
+        The exit of a process that holds a device does not change the table, so callers must poll `busy` for that.
         """
         if self._watch is not None:
             raise RuntimeError("the mount table is watched already")
@@ -231,7 +231,7 @@ class SandboxMounts:
         self._watch, self._loop = watch, loop
 
     def has_changed(self) -> bool:
-        """Whether the table may be another than when this was last asked, or the watcher last told. Never waits."""
+        """Return whether the table may have changed since the last call or watch callback. Never blocks."""
         if self._watch is None:
             return True
         changed = self._watch.changed()
@@ -266,7 +266,7 @@ class SandboxMounts:
 
     @contextmanager
     def _change(self) -> Iterator[_Table]:
-        """The table under its lock. The lock ends with its holder, also by kill -9."""
+        """Lock the table and yield it. The lock is released when its holder dies, even by kill -9."""
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
             fd = os.open(self.directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
@@ -281,7 +281,7 @@ class SandboxMounts:
             os.close(fd)
 
     def _write(self, table: _Table) -> None:
-        aside = self.directory / ASIDE  # only the holder of the lock writes it; what a dead one left is overwritten
+        aside = self.directory / ASIDE  # written only under the lock; a leftover file is overwritten
         try:
             aside.write_bytes(json.dumps(_plain(table), indent=1).encode("ascii"))
             aside.replace(self.directory / TABLE)
@@ -302,7 +302,7 @@ def _plain(table: _Table) -> dict[str, object]:
 
 
 def _parse(plain: object) -> _Table:
-    """The table from its JSON; ValueError for anything else."""
+    """Build the table from its JSON form; raises ValueError if it is malformed."""
 
     def identity(value: object) -> DeviceId:
         match value:

@@ -1,7 +1,7 @@
-"""The reference counts of a sandbox node's regions: what semaphores are on a real kernel (libo2cb.kernel.semaphores).
+"""Region reference counts of a sandbox node. On a real kernel they are semaphores (libo2cb.kernel.semaphores).
 
-All sandbox nodes share one machine, and so its semaphores: two nodes would count together. So each home has a file of
-its own, replaced by one rename under a lock. It ends with the life of the node: counts of another boot id are none.
+All sandbox nodes run on one machine and would share its semaphores. So each node has its own file, replaced by one
+rename under a lock. The counts last for one boot: a file with another boot id is treated as empty.
 """
 
 import fcntl
@@ -18,17 +18,17 @@ LOCK = "refs.lock"
 
 
 class SandboxRefs:
-    """The counts of a node.
+    """The reference counts of a node.
 
     Args:
-        home: the node's home.
+        home: the node's directory.
     """
 
     def __init__(self, home: Path) -> None:
         self._kernel = home / "kernel"
 
     def count(self, region: str) -> int:
-        """References of a region.
+        """Return a region's reference count.
 
         Raises:
             BadSem: the file cannot be read.
@@ -36,7 +36,7 @@ class SandboxRefs:
         return self._read().get(region.upper(), 0)
 
     def keep(self, region: str, count: int) -> None:
-        """Let so many references stand.
+        """Set a region's reference count.
 
         Raises:
             BadSem: the file cannot be changed.
@@ -46,12 +46,12 @@ class SandboxRefs:
             counts.pop(region.upper(), None)
             if count:
                 counts[region.upper()] = count
-            aside = self._kernel / f"{FILE}.new"  # only the holder of the lock writes it
+            aside = self._kernel / f"{FILE}.new"  # written only under the lock
             aside.write_text(json.dumps({"boot": self._boot(), "counts": counts}))
             aside.replace(self._kernel / FILE)
 
     def clear(self) -> None:
-        """The node loses its power, and with it what its kernel counted."""
+        """Discard all counts, as a power-off does."""
         (self._kernel / FILE).unlink(missing_ok=True)
 
     @contextmanager

@@ -1,8 +1,8 @@
-"""What configfs's cluster tree takes and what it refuses: pure rules for the sandbox, errno for errno.
+"""Pure validation rules of configfs's cluster tree for the sandbox, with the kernel's exact errnos.
 
-Measured on a real kernel, where the tests of tests/kernel run as well. A refusal is an OSError.
+They were measured on a real kernel, on which tests/kernel also runs. A rejected call raises OSError.
 
-Paths are tuples of names below the cluster root:
+Paths are tuples of names relative to the cluster root:
 
     (C,)  (C, "node")  (C, "node", N)  (C, "node", N, attribute)
     (C, "heartbeat")  (C, "heartbeat", R)  (C, "heartbeat", R, attribute or link)
@@ -26,7 +26,7 @@ MIN_DEAD_THRESHOLD = 2
 SMALLEST_BLOCK = 512
 LARGEST_BLOCK = 4096
 VALUE_BYTES = 4095
-"""More than a page is cut, as configfs does."""
+"""Longer values are truncated to fit a page, as in configfs."""
 
 NODE_DEFAULTS = {"num": b"0\n", "ipv4_address": b"0.0.0.0\n", "ipv4_port": b"0\n", "local": b"0\n"}
 REGION_DEFAULTS = {"block_bytes": b"0\n", "start_block": b"0\n", "blocks": b"0\n", "dev": b"", "pid": b""}
@@ -40,7 +40,7 @@ HEARTBEAT_DEFAULTS = {"dead_threshold": b"31\n", "mode": b"local\n"}
 
 
 class Place(Enum):
-    """What a path stands for, by its place in the tree alone."""
+    """The kind of object that a path names, judged only by its position in the tree."""
 
     ROOT = "the tree itself"
     CLUSTER = "a cluster"
@@ -53,7 +53,7 @@ class Place(Enum):
 
 
 def place(path: tuple[str, ...]) -> Place:
-    """What the path stands for."""
+    """Classify a path."""
     match path:
         case ():
             return Place.ROOT
@@ -74,12 +74,12 @@ def place(path: tuple[str, ...]) -> Place:
 
 
 def refuse(code: int) -> OSError:
-    """The error of this errno."""
+    """Return an OSError for this errno."""
     return OSError(code, os.strerror(code))
 
 
 def may_mkdir(path: tuple[str, ...], clusters: int) -> None:
-    """Whether a directory may be made at a path where nothing stands, beside so many clusters."""
+    """Raise OSError unless a directory may be created at this unused path. `clusters` counts the existing clusters."""
     size = len(os.fsencode(path[-1])) if path else 0
     match place(path):
         case Place.CLUSTER:
@@ -97,7 +97,7 @@ def may_mkdir(path: tuple[str, ...], clusters: int) -> None:
 
 @frozen
 class NodeState:
-    """The attributes of a node; None is one that was never written, which reads as 0."""
+    """The attributes of a node. None means never written, which reads as 0."""
 
     number: int | None = None
     address: str | None = None
@@ -107,11 +107,11 @@ class NodeState:
 
 @frozen
 class Host:
-    """What a node's attributes are checked against.
+    """The context that a node's attributes are checked against.
 
     Attributes:
         others: the other nodes of the cluster.
-        addresses: the addresses of this host; None when any will do.
+        addresses: this host's addresses; None allows any.
     """
 
     others: tuple[NodeState, ...] = ()
@@ -119,12 +119,12 @@ class Host:
 
 
 def number(text: bytes, base: int = 0) -> int:
-    """A number as most attributes read one: what is too large wraps, and an empty line is 0."""
+    """Parse a number as most attributes do: overflow wraps around, and an empty line is 0."""
     return _number(text.split(b"\0", 1)[0], base) % UNSIGNED_LONG_BEYOND
 
 
 def strict_number(text: bytes) -> int:
-    """A number as start_block reads one: with a + if you like, and neither empty nor too large."""
+    """Parse a number as start_block does: a leading + is allowed; empty input and overflow are errors."""
     text = text.split(b"\0", 1)[0].removesuffix(b"\n").removeprefix(b"+")
     wanted = _number(text, 0)
     if not text or b"\n" in text or wanted >= UNSIGNED_LONG_BEYOND:
@@ -133,7 +133,7 @@ def strict_number(text: bytes) -> int:
 
 
 def _number(text: bytes, base: int) -> int:
-    """Decimal, 0x or leading 0, up to a newline; nothing else around it."""
+    """Parse a decimal, hexadecimal or octal number up to a newline, with no other characters around it."""
     if base:
         pattern = rb"()([0-9]*)"
     elif re.match(rb"0[xX][0-9a-fA-F]", text):
@@ -149,7 +149,7 @@ def _number(text: bytes, base: int) -> int:
 
 
 def address(text: bytes) -> str:
-    """An address as the kernel reads one: four numbers of up to three digits; whatever follows is not looked at."""
+    """Parse an IPv4 address as the kernel does: four numbers of up to three digits, ignoring whatever follows."""
     found = re.match(rb"\s*([0-9]{1,3})\.\s*([0-9]{1,3})\.\s*([0-9]{1,3})\.\s*([0-9]{1,3})", text)
     if not found:
         raise refuse(errno.EINVAL)
@@ -160,7 +160,7 @@ def address(text: bytes) -> str:
 
 
 def write_node(attribute: str, value: bytes, own: NodeState, host: Host) -> bytes:
-    """The new content of a node's attribute.
+    """Validate a write to a node attribute, and return the new content.
 
     Raises:
         OSError: EINVAL, ERANGE, EEXIST, EBUSY or EADDRNOTAVAIL.
@@ -179,7 +179,7 @@ def write_node(attribute: str, value: bytes, own: NodeState, host: Host) -> byte
             return b"%d\n" % port
         case "ipv4_address":
             wanted = address(value)
-            # The kernel's tree of addresses knows no ports: two nodes cannot share an address.
+            # The kernel indexes nodes by address without the port, so two nodes cannot share an address.
             if any(node.address == wanted for node in (own, *host.others)):
                 raise refuse(errno.EEXIST)
             if own.address is not None:
@@ -214,7 +214,7 @@ def _node_local(value: bytes, own: NodeState, host: Host) -> bool:
 
 
 def write_cluster(attribute: str, value: bytes, now: dict[str, bytes]) -> bytes:
-    """The new content of a cluster's attribute, given the contents of all."""
+    """Validate a write to a cluster attribute, and return the new content. `now` has all current attributes."""
     if attribute == "fence_method":
         if value.lower() not in {b"reset\n", b"panic\n"}:
             raise refuse(errno.EINVAL)
@@ -232,9 +232,9 @@ def write_cluster(attribute: str, value: bytes, now: dict[str, bytes]) -> bytes:
 
 
 def write_heartbeat(attribute: str, value: bytes, now: bytes, *, regions: bool = False) -> bytes:
-    """The new content of an attribute of heartbeat/.
+    """Validate a write to an attribute of heartbeat/, and return the new content.
 
-    What comes too late, since regions stand, is ignored and not refused; so is a dead_threshold that is too small.
+    Writes are silently ignored once regions exist, and so is a dead_threshold that is too small.
     """
     if attribute == "mode":
         mode = value.removesuffix(b"\n").lower()
@@ -246,7 +246,7 @@ def write_heartbeat(attribute: str, value: bytes, now: bytes, *, regions: bool =
 
 
 def write_region(attribute: str, value: bytes) -> bytes:
-    """The new content of a region's attribute. There is no disk heartbeat here: dev takes nothing."""
+    """Validate a write to a region attribute and return the new content. With no disk heartbeat, dev always fails."""
     match attribute:
         case "pid":
             raise refuse(errno.EACCES)

@@ -1,26 +1,26 @@
-"""The sandbox's kernel: a directory tree that obeys configfs's rules, with configfs's errnos (rules.py).
+"""The sandbox's simulated configfs: a directory tree that follows configfs's rules and errnos (rules.py).
 
-A node's home holds
+A node's directory contains:
 
-    kernel/tree/      the cluster root: what /sys/kernel/config/cluster is on a real kernel; find and cat read it
-    kernel/boot_id    the name of this life
-    kernel/addresses  the addresses that this host has, one a line; without the file, any
-    kernel/faults.json  calls that are to be refused, for tests and scenes
-    kernel/stops.json   calls after which their caller is stopped, for tests
-    kernel/lock       who holds its flock may change the tree
-    kernel/aside/     where the holder of the lock prepares things and throws them away
-    log/kernel.jsonl  the journal (journal.py)
+    kernel/tree/         the cluster root, /sys/kernel/config/cluster on a real kernel; readable with find and cat
+    kernel/boot_id       the id of the current boot
+    kernel/addresses     this host's addresses, one per line; without the file, any address is allowed
+    kernel/faults.json   calls that should fail, for tests and demo scenarios
+    kernel/stops.json    calls after which the caller is stopped, for tests
+    kernel/lock          flock held while changing the tree
+    kernel/aside/        scratch space for the lock holder
+    log/kernel.jsonl     the journal (journal.py)
 
-**Each call is atomic to any observer and to any kill.** Whatever a call makes is prepared in aside/ and moved into the
-tree by one rename(2); whatever it removes is moved out to aside/ by one rename(2) and taken apart there. A call decides
-and acts under one flock, which the kernel frees with a killed holder. What a killed caller left in aside/ is removed by
-the next one, and its journal line is marked as undone if the rename had not come. Observers take no lock.
+**Each call is atomic for readers and against kills.** New entries are prepared in aside/ and moved into the tree by one
+rename(2); removed entries are moved to aside/ by one rename(2) and deleted there. A call validates and acts under one
+flock, which is released if the holder is killed. The next caller removes what a killed one left in aside/, and marks
+its journal line as undone if the rename did not happen. Readers take no lock.
 
-An attribute that was never written has the modification time 0: "num 0" cannot be told from "not set" by what it
-reads, here as on a real kernel, but the rules differ.
+An attribute that was never written has mtime 0. As on a real kernel, "num 0" and "not set" read the same, but different
+rules apply to them.
 
-Not as on a real kernel: no o2net, no disk heartbeat; local may be set again after it was cleared. A lock holder that
-is stopped (SIGSTOP) inside a call holds up the other callers, but no observer.
+Differences from a real kernel: there is no o2net and no disk heartbeat, and local can be set again after being cleared.
+A lock holder that is stopped (SIGSTOP) inside a call blocks other writers, but not readers.
 """
 
 import contextlib
@@ -55,7 +55,7 @@ _LOGGED_VALUE = 200
 
 
 def _names(path: str) -> tuple[str, ...]:
-    """The names of a path below the cluster root. It cannot leave the root."""
+    """Split a path relative to the cluster root into names. Rejects paths that could escape the root."""
     names = tuple(name for name in path.split("/") if name)
     if "\0" in path or path.startswith("/") or {".", ".."} & set(names):
         raise refuse(errno.EINVAL)
@@ -63,11 +63,11 @@ def _names(path: str) -> tuple[str, ...]:
 
 
 class SandboxFs:
-    """The tree of one home, as the primitive calls of a TreeKernel. The home must have been booted.
+    """The primitive calls of a TreeKernel, on the tree of one booted node.
 
     Args:
-        home: the node's home.
-        power_off: ends every process of the home, this one too; without it, power_off is refused.
+        home: the node's directory.
+        power_off: kills every process of the node, including this one; without it, power_off fails with EPERM.
     """
 
     def __init__(self, home: Path, power_off: Callable[[str], None] | None = None) -> None:
@@ -84,20 +84,20 @@ class SandboxFs:
             if of_call == call and fnmatch.fnmatchcase("/".join(path), pattern):
                 raise refuse(code)
 
-    # Observers.
+    # Reads.
 
     def boot_id(self) -> str:
-        """The name of this life."""
+        """Return the id of the current boot."""
         return self._home.boot_id.read_text().strip()
 
     def read(self, path: str) -> bytes:
-        """The content of an attribute."""
+        """Return the content of an attribute."""
         names = _names(path)
         self._fault("read", names)
         return _content(self._full(names))
 
     def listdir(self, path: str) -> list[Listed]:
-        """What stands in a directory, by name."""
+        """List a directory."""
         names = _names(path)
         self._fault("listdir", names)
         with os.scandir(self._full(names)) as found:
@@ -107,7 +107,7 @@ class SandboxFs:
             ]
 
     def readlink(self, path: str) -> str:
-        """What a link points to, below the cluster root."""
+        """Return a link's target, relative to the cluster root."""
         names = _names(path)
         self._fault("readlink", names)
         return self._target(names)
@@ -116,7 +116,7 @@ class SandboxFs:
 
     @contextlib.contextmanager
     def _call(self, call: str, path: tuple[str, ...], **more: str) -> Iterator[Callable[..., None]]:
-        """Decide and act under the lock; a refusal is journalled here, an effect by the function that this yields."""
+        """Run a call under the lock and journal its failure. The body journals its effect with the yielded function."""
         entry: Entry = {"call": call, "path": "/".join(path), "errno": 0, **more}
         with self._home.locked() as journal:
             entry |= self._node_facts(path)
@@ -134,7 +134,7 @@ class SandboxFs:
             os.kill(os.getpid(), signal.SIGSTOP)
 
     def mkdir(self, path: str) -> None:
-        """Make a cluster, a node or a region, with its default files."""
+        """Create a cluster, a node or a region, with its default attributes."""
         names = _names(path)
         full = self._full(names)
         with self._call("mkdir", names) as happens:
@@ -151,7 +151,7 @@ class SandboxFs:
                 case _:
                     new = self._home.prepare_directory({**rules.REGION_DEFAULTS})
             happens()
-            os.rename(new, full)  # noqa: PTH104 (a Path costs more than the call; so below)
+            os.rename(new, full)  # noqa: PTH104 (a Path costs more than the call; likewise below)
 
     def rmdir(self, path: str) -> None:
         """Remove a cluster, a node or a region."""
@@ -209,7 +209,7 @@ class SandboxFs:
             self._home.move_out(full)
 
     def write(self, path: str, value: bytes) -> None:
-        """Write an attribute, whole."""
+        """Replace the value of an attribute."""
         names = self._without_link(_names(path))
         full = self._full(names)
         shown = value[:_LOGGED_VALUE].decode("utf-8", "surrogateescape")
@@ -223,17 +223,17 @@ class SandboxFs:
             os.rename(new, full)  # noqa: PTH104
 
     def power_off(self, why: str) -> None:
-        """Record why, and end every process of this home."""
+        """Journal the reason, and kill every process of this node."""
         if self._power_off is None:
             raise refuse(errno.EPERM)
         with self._home.locked() as journal:
             journal.append({"call": "power_off", "path": "", "errno": 0, "why": why})
         self._power_off(why)
 
-    # What the rules ask of the tree, under the lock.
+    # Queries that the rules need, made under the lock.
 
     def _without_link(self, names: tuple[str, ...]) -> tuple[str, ...]:
-        """A path through a link (c/heartbeat/R/n1/num), as the path that it leads to."""
+        """Resolve a path that goes through a link, such as c/heartbeat/R/n1/num."""
         *parent, name = names or ("",)
         of = tuple(parent)
         return (*_names(self._target(of)), name) if os.path.islink(self._full(of)) else names  # noqa: PTH114
@@ -309,7 +309,7 @@ class SandboxFs:
         )
 
     def _node_facts(self, path: tuple[str, ...]) -> Entry:
-        """For the journal: the node as it stands, where the path is about one; of a link, the node that it names."""
+        """Return, for the journal, the current attributes of the node that a path or link names, if any."""
         match place(path):
             case Place.NODE | Place.NODE_ATTRIBUTE:
                 node = path[:3]
@@ -330,7 +330,7 @@ class SandboxFs:
 
 
 def _is_directory(path: str) -> bool:
-    """Whether it is one, links followed; the lookup's own errors (ENOENT, ENOTDIR, ENAMETOOLONG) are raised."""
+    """Return whether the path is a directory, following links. Raises ENOENT, ENOTDIR and ENAMETOOLONG."""
     return stat.S_ISDIR(os.stat(path).st_mode)  # noqa: PTH116
 
 

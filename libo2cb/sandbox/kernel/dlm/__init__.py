@@ -1,1 +1,1 @@
-"""fs/dlm of a sandbox node: model.py has its rules, and nothing else decides."""
+"""Simulated fs/dlm of a sandbox node. Its rules are all in model.py."""

@@ -1,4 +1,4 @@
-"""The rule of fs/dlm that no single node can see: all members stop a lockspace before one starts it."""
+"""The fs/dlm rule that no single node can check: all members must stop a lockspace before any restarts it."""
 
 from collections.abc import Container
 
@@ -8,29 +8,29 @@ from protocol.frozen import frozen
 
 @frozen
 class Barrier:
-    """Who runs one lockspace, and whose STOP each of the others has to wait for.
+    """Tracks which nodes run a lockspace, and whose STOP each of the others must wait for.
 
-    A node that starts while another one runs on from before takes locks that the other has, and the volume is corrupt
-    within a second. "Before" is the starter's own last STOP. A, B and C have stopped. A and B start, and A stops for
-    the next change. C may still make the START that it is late for; A may make none before B has stopped.
+    If a node starts while another is still running from before the starter's last STOP, it takes locks that the other
+    holds, and the volume is corrupt within a second. Example: A, B and C have stopped. A and B start, and A stops for
+    the next membership change. C may still do its late START; A must not start until B has stopped.
 
     Attributes:
-        running: numbers of the nodes that run it.
-        awaited: (A, B): B ran when A stopped, and has not stopped since.
+        running: numbers of the nodes that run the lockspace.
+        awaited: pairs (A, B) where B was running when A stopped, and has not stopped since.
     """
 
     running: frozenset[int] = frozenset()
     awaited: frozenset[tuple[int, int]] = frozenset()
 
     def stop(self, node: int) -> "Barrier":
-        """A node has stopped."""
+        """Record that a node has stopped."""
         if node not in self.running:
             return self
         rest = self.leave(node)
         return Barrier(rest.running, rest.awaited | {(node, other) for other in rest.running})
 
     def start(self, node: int, members: Container[int] | None = None) -> "Barrier":
-        """A node starts, for the first time or after a STOP: with these members, or with all who have not left.
+        """Record a node's first start or restart. `members` defaults to all nodes that have not left.
 
         Raises:
             Broken: a member has not stopped.
@@ -40,5 +40,5 @@ class Barrier:
         return Barrier(self.running | {node}, frozenset(pair for pair in self.awaited if pair[0] != node))
 
     def leave(self, node: int) -> "Barrier":
-        """A node is no member any more: it has left, or it is dead."""
+        """Record that a node is no longer a member: it has left or died."""
         return Barrier(self.running - {node}, frozenset(pair for pair in self.awaited if node not in pair))

@@ -1,4 +1,4 @@
-"""fs/dlm of a sandbox node, as the primitive calls of a DlmFs."""
+"""The DlmFs primitives, implemented on a sandbox node's simulated fs/dlm."""
 
 import os
 from pathlib import Path
@@ -19,21 +19,21 @@ def _names(path: str) -> tuple[str, ...]:
 
 
 class SandboxDlm:
-    """The calls. What cannot be had of a plain directory is told in home.py.
+    """DlmFs of a sandbox node. home.py describes how the state is stored.
 
     Args:
-        home: the node's home, which has been booted.
+        home: the directory of a booted node.
     """
 
     def __init__(self, home: Path) -> None:
         self._home = DlmHome(home)
 
     def mkdir(self, path: str) -> None:
-        """Make a directory, with the default files of its place."""
+        """Create a directory with its default attributes."""
         self._home.change("mkdir", path)
 
     def rmdir(self, path: str) -> None:
-        """Remove a directory, with its default files."""
+        """Remove a directory with its default attributes."""
         self._home.change("rmdir", path)
 
     def write(self, path: str, value: bytes) -> None:
@@ -41,19 +41,19 @@ class SandboxDlm:
         self._home.change("write", path, value=value.decode("latin-1"))
 
     def read(self, path: str) -> bytes:
-        """Content of an attribute, with its newline."""
+        """Return an attribute's content, including the newline."""
         content = tree.read(self._home.look(), _names(path))
         self._home.fault("read", path)
         return content
 
     def listdir(self, path: str) -> list[Listed]:
-        """What stands in a directory."""
+        """List a directory."""
         files = tree.directory(self._home.look(), _names(path))
         self._home.fault("listdir", path)
         return [Listed(name, What.DIRECTORY if text is None else What.ATTRIBUTE) for name, text in files.items()]
 
     def open_monitor(self) -> int:
-        """A descriptor of what stands for /dev/dlm-monitor."""
+        """Open the simulated /dev/dlm-monitor and return the descriptor."""
         self._home.make()
         descriptor = os.open(self._home.monitor, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
@@ -64,25 +64,25 @@ class SandboxDlm:
         return descriptor
 
     def is_monitor(self, descriptor: int) -> bool:
-        """Whether a descriptor is one of it."""
+        """Return whether a descriptor refers to the simulated /dev/dlm-monitor."""
         return os.path.samestat(os.fstat(descriptor), self._home.monitor.stat())
 
     def open_events(self, kept: int | None = None) -> "JournalEvents":
-        """The events of lockspaces from now on, or from where a predecessor stopped reading."""
+        """Open the lockspace uevents, from now on or from where the previous daemon stopped reading `kept`."""
         return JournalEvents(self._home, kept)
 
     def open_log(self) -> "JournalMessages[str]":
-        """What the kernel has said in this life."""
+        """Open the kernel log of the current boot."""
         return JournalMessages(self._home, "log", self._home.load().begin)
 
 
 class JournalMessages(Generic[T]):
-    """What the kernel says, as the journal has it. A fault of "read" at "events" or "log" loses what is new.
+    """Reads kernel messages from the journal. An injected "read" fault on "events" or "log" drops the new ones.
 
     Args:
-        home: whose kernel.
-        what: the journal's field: "events" or "log".
-        since: number of the last line that is known.
+        home: the node's simulated fs/dlm.
+        what: the journal field to read: "events" or "log".
+        since: sequence number of the last line already seen.
     """
 
     def __init__(self, home: DlmHome, what: str, since: int) -> None:
@@ -91,11 +91,11 @@ class JournalMessages(Generic[T]):
         self._watch = DirectoryWatch(os.fspath(home.kernel))
 
     def fileno(self) -> int:
-        """Readable when there is something new."""
+        """Return a descriptor that is readable when there may be new messages."""
         return self._watch.fileno()
 
     def read(self) -> tuple[list[T], bool]:
-        """All that is new, and whether nothing was lost."""
+        """Return the new messages, and True if none were lost."""
         self._watch.changed()
         upto = self._home.load().number
         entries, self._offset = read_from(self._home.journal, self._offset, upto)
@@ -108,12 +108,12 @@ class JournalMessages(Generic[T]):
         return [tuple(each) if isinstance(each, list) else each for each in new], True  # type: ignore[misc]
 
     def close(self) -> None:
-        """Hear no more."""
+        """Stop watching the journal."""
         self._watch.close()
 
 
 class JournalEvents(JournalMessages[tuple[str, str]]):
-    """The events. What stands for the socket's queue is a file in memory that says how far the journal was read."""
+    """Lockspace uevents. A memfd with the position in the journal stands in for the netlink socket's queue."""
 
     def __init__(self, home: DlmHome, kept: int | None) -> None:
         self._place = os.memfd_create("events") if kept is None else kept
@@ -126,18 +126,18 @@ class JournalEvents(JournalMessages[tuple[str, str]]):
         os.pwrite(self._place, self._since.to_bytes(_NUMBER_BYTES), 0)
 
     def to_keep(self) -> int:
-        """The descriptor of that file."""
+        """Return the memfd, to be kept across a daemon restart."""
         return self._place
 
     def read(self) -> tuple[list[tuple[str, str]], bool]:
-        """All that is new, and whether nothing was lost."""
+        """Return the new events, and True if none were lost."""
         before, found = self._since, super().read()
         if self._since != before:
             self._note_place()
         return found
 
     def close(self) -> None:
-        """Hear no more."""
+        """Stop watching the journal, and close the memfd."""
         super().close()
         if self._place >= 0:
             os.close(self._place)

@@ -1,18 +1,18 @@
-"""fs/dlm of a sandbox node: one value in a file, and the files that show it.
+"""Storage of a sandbox node's simulated fs/dlm: one state file, and a directory tree that mirrors it.
 
-A node's home holds
+A node's directory contains:
 
-    kernel/dlm/state     a link to state.NUMBER: the kernel (model.py), and which programs wait in it
-    kernel/dlm/sys/      what /sys shows of it on a real kernel; find and cat read it
-    kernel/dlm/monitor   who holds a lock on it has /dev/dlm-monitor open
-    log/dlm.jsonl        the journal: each call, its errno, and what the kernel said; "breaks" where a real kernel would
-                         obey, and the cluster be broken by it
+    kernel/dlm/state     symlink to state.NUMBER: the kernel state (model.py), and the programs blocked in it
+    kernel/dlm/sys/      what a real kernel would show in /sys, for find and cat
+    kernel/dlm/monitor   holding a lock on it simulates having /dev/dlm-monitor open
+    log/dlm.jsonl        the journal: each call, its errno, and the kernel's messages; "breaks" marks a call that a real
+                         kernel would accept and that would break the cluster
 
-**Each call is atomic to any observer and to any kill**: it takes effect by one rename(2) of that link, under a lock.
-Our daemons read the state. The files below sys/ follow at once; where a kill came between, the next call mends them.
+**Each call is atomic for readers and against kills**: it takes effect with one rename(2) of the symlink, under a lock.
+The daemons read the state file. sys/ is updated right afterwards; if the caller is killed first, the next call does it.
 
-NUMBER is that of the call's line in the journal. A line that is newer has had no effect, for its writer was killed; the
-next caller marks it as undone. sys/ has the number that it shows as its modification time, in seconds.
+NUMBER is the sequence number of the call's journal line. A newer line had no effect because its writer was killed; the
+next caller marks it as undone. The mtime of sys/, in seconds, is the NUMBER of the state that it shows.
 """
 
 import contextlib
@@ -41,14 +41,14 @@ from protocol.frozen import replace
 
 @dataclass(frozen=True, slots=True)
 class StoredKernel:
-    """What the file holds.
+    """Contents of the state file.
 
     Attributes:
-        boot: the life of the node that it belongs to.
-        number: of its line in the journal.
-        begin: number of the line with which that life began.
-        kernel: fs/dlm.
-        programs: who waits in a join or a leave, by lockspace.
+        boot: id of the boot that it belongs to.
+        number: sequence number of its journal line.
+        begin: sequence number of the first journal line of that boot.
+        kernel: the state of fs/dlm.
+        programs: (lockspace, process) for each process that is in a join or leave.
     """
 
     boot: str
@@ -59,10 +59,10 @@ class StoredKernel:
 
 
 class DlmHome(SandboxHome):
-    """fs/dlm in a home.
+    """The simulated fs/dlm in a node's directory.
 
     Args:
-        home: the node's home, which has been booted.
+        home: the directory of a booted node.
     """
 
     def __init__(self, home: Path) -> None:
@@ -78,11 +78,11 @@ class DlmHome(SandboxHome):
         self._mounts = SandboxMounts(home / "mounts")
 
     def mounted(self, lockspace: str) -> bool:
-        """Whether the mount table shows the volume of a lockspace."""
+        """Return whether the lockspace's volume is in the mount table."""
         return any(entry.uuid == lockspace for entry in self._mounts.entries())
 
     def look(self) -> DlmKernel:
-        """The kernel as it stands."""
+        """Return the current kernel state, after applying anything that is overdue."""
         state = self.load()
         if self._overdue(state):
             with self.locked() as journal:
@@ -90,36 +90,36 @@ class DlmHome(SandboxHome):
         return state.kernel
 
     def load(self) -> StoredKernel:
-        """The state; a fresh one in a new life."""
+        """Return the stored state, or an empty one after a reboot."""
         boot = self.boot_id.read_text().strip()
         while (number := self.number()) not in {0, self._known.number}:
-            with contextlib.suppress(FileNotFoundError):  # a newer one has come
+            with contextlib.suppress(FileNotFoundError):  # replaced by a newer state meanwhile
                 plain = json.loads((self.kernel / f"state.{number}").read_bytes())
                 programs = tuple((name, Process(*who)) for name, *who in plain["programs"])
                 self._known = StoredKernel(plain["boot"], number, plain["begin"], from_text(plain["kernel"]), programs)
         return self._known if number and self._known.boot == boot else StoredKernel(boot)
 
     def number(self) -> int:
-        """Of the journal's line that made the state; 0 where there is none."""
+        """Return the sequence number of the journal line that produced the state; 0 if there is no state."""
         try:
             return int(os.readlink(self.state).rpartition(".")[2])  # noqa: PTH115 (a Path costs more than the call)
         except FileNotFoundError:
             return 0
 
     def change(self, call: str, path: str, first: Callable[[], None] | None = None, **more: Any) -> DlmKernel:
-        """Make one call.
+        """Execute one call.
 
         Args:
             call: mkdir, rmdir, write; open_monitor; join, took, unmounting, leave, end.
-            path: below /sys; for the last five the lockspace.
-            first: what else belongs to it, done under the lock.
-            more: what else the call is given.
+            path: relative to /sys; for the last five calls, the lockspace.
+            first: run under the lock before the call.
+            more: further arguments of the call.
 
         Returns:
-            The kernel after it.
+            The kernel state after the call.
 
         Raises:
-            OSError: the kernel's refusal; EDEADLK for a call from which a real one would never return.
+            OSError: the kernel's error; EDEADLK for a call that would never return on a real kernel.
         """
         self.make()
         with self.locked() as journal:
@@ -138,13 +138,13 @@ class DlmHome(SandboxHome):
         return state.kernel
 
     def fault(self, call: str, path: str) -> None:
-        """Refuse the call, where a test wants that."""
+        """Raise the error that a test has injected for this call, if any."""
         for of_call, pattern, code in read_faults(self.faults):
             if of_call == call and fnmatch.fnmatchcase(path, pattern):
                 raise refuse(code)
 
     def clear(self) -> None:
-        """The node loses its power, and with it all of this."""
+        """Discard all state, as a power-off does."""
         if not self.number():
             return
         with self.locked() as journal:
@@ -154,10 +154,10 @@ class DlmHome(SandboxHome):
             if self.tree.exists():
                 self.move_out(self.root)
 
-    # The one way in which anything changes.
+    # Every call changes the state through _make.
 
     def _make(self, journal: Journal, state: StoredKernel, entry: Entry) -> StoredKernel:
-        """Decide, journal, commit, show."""
+        """Compute the new state, journal the call, commit the state, and update sys/."""
         if not state.begin:
             journal.append({"call": "boot", "path": "", "errno": 0, "boot": state.boot})
             state = replace(state, begin=_number(journal))
@@ -184,14 +184,14 @@ class DlmHome(SandboxHome):
             "kernel": to_text(state.kernel),
             "programs": [[name, who.pid, who.started] for name, who in state.programs],
         }
-        # Into a new file, and no file is replaced: for that a filesystem waits until the disk has the new one.
+        # Write a new file: replacing a regular file makes the filesystem wait until the new data is on disk.
         new = f"state.{state.number}"
         (self.kernel / new).write_bytes(json.dumps(plain, separators=(",", ":")).encode())
         self.prepare_link(new).replace(self.state)
         self._known = state
 
     def settle(self, journal: Journal) -> None:
-        """Remove the states of before, and mark the journal's last line as undone if it came to no effect."""
+        """Remove old state files, and mark the last journal line as undone if it had no effect."""
         last, number = journal.last, self.number()
         for name in os.listdir(self.kernel):  # noqa: PTH208 (names are enough)
             if name.startswith("state.") and name != f"state.{number}":
@@ -201,10 +201,10 @@ class DlmHome(SandboxHome):
         if number != (0 if last["call"] == "clear" else last["seq"]):
             journal.append({"call": "undone", "path": last["path"], "errno": 0, "undoes": last["seq"]})
 
-    # What happens without a call.
+    # What the kernel does on its own.
 
     def _overdue(self, state: StoredKernel) -> tuple[str, str] | None:
-        """What the kernel would have done by now: a call, and its path."""
+        """Return the (call, path) that a real kernel would have executed by now, if any."""
         if state.kernel.monitor is Monitor.HELD and not lease.taken(self.monitor):
             return "close_monitor", ""
         for name, program in state.programs:
@@ -214,8 +214,8 @@ class DlmHome(SandboxHome):
             if space.ending:
                 return "end", name
             if not space.stack or self.mounted(name):
-                return "took", name  # the lockspace outlives whoever made it
-            # A mount that was killed in its join gets the lockspace, and gives it up when its turn has come.
+                return "took", name  # the lockspace outlives its creator
+            # A mount killed during its join still gets the lockspace, and leaves it when its turn comes.
             if not state.kernel.blocked:
                 return "leave", name
         return None
@@ -226,10 +226,10 @@ class DlmHome(SandboxHome):
             state = self._make(journal, state, {"call": call, "path": path, "errno": 0})
         return state
 
-    # The files.
+    # The mirror in sys/.
 
     def _show(self, old: StoredKernel, new: StoredKernel) -> None:
-        """Let the files below sys/ be what the kernel shows now."""
+        """Update the files under sys/ to match the new state."""
         shown = int(self.tree.stat().st_mtime) if self.tree.exists() else -1
         for path in _changed(old.kernel, new.kernel) if shown == old.number else [()]:
             self._show_path(new.kernel, path)
@@ -257,12 +257,12 @@ class DlmHome(SandboxHome):
 
 
 def _number(journal: Journal) -> int:
-    """That of the journal's last line."""
+    """Return the sequence number of the last journal line."""
     return int(journal.last["seq"]) if journal.last else 0
 
 
 def _programs(now: tuple[tuple[str, Process], ...], entry: Entry, after: DlmKernel) -> tuple[tuple[str, Process], ...]:
-    """Who waits in the kernel after this call."""
+    """Return the programs that are in a join or leave after this call."""
     name = entry["path"]
     if entry["call"] not in {"join", "took", "unmounting", "leave", "end"}:
         return now
@@ -273,7 +273,7 @@ def _programs(now: tuple[tuple[str, Process], ...], entry: Entry, after: DlmKern
 
 
 def _changed(old: DlmKernel, new: DlmKernel) -> Iterator[tuple[str, ...]]:
-    """Paths of the directories in which something is other than it was."""
+    """Yield the paths of the directories whose contents changed."""
     if old.stack != new.stack:
         yield STACK[:-1]
     if old.cluster != new.cluster:
@@ -294,7 +294,7 @@ def _changed(old: DlmKernel, new: DlmKernel) -> Iterator[tuple[str, ...]]:
 
 
 def _differ(old: Any, new: Any) -> list[str]:
-    """Names under which the two have something else. Of a thousand parts most are the same object."""
+    """Return the keys whose values differ. Tests identity first: of a thousand values, most are the same object."""
     if old is new:
         return []
     return [n for n in {**old, **new} if (was := old.get(n)) is not (now := new.get(n)) and was != now]

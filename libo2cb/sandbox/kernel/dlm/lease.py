@@ -1,7 +1,7 @@
-"""/dev/dlm-monitor in the sandbox: a lock that lasts as long as any copy of its descriptor, in whatever process.
+"""Simulates /dev/dlm-monitor with a lock that lasts while any process has a copy of its descriptor.
 
-An open file description lock ends with the last close, also by a kill, and can be asked for without being taken. That
-is how the kernel counts who has the device open.
+An open file description lock is released on the last close, even after a kill, and can be tested without taking it.
+That matches how the kernel tracks whether the device is open.
 """
 
 import fcntl
@@ -13,12 +13,12 @@ _FLOCK = struct.Struct("hhqqi4x")
 
 
 def take(descriptor: int) -> None:
-    """Hold the file behind a descriptor, which is open for reading and writing."""
+    """Take a shared lock on a descriptor that is open for reading and writing."""
     fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0))
 
 
 def taken(path: Path) -> bool:
-    """Whether anybody holds the file."""
+    """Return whether any process has a lock on the file."""
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:

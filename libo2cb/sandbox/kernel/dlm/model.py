@@ -1,13 +1,13 @@
-"""fs/dlm of one node as a value: nodes, links, lockspaces, and what the kernel remembers of them. Pure and hashable.
+"""A pure, hashable model of one node's fs/dlm: comms entries, lockspace member entries ("links") and lockspaces.
 
-Every call gives the next kernel, or raises an OSError with the errno of a real one. The sandbox keeps such a value in a
-file; a simulation and a search keep it in their world.
+Every call returns the next state, or raises OSError with a real kernel's errno. The sandbox stores the state in a file;
+the simulation and the state search keep it in memory.
 
-fs/dlm refuses little. Where it obeys, and by that corrupts a volume or hangs, Broken is raised. For that the world says
-who is lost (`lose`, `fence`, `heal`): the kernel does not know it. What takes more than one node to see, a START before
-all have stopped, is in barrier.py.
+fs/dlm rejects very little. Where it would accept a call and then corrupt a volume or hang, the model raises Broken. For
+that the caller must report node failures (`lose`, `fence`, `heal`), which a real kernel does not know about. A START
+before all members have stopped cannot be detected on one node; barrier.py checks that.
 
-Recovery takes no time here, and never fails.
+Recovery is instantaneous here, and never fails.
 """
 
 import errno
@@ -23,10 +23,10 @@ NAME_BYTES: Final = 64
 
 
 class Broken(Exception):
-    """The kernel obeyed, and the cluster is broken by it.
+    """A real kernel would accept this call, and it would break the cluster.
 
     Attributes:
-        after: the kernel as it goes on; None where the call never returns, or the machine is down.
+        after: the resulting state; None if the call would never return or the machine would crash.
     """
 
     def __init__(self, rule: str, after: "DlmKernel | None") -> None:
@@ -36,20 +36,20 @@ class Broken(Exception):
 
 @frozen
 class DlmKernel:
-    """What stands.
+    """The state of fs/dlm on one node.
 
     Attributes:
-        cluster: name of the cluster's directory; "" for none.
-        name: attribute cluster_name. It and the settings outlive the directory.
-        settings: its other attributes.
-        mark: that of the sockets. A new directory shows 0, and this stays.
-        comms: by name of the directory.
-        peers: addresses by number of the node. The kernel connects to these, whichever entry they were written to.
-        ours: the entry that is this node; the first that was said to be local.
-        links: by lockspace and name of the directory.
+        cluster: name of the cluster directory; "" if there is none.
+        name: the cluster_name attribute. It and the settings outlive the directory.
+        settings: the other cluster attributes.
+        mark: the socket mark in effect. It is kept although a new cluster directory shows 0.
+        comms: the comms entries, by directory name.
+        peers: addresses by node number. The kernel connects to these, whichever entry they were written to.
+        ours: name of this node's comms entry: the first one that was marked local.
+        links: the member entries, by lockspace and directory name.
         spaces: the lockspaces.
-        monitor: /dev/dlm-monitor.
-        stack: cluster_stack.
+        monitor: state of /dev/dlm-monitor.
+        stack: OCFS2's cluster_stack.
     """
 
     cluster: str = ""
@@ -64,10 +64,10 @@ class DlmKernel:
     monitor: Monitor = Monitor.UNUSED
     stack: str = "o2cb"
 
-    # Nodes.
+    # The cluster directory and comms entries.
 
     def make_cluster(self, name: str) -> "DlmKernel":
-        """EEXIST."""
+        """Create the cluster directory. EEXIST if it exists."""
         if name == self.cluster:
             raise refuse(errno.EEXIST)
         if self.cluster:
@@ -75,13 +75,13 @@ class DlmKernel:
         return replace(self, cluster=name, settings=self.settings.put("mark", 0))
 
     def remove_cluster(self) -> "DlmKernel":
-        """ENOTEMPTY while it has nodes or links."""
+        """Remove the cluster directory. ENOTEMPTY while comms/ or spaces/ has entries."""
         if self.comms or self.links:
             raise refuse(errno.ENOTEMPTY)
         return replace(self, cluster="")
 
     def set_setting(self, setting: str, value: int) -> "DlmKernel":
-        """EINVAL; EBUSY for what the kernel has in use while a lockspace stands."""
+        """Set a cluster attribute. EINVAL if out of range; EBUSY for protocol and tcp_port while a lockspace exists."""
         if not LEAST.get(setting, 0) <= value <= MOST.get(setting, value):
             raise refuse(errno.EINVAL)
         if setting in {"protocol", "tcp_port"} and self.spaces:
@@ -90,17 +90,17 @@ class DlmKernel:
         return replace(self, settings=self.settings.put(setting, value), mark=mark)
 
     def make_comm(self, name: str) -> "DlmKernel":
-        """EEXIST."""
+        """Create a comms entry. EEXIST if it exists."""
         if name in self.comms:
             raise refuse(errno.EEXIST)
         return replace(self, comms=self.comms.put(name, Comm()))
 
     def set_comm(self, name: str, number: int) -> "DlmKernel":
-        """The number of a node: before its addresses, which are kept by number."""
+        """Set a comms entry's nodeid. It must precede the addresses, which are stored by node number."""
         return self._put(name, replace(self.comms[name], number=number))
 
     def add_address(self, name: str, address: bytes) -> "DlmKernel":
-        """ENOSPC for a fourth, of the entry or of its number; EEXIST for one that the number has."""
+        """Add an address. ENOSPC for the fourth of an entry or node number; EEXIST if the number already has it."""
         comm = self.comms[name]
         known = self.peers.get(comm.number, ())
         if len(comm.addresses) >= MOST_ADDRESSES:
@@ -110,22 +110,22 @@ class DlmKernel:
         if len(known) >= MOST_ADDRESSES:
             raise refuse(errno.ENOSPC)
         after = replace(self, peers=self.peers.put(comm.number, (*known, address)))
-        return after._put(name, replace(comm, addresses=(*comm.addresses, address)))  # noqa: SLF001 (one of this class)
+        return after._put(name, replace(comm, addresses=(*comm.addresses, address)))  # noqa: SLF001 (same class)
 
     def set_mark(self, name: str, mark: int) -> "DlmKernel":
-        """ENOENT before the number has an address; 0 stands for the cluster's."""
+        """Set a node's socket mark; 0 means the cluster's. ENOENT until the node number has an address."""
         comm = self.comms[name]
         if comm.number not in self.peers:
             raise refuse(errno.ENOENT)
         return self._put(name, replace(comm, mark=mark or self.mark))
 
     def set_local(self, name: str, local: int) -> "DlmKernel":
-        """The first that is local is this node, whatever is written later."""
+        """Set the local attribute. The first entry marked local stays this node, whatever is written later."""
         changed = self._put(name, replace(self.comms[name], local=local))
         return replace(changed, ours=name) if local and not self.ours else changed
 
     def remove_comm(self, name: str) -> "DlmKernel":
-        """Never refused; each member of this number counts as failed from now on."""
+        """Remove a comms entry. Always accepted; lockspace members with its number count as failed from now on."""
         number = self.comms[name].number
         after = replace(
             self,
@@ -139,7 +139,7 @@ class DlmKernel:
                 }
             ),
         )
-        # The addresses go with the connection; this node has none to itself, and keeps its own.
+        # The addresses are freed with the connection. This node has no connection to itself, so it keeps its own.
         if number != after.number and number in self.peers:
             after = replace(after, peers=self.peers.without(number))
         if name == self.ours and self.spaces:
@@ -152,50 +152,50 @@ class DlmKernel:
         return replace(self, comms=self.comms.put(name, comm))
 
     def has(self, number: int) -> bool:
-        """Whether an entry in comms/ has this number."""
+        """Return whether a comms entry has this node number."""
         return any(comm.number == number for comm in self.comms.values())
 
     @property
     def number(self) -> int:
-        """That of this node; 0 while the kernel does not know it."""
+        """This node's number; 0 until the kernel knows it."""
         return self.comms[self.ours].number if self.ours else 0
 
-    # Links.
+    # Lockspace member entries.
 
     def make_links(self, space: str) -> "DlmKernel":
-        """The directory for a lockspace's links. EEXIST."""
+        """Create the directory for a lockspace's member entries. EEXIST if it exists."""
         if space in self.links:
             raise refuse(errno.EEXIST)
         return replace(self, links=self.links.put(space, EMPTY))
 
     def remove_links(self, space: str) -> "DlmKernel":
-        """ENOTEMPTY while one stands."""
+        """Remove the directory for a lockspace's member entries. ENOTEMPTY while it has any."""
         if self.links[space]:
             raise refuse(errno.ENOTEMPTY)
         return replace(self, links=self.links.without(space))
 
     def make_link(self, space: str, name: str) -> "DlmKernel":
-        """EEXIST."""
+        """Create a member entry. EEXIST if it exists."""
         if name in self.links[space]:
             raise refuse(errno.EEXIST)
         return self._link(space, name, Link())
 
     def set_link(self, space: str, name: str, number: int) -> "DlmKernel":
-        """The number of a linked node."""
+        """Set a member entry's nodeid."""
         return self._link(space, name, replace(self.links[space][name], number=number, known=self.has(number)))
 
     def set_weight(self, space: str, name: str, weight: int) -> "DlmKernel":
-        """EINVAL below 0."""
+        """Set a member entry's weight. EINVAL if it is negative."""
         if weight < 0:
             raise refuse(errno.EINVAL)
         return self._link(space, name, replace(self.links[space][name], weight=weight))
 
     def set_release_recover(self, space: str, name: str, value: int) -> "DlmKernel":
-        """Have the node's journal replayed when this link is removed."""
+        """Have the node's journal replayed when this member entry is removed."""
         return self._link(space, name, replace(self.links[space][name], release_recover=value))
 
     def remove_link(self, space: str, name: str) -> "DlmKernel":
-        """Never refused."""
+        """Remove a member entry. Always accepted."""
         after = replace(self, links=self.links.put(space, self.links[space].without(name)))
         link = self.links[space][name]
         if link.release_recover and (old := self.spaces.get(space)):
@@ -207,16 +207,16 @@ class DlmKernel:
     def _link(self, space: str, name: str, link: Link) -> "DlmKernel":
         return replace(self, links=self.links.put(space, self.links[space].put(name, link)))
 
-    # Lockspaces, as the daemon drives them.
+    # The daemon's operations on lockspaces.
 
     def stop(self, name: str) -> "DlmKernel":
-        """control=0."""
+        """Stop a lockspace (control=0)."""
         if self.spaces[name].ending:
             raise Broken("control=0 comes after an answered leave", None)
         return self._space(name, replace(self.spaces[name], running=False))
 
     def start(self, name: str) -> "DlmKernel":
-        """control=1. Starts nothing, and says nothing, without links and where it runs."""
+        """Start a lockspace (control=1). Silently starts nothing if it has no member entries or is already running."""
         space, links = self.spaces[name], self.links.get(name, EMPTY)
         if space.ending:
             raise Broken("control=1 comes after an answered leave", None)
@@ -230,26 +230,26 @@ class DlmKernel:
             return after
         members = tuple(sorted(read.values(), key=lambda link: link.number))
         joined = space.joined or space.waits is None
-        after = after._space(name, replace(space, running=True, members=members, joined=joined))  # noqa: SLF001 (one of this class)
+        after = after._space(name, replace(space, running=True, members=members, joined=joined))  # noqa: SLF001 (same class)
         if not all(self.has(link.number) for link in members):
             raise Broken("a lockspace starts with a node that the kernel cannot reach", None)
         stay = _numbers(tuple(link for link in links.values() if not link.new))
         failed = any(m.fate is not Fate.WELL and m.known for m in space.members if m.number not in stay)
-        # While an event waits nothing is mounted here. A mount looks at all journals by itself.
+        # While a uevent is pending, nothing is mounted here, and a mount checks all journals by itself.
         if failed and space.waits is None:
             raise Broken("control=1 after a failure while the old comms entry stands", after)
         return after
 
     def set_id(self, name: str, number: int) -> "DlmKernel":
-        """Attribute id."""
+        """Set the id attribute."""
         return self._space(name, replace(self.spaces[name], id=number))
 
     def set_nodir(self, name: str, value: int) -> "DlmKernel":
-        """Attribute nodir: can be set, and never taken back."""
+        """Set the nodir attribute, which can never be cleared again."""
         return self._space(name, replace(self.spaces[name], nodir=1)) if value == 1 else self
 
     def answer(self, name: str, result: int) -> "DlmKernel":
-        """event_done. One that nobody waits for is kept for the next event."""
+        """Write event_done. If no uevent is pending, the result is kept for the next one."""
         space = self.spaces[name]
         if space.waits is None:
             raise Broken("event_done is written twice", self._space(name, replace(space, spare=result)))
@@ -258,34 +258,34 @@ class DlmKernel:
     def _space(self, name: str, space: Space) -> "DlmKernel":
         return replace(self, spaces=self.spaces.put(name, space))
 
-    # Lockspaces, as programs make and leave them.
+    # Programs joining and leaving lockspaces.
 
     @property
     def blocked(self) -> str:
-        """The lockspace whose join or leave is under way: the next one waits for it."""
+        """The lockspace whose join or leave is in progress and blocks the next one; "" if there is none."""
         return next(
             (name for name, space in self.spaces.items() if space.ending or not space.joined or space.waits), ""
         )
 
     @property
     def owed(self) -> str:
-        """The lockspace whose event waits for an answer. A run that ends with one has left a process unkillable."""
+        """The lockspace with an unanswered uevent. A run that ends with one has left a process unkillable."""
         return next((name for name, space in self.spaces.items() if space.waits), "")
 
     def join(
         self, name: str, *, cluster: str | None = None, stack: str = "", new_only: bool = False, gfs2: bool = False
     ) -> "DlmKernel":
-        """A program makes a lockspace, or shares the one that stands. Nothing is under way (`blocked`).
+        """Create a lockspace for a program, or share the existing one. Requires that `blocked` is empty.
 
-        EBUSY for a volume whose label is not the kernel's; ENOTCONN without this node; EINVAL for its name; EUNATCH
-        without a daemon; EBADR for another cluster's volume; EEXIST.
+        Fails with EBUSY if the volume's cluster stack is not the kernel's, ENOTCONN without a local node, EINVAL for a
+        bad name, EUNATCH without a daemon, EBADR for another cluster's volume, and EEXIST with `new_only`.
 
         Args:
-            name: its name.
-            cluster: that of the volume; None for a program that does not care.
-            stack: label of the volume, for a mount.
-            new_only: do not share.
-            gfs2: the program is a mount of GFS2.
+            name: the lockspace's name.
+            cluster: the volume's cluster name; None if the program does not care.
+            stack: the volume's cluster stack, for a mount.
+            new_only: fail instead of sharing.
+            gfs2: the program is a GFS2 mount.
         """
         if stack and stack != self.stack:
             raise refuse(errno.EBUSY)
@@ -304,7 +304,7 @@ class DlmKernel:
         return self._space(name, Space(waits=Waits.JOIN, stack=stack, gfs2=gfs2))
 
     def leave(self, name: str, *, withdraw: bool = False) -> "DlmKernel":
-        """A program leaves it; the last one ends it. Nothing is under way (`blocked`). EINVAL, it does not stand."""
+        """Drop one user; the last one ends the lockspace. Requires that `blocked` is empty. EINVAL if it is unknown."""
         if (space := self.spaces.get(name)) is None:
             raise refuse(errno.EINVAL)
         if space.users > 1:
@@ -317,30 +317,30 @@ class DlmKernel:
         return self._space(name, leaving)
 
     def end(self, name: str) -> "DlmKernel":
-        """The kernel has taken down a lockspace that was ending."""
+        """Finish tearing down a lockspace that was ending."""
         return replace(self, spaces=self.spaces.without(name))
 
     def open_monitor(self) -> "DlmKernel":
-        """Somebody holds the monitor."""
+        """Record that /dev/dlm-monitor is open."""
         return replace(self, monitor=Monitor.HELD)
 
     def close_monitor(self) -> "DlmKernel":
-        """The last who held it is gone: every lockspace stops."""
+        """Record the last close of /dev/dlm-monitor, which stops every lockspace."""
         stopped = FrozenMap({name: replace(space, running=False) for name, space in self.spaces.items()})
         return replace(self, monitor=Monitor.CLOSED, spaces=stopped)
 
-    # What the world knows.
+    # Node failures, which a real kernel does not know about.
 
     def lose(self, number: int, lockspaces: frozenset[str] | None = None) -> "DlmKernel":
-        """A node is lost: the life that is linked in these lockspaces, or in all."""
+        """Mark a node's member entries as failed, in these lockspaces or in all."""
         return self._fate(number, Fate.WELL, Fate.LOST, lockspaces)
 
     def fence(self, number: int) -> "DlmKernel":
-        """The lost life of a node is off for certain."""
+        """Mark a node's failed boot as fenced."""
         return self._fate(number, Fate.LOST, Fate.FENCED)
 
     def heal(self, number: int) -> "DlmKernel":
-        """The lost life of a node was cut off, and goes on."""
+        """Mark a failed node as healthy again: it was only partitioned, and the same boot continues."""
         return self._fate(number, Fate.LOST, Fate.WELL)
 
     def _fate(self, number: int, old: Fate, new: Fate, lockspaces: frozenset[str] | None = None) -> "DlmKernel":

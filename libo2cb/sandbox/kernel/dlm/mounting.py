@@ -1,7 +1,7 @@
-"""mount(2) and umount(2) of a sandbox node with fs/dlm.
+"""mount(2) and umount(2) on a sandbox node with fs/dlm.
 
-The first mount of a volume makes its lockspace, and the last umount leaves it. Wherever the caller is killed, the
-lockspace ends up standing if the mount table shows the volume, and is left if not (home.py).
+The first mount of a volume creates its lockspace, and the last umount leaves it. Whenever the caller is killed, the
+lockspace is kept if the volume is in the mount table, and left otherwise (home.py).
 """
 
 import errno
@@ -20,11 +20,11 @@ from libo2cb.sandbox.kernel.rules import refuse
 
 
 def mount(home: Path, device: str, directory: str, volume: Superblock) -> None:
-    """Mount a volume of a cluster.
+    """Mount a clustered volume.
 
     Raises:
-        OSError: the join was refused, see programs.join; EINVAL, other nodes have all journal slots.
-        O2cbError: the mount table refuses.
+        OSError: the join failed, see programs.join; EINVAL if other nodes occupy all journal slots.
+        O2cbError: the mount table rejected the mount.
     """
     kernel, table = DlmHome(home), SandboxMounts(home / "mounts")
     with _alone(kernel, volume.uuid):
@@ -38,7 +38,7 @@ def mount(home: Path, device: str, directory: str, volume: Superblock) -> None:
 
 
 def umount(home: Path, directory: str) -> SandboxMount:
-    """Unmount. The caller holds the device until it releases it, as with SandboxMounts.leave.
+    """Unmount. The device stays busy until the caller releases it, as with SandboxMounts.leave.
 
     Raises:
         KernelRefusal: EINVAL, nothing is mounted there.
@@ -54,7 +54,7 @@ def umount(home: Path, directory: str) -> SandboxMount:
 
 
 def _recovered(home: Path, uuid: str) -> int:
-    """Wait until all members run the lockspace with this node, as a kernel's first recovery does; how many they are."""
+    """Wait until all members run the lockspace with this node, as the first recovery does. Returns their count."""
     ours = DlmHome(home)
     homes = [DlmHome(config.parents[1]) for config in home.parent.glob("*/config/controld.toml")]
     while True:
@@ -69,7 +69,7 @@ def _recovered(home: Path, uuid: str) -> int:
 
 @contextmanager
 def _alone(kernel: DlmHome, uuid: str) -> Iterator[None]:
-    """One mount or umount of a volume at a time, as under the lock of a superblock."""
+    """Serialize the mounts and unmounts of a volume, as the superblock lock does."""
     kernel.make()
     with (kernel.kernel / f"volume-{uuid}.lock").open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -1,4 +1,4 @@
-"""What a fs/dlm of one node is made of. model.py has the whole, and its rules."""
+"""Value types of the fs/dlm model. model.py combines them and has the rules."""
 
 import struct
 from enum import Enum
@@ -33,20 +33,20 @@ LEAST: Final = {
 }
 MOST: Final = {"protocol": 1}
 UNSET: Final = -1
-"""What the number of a node or link reads before it is written."""
+"""The nodeid of a comms or member entry before it is written."""
 
 AF_INET: Final = 2
 AF_INET6: Final = 10
 
 
 def same_address(one: bytes, other: bytes) -> bool:
-    """Whether the kernel takes one sockaddr for the other: it looks at the family of the first, and at that alone."""
+    """Compare two sockaddrs as the kernel does, using only the address family of the first."""
     parts = {AF_INET: slice(4, 8), AF_INET6: slice(8, 24)}.get(struct.unpack_from("=H", one)[0])
     return parts is not None and (one[2:4], one[parts]) == (other[2:4], other[parts])
 
 
 class Fate(Enum):
-    """What the world knows of the life of a node that was linked."""
+    """What really happened to the boot of the node that a member entry refers to."""
 
     WELL = "well"
     LOST = "lost"
@@ -54,10 +54,10 @@ class Fate(Enum):
 
 
 class Monitor(Enum):
-    """/dev/dlm-monitor."""
+    """State of /dev/dlm-monitor."""
 
     UNUSED = "never opened"
-    """The kernel takes the daemon for an old one, and any for present."""
+    """The kernel assumes an old daemon that does not use the device, and treats it as always present."""
     HELD = "held"
     CLOSED = "closed"
 
@@ -67,10 +67,10 @@ class Comm:
     """An entry in comms/.
 
     Attributes:
-        number: attribute nodeid.
-        addresses: as they were written.
-        local: attribute local.
-        mark: attribute mark.
+        number: the nodeid attribute.
+        addresses: the sockaddrs as written.
+        local: the local attribute.
+        mark: the mark attribute.
     """
 
     number: int = UNSET
@@ -81,15 +81,15 @@ class Comm:
 
 @frozen
 class Link:
-    """An entry in spaces/LOCKSPACE/nodes/, and what a START makes of it: a member.
+    """A member entry in spaces/LOCKSPACE/nodes/; also the lockspace member that a START creates from it.
 
     Attributes:
-        number: attribute nodeid.
-        weight: attribute weight.
+        number: the nodeid attribute.
+        weight: the weight attribute.
         new: no START has read it yet.
-        known: the node's entry in comms/ is still the one that stood when the number was written. A member that goes
-            without it has failed; one that goes with it has left.
-        fate: of the life that was linked.
+        known: the comms entry that existed when nodeid was written still exists. If so, a removed member has left
+            cleanly; if not, it has failed.
+        fate: what happened to the boot that it refers to.
         release_recover: the attribute of that name.
     """
 
@@ -103,23 +103,23 @@ class Link:
 
 @frozen
 class Space:
-    """A lockspace, in /sys/kernel/dlm/.
+    """A lockspace in /sys/kernel/dlm/.
 
     Attributes:
-        id: attribute id.
-        nodir: attribute nodir.
+        id: the id attribute.
+        nodir: the nodir attribute.
         running: locks are granted.
-        members: the links that the last START has read.
-        waits: the event that waits for an answer.
-        joined: whoever made it has got it.
-        ending: its last event was answered, and the kernel takes it down.
-        spare: an answer that nobody waited for; the next event takes it.
-        result: the last answer.
-        users: how many programs have it.
-        stack: label of the volume, for one that a mount has made.
-        gfs2: it is a GFS2 volume's, as on Linux 7.0. Only such a lockspace's links have release_recover here.
+        members: the member entries that the last START read.
+        waits: the uevent that is waiting for event_done.
+        joined: its creator's join has completed.
+        ending: its last uevent was answered, and the kernel is tearing it down.
+        spare: an event_done result written with no uevent pending; the next uevent consumes it.
+        result: the last event_done result.
+        users: number of programs using it.
+        stack: the volume's cluster stack, if a mount created it.
+        gfs2: it belongs to a GFS2 volume, as on Linux 7.0. Only then do its member entries have release_recover here.
         withdrawn: its leave asks the other members for recovery.
-        to_replay: the nodes that were unlinked with release_recover set.
+        to_replay: the nodes whose member entries were removed with release_recover set.
     """
 
     id: int = 0

@@ -1,8 +1,8 @@
-"""Programs that make lockspaces on a sandbox node, and leave them: what mount(2), umount(2) and LVM do in a kernel.
+"""Joining and leaving lockspaces on a sandbox node, as mount(2), umount(2) and LVM do in a real kernel.
 
-One join or leave is under way at a time, over all lockspaces; each waits for the daemon's answer without limit. A
-program that is killed while it waits does not end that: as on a real kernel, the lockspace is made when the answer
-comes. That of a mount is then left again, with an event of its own; any other stands until somebody leaves it.
+Only one join or leave runs at a time across all lockspaces, and each waits indefinitely for the daemon's answer.
+Killing the waiting program does not cancel a join: as on a real kernel, the lockspace is created when the answer comes.
+A mount's lockspace is then left again, with its own uevent; any other remains until some program leaves it.
 """
 
 import errno
@@ -22,7 +22,7 @@ from libo2cb.sandbox.kernel.rules import refuse
 from libo2cb.wording import shown
 
 LOOK: Final = 1000
-"""Milliseconds between two looks while nothing changes: a program that died does not tell."""
+"""Polling interval in milliseconds, needed because a program's death causes no notification."""
 
 
 def join(
@@ -34,18 +34,18 @@ def join(
     new_only: bool = False,
     gfs2: bool = False,
 ) -> None:
-    """Make a lockspace, or share it. Returns when this node has joined it.
+    """Create or share a lockspace. Returns once this node has joined it.
 
     Args:
-        home: the node's home.
-        lockspace: its name; of a volume the UUID.
-        cluster: that of the volume; None for a program that does not care.
-        stack: label of the volume, for a mount.
-        new_only: do not share.
-        gfs2: as a mount of GFS2.
+        home: the node's directory.
+        lockspace: its name; for a volume, the UUID.
+        cluster: the volume's cluster name; None if the program does not care.
+        stack: the volume's cluster stack, for a mount.
+        new_only: fail instead of sharing.
+        gfs2: act as a GFS2 mount.
 
     Raises:
-        OSError: the daemon's refusal; or the kernel's, see DlmKernel.join.
+        OSError: the daemon refused, or the kernel did; see DlmKernel.join.
     """
     with joining(home, lockspace, cluster, stack, new_only=new_only, gfs2=gfs2):
         pass
@@ -55,14 +55,14 @@ def join(
 def joining(
     home: Path, lockspace: str, cluster: str | None, stack: str, *, new_only: bool, gfs2: bool = False
 ) -> Iterator[None]:
-    """Join as `join` does. If what is done within fails, leave again."""
+    """Join as `join` does, and leave again if the body raises."""
     at = DlmHome(home)
     name = lockspace.replace("/", "!")
     _call(at, "join", name, cluster=cluster, stack=stack, new_only=new_only, **({"gfs2": True} if gfs2 else {}))
     _until(at, lambda kernel: name not in kernel.spaces or kernel.spaces[name].ending or kernel.spaces[name].joined)
     space = at.look().spaces.get(name)
     if space is None:
-        raise refuse(errno.ENODEV)  # the node has lost its power, and this process is about to
+        raise refuse(errno.ENODEV)  # the node was powered off, and this process is about to be killed
     if space.ending:
         at.change("end", name)
         raise refuse(-space.result)
@@ -76,7 +76,7 @@ def joining(
 
 @contextmanager
 def leaving(home: Path, lockspace: str) -> Iterator[None]:
-    """Leave a mount's lockspace after the unmount that is done within, also if this process is killed in between."""
+    """Leave a mount's lockspace after the body has unmounted it, even if this process is killed in between."""
     me = Process.current()
     DlmHome(home).change("unmounting", lockspace, program=[me.pid, me.started])
     yield
@@ -84,12 +84,12 @@ def leaving(home: Path, lockspace: str) -> Iterator[None]:
 
 
 def leave(home: Path, lockspace: str, *, withdraw: bool = False) -> None:
-    """Leave a lockspace. Returns when the daemon has let it go, or at once where another program still has it.
+    """Leave a lockspace. Returns once the daemon has answered, or immediately if another program still uses it.
 
     With `withdraw` it leaves as GFS2 does after an error.
 
     Raises:
-        OSError: EINVAL, it does not stand.
+        OSError: EINVAL, the lockspace does not exist.
     """
     at = DlmHome(home)
     name = lockspace.replace("/", "!")
@@ -101,10 +101,10 @@ def leave(home: Path, lockspace: str, *, withdraw: bool = False) -> None:
 
 
 def by_hand(home: Path, word: str, lockspace: str) -> None:
-    """`join` or `leave`, as a person asks for it.
+    """Run the user's `join` or `leave` command.
 
     Raises:
-        KernelRefusal: with the reason.
+        KernelRefusal: it failed; the message says why.
     """
     what = f'lockspace "{shown(lockspace)}" on {home.name}'
     if DlmHome(home).mounted(lockspace):
@@ -125,7 +125,7 @@ def by_hand(home: Path, word: str, lockspace: str) -> None:
 
 
 def _call(home: DlmHome, call: str, name: str, **more: Any) -> None:
-    """Make a call when no other join or leave is under way."""
+    """Wait until no other join or leave is in progress, then execute the call."""
     me = Process.current()
     while True:
         _until(home, lambda kernel: not kernel.blocked)
@@ -139,7 +139,7 @@ def _call(home: DlmHome, call: str, name: str, **more: Any) -> None:
 
 
 def _until(home: DlmHome, true: Callable[[DlmKernel], bool]) -> None:
-    """Wait until something is true of the kernel."""
+    """Wait until the kernel state satisfies a predicate."""
     home.make()
     watch = DirectoryWatch(os.fspath(home.kernel))
     try:

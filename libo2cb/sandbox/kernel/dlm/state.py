@@ -1,4 +1,4 @@
-"""A kernel as JSON and back, and what it says when it has changed. Pure."""
+"""Pure functions on the fs/dlm model: JSON conversion, applying a call, and the resulting uevents and log lines."""
 
 import errno
 import json
@@ -16,14 +16,14 @@ from libo2cb.sandbox.kernel.rules import refuse
 from protocol.frozen import FrozenMap, replace
 
 Said = tuple[list[tuple[str, str]], list[str]]
-"""Events of lockspaces, and lines of the log."""
+"""Lockspace uevents and kernel log lines."""
 
-_TEXT: Final = "latin-1"  # any byte is a character of it
+_TEXT: Final = "latin-1"  # maps every byte to a character
 _PARTS: Final = 8192
 
 
 def to_text(kernel: DlmKernel) -> dict[str, Any]:
-    """What JSON can hold of a kernel. Its parts are texts of their own: a call changes one of them, of thousands."""
+    """Convert a state for JSON. Each part is its own cached string, because a call changes one part in thousands."""
     return {
         "cluster": kernel.cluster,
         "name": kernel.name,
@@ -40,7 +40,7 @@ def to_text(kernel: DlmKernel) -> dict[str, Any]:
 
 
 def from_text(plain: dict[str, Any]) -> DlmKernel:
-    """The kernel again."""
+    """Rebuild a state from the result of `to_text`."""
     return DlmKernel(
         cluster=plain["cluster"],
         name=plain["name"],
@@ -107,11 +107,11 @@ def _space(text: str) -> Space:
 
 
 def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> DlmKernel:
-    """The kernel after a call, as the journal tells it: so the journal can be played again.
+    """Apply a call in the form that the journal records, so that journals can be replayed. Returns the new state.
 
     Raises:
-        OSError: the kernel's refusal; EAGAIN, another join or leave is under way.
-        Broken: see the model.
+        OSError: the kernel's error; EAGAIN if another join or leave is in progress.
+        Broken: see model.py.
     """
     names = tuple(name for name in path.split("/") if name)
     match call:
@@ -135,11 +135,11 @@ def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> 
             )
         case "leave":
             return kernel.leave(path, withdraw="withdraw" in more)
-    return kernel  # "took" and "unmounting" only say which program is at work on it
+    return kernel  # "took" and "unmounting" only record which program is working on the lockspace
 
 
 def said(before: DlmKernel, after: DlmKernel) -> Said:
-    """What the kernel says when one call has made this of that."""
+    """Return the uevents and log lines that the kernel emits for the change made by one call."""
     events: list[tuple[str, str]] = []
     log: list[str] = []
     for name, new in after.spaces.items():

@@ -1,6 +1,6 @@
-"""The files of fs/dlm as a value shows them: what a path below /sys holds, and what a call to it does. Pure.
+"""Maps paths under /sys to the fs/dlm model: what each path contains, and what each call on it does. Pure.
 
-kernel/config/dlm is configfs, kernel/dlm is sysfs, and fs/ocfs2/cluster_stack is OCFS2's. Refusals are a real kernel's.
+kernel/config/dlm is configfs, kernel/dlm is sysfs, and fs/ocfs2/cluster_stack is OCFS2's. Errors match a real kernel's.
 """
 
 import errno
@@ -17,7 +17,7 @@ from protocol.frozen import replace
 
 Path: TypeAlias = tuple[str, ...]
 Files: TypeAlias = dict[str, bytes | None]
-"""Names in a directory, with the content of an attribute; None for a directory."""
+"""Directory contents: maps each name to the attribute's content, or to None for a subdirectory."""
 
 WRITE_ONLY: Final = frozenset({"addr", "control", "event_done"})
 READ_ONLY: Final = frozenset({"addr_list", "recover_status", "recover_nodeid"})
@@ -27,14 +27,14 @@ UNSIGNED: Final = range(2**32)
 SOCKADDR_BYTES: Final = 128
 LABEL_BYTES: Final = 4
 NAME_BYTES: Final = 63
-"""cluster_name; more is cut."""
+"""Maximum length of cluster_name; longer values are truncated."""
 DONE: Final = 0x55
 DONE_BY_ALL: Final = 0xFF
-"""recover_status at rest; the second on the member with the lowest number."""
+"""Values of recover_status after recovery. DONE_BY_ALL is shown on the member with the lowest number."""
 
 
 def directory(kernel: DlmKernel, path: Path) -> Files:
-    """What stands in a directory.
+    """Return the contents of a directory.
 
     Raises:
         OSError: ENOENT, ENOTDIR.
@@ -76,7 +76,7 @@ def _filesystems(kernel: DlmKernel, path: Path) -> Files | None:
 
 
 def _configured(kernel: DlmKernel, path: Path) -> Files | None:
-    """What stands in a directory of configfs; None where none is."""
+    """Return the contents of a configfs directory; None if there is no such directory."""
     if not path:
         return {kernel.cluster: None} if kernel.cluster else {}
     if path[0] != kernel.cluster:
@@ -138,10 +138,10 @@ def _space(kernel: DlmKernel, space: Space) -> Files:
 
 
 def read(kernel: DlmKernel, path: Path) -> bytes:
-    """The content of an attribute.
+    """Return the content of an attribute.
 
     Raises:
-        OSError: ENOENT, ENOTDIR, EISDIR; EACCES for one that is only written.
+        OSError: ENOENT, ENOTDIR, EISDIR; EACCES for a write-only attribute.
     """
     content = _attribute(kernel, path)
     if path[-1] in WRITE_ONLY:
@@ -160,11 +160,11 @@ def _attribute(kernel: DlmKernel, path: Path) -> bytes:
 
 
 def mkdir(kernel: DlmKernel, path: Path) -> DlmKernel:
-    """The kernel after a mkdir.
+    """Return the state after a mkdir.
 
     Raises:
-        OSError: EEXIST, ENOENT, ENOTDIR; EPERM where nobody may make one.
-        Broken: see the model.
+        OSError: EEXIST, ENOENT, ENOTDIR; EPERM where no directory may be created.
+        Broken: see model.py.
     """
     if not path or path[-1] in directory(kernel, path[:-1]):
         raise refuse(errno.EEXIST)
@@ -181,11 +181,11 @@ def mkdir(kernel: DlmKernel, path: Path) -> DlmKernel:
 
 
 def rmdir(kernel: DlmKernel, path: Path) -> DlmKernel:
-    """The kernel after an rmdir.
+    """Return the state after an rmdir.
 
     Raises:
-        OSError: ENOENT, ENOTDIR, ENOTEMPTY; EPERM for what is nobody's to remove.
-        Broken: see the model.
+        OSError: ENOENT, ENOTDIR, ENOTEMPTY; EPERM for a directory that may not be removed.
+        Broken: see model.py.
     """
     directory(kernel, path)
     match path[len(CLUSTERS) :] if path[: len(CLUSTERS)] == CLUSTERS else ():
@@ -201,11 +201,11 @@ def rmdir(kernel: DlmKernel, path: Path) -> DlmKernel:
 
 
 def write(kernel: DlmKernel, path: Path, value: bytes) -> DlmKernel:
-    """The kernel after an attribute was written.
+    """Return the state after writing an attribute.
 
     Raises:
-        OSError: ENOENT, ENOTDIR, EISDIR, EACCES for one that is only read, and what the attribute says.
-        Broken: see the model.
+        OSError: ENOENT, ENOTDIR, EISDIR; EACCES for a read-only attribute; or the attribute's own errors.
+        Broken: see model.py.
     """
     _attribute(kernel, path)
     if path[-1] in READ_ONLY:
@@ -273,7 +273,7 @@ def _write_comm(kernel: DlmKernel, name: str, attribute: str, value: bytes) -> D
 
 
 def integer(text: bytes, allowed: range) -> int:
-    """A number as the kernel reads one here: decimal, 0x or leading 0, and a newline at the end at most."""
+    """Parse a number as the kernel does here: decimal, hexadecimal or octal, with an optional trailing newline."""
     found = re.fullmatch(rb"([+-]?)(?:0[xX]([0-9a-fA-F]+)|(0[0-7]*)|([1-9][0-9]*))\n?", text.partition(b"\0")[0])
     if found is None or (found[1] == b"-" and allowed.start == 0):
         raise refuse(errno.EINVAL)
