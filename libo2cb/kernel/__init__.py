@@ -1,1 +1,1 @@
-"""The kernel: the port to its cluster tree, nodes, links, locks, mounts, volumes."""
+"""Kernel interfaces: the configfs cluster tree, nodes, heartbeat links, locks, mounts and volumes."""

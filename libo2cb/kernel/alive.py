@@ -1,11 +1,11 @@
-r"""Who beats on disk: whom this node's kernel holds for alive, as o2hb tells in debugfs.
+r"""Reads from debugfs which nodes the o2hb disk heartbeat considers alive.
 
-With disk heartbeat there are no links. A region of this node's kernel reads every node's slot on the volume, and what
-it found stands in debugfs, one file a region:
+With disk heartbeat there are no heartbeat links. Each region reads every node's slot on the volume and shows the result
+in one debugfs file:
 
-    /sys/kernel/debug/o2hb/REGION/livenodes    "1 2 \n": the numbers of the nodes that beat
+    /sys/kernel/debug/o2hb/REGION/livenodes    "1 2 \n": the numbers of the heartbeating nodes
 
-A node that has unmounted or died is out of it once it has been silent for the dead threshold.
+A node that has unmounted or failed drops out once it has been silent for the dead threshold.
 """
 
 from pathlib import Path
@@ -16,7 +16,7 @@ _LIVE: Final = "livenodes"
 
 
 class DiskHeartbeat:
-    """What o2hb shows.
+    """Reader for o2hb's debugfs files.
 
     Args:
         debugfs: where debugfs is mounted.
@@ -26,9 +26,9 @@ class DiskHeartbeat:
         self._root = debugfs / "o2hb"
 
     def live(self, region: str) -> frozenset[int] | None:
-        """The numbers that beat in a region that stands; None where that cannot be seen.
+        """Return the numbers of the nodes that heartbeat in an existing region.
 
-        It cannot be seen without debugfs, without the right to read it, and of what is none of o2hb's lists.
+        Returns None if debugfs is missing or unreadable, or if the file is not a list of numbers.
         """
         try:
             return frozenset(int(number) for number in (self._root / region / _LIVE).read_text("ascii").split())

@@ -1,7 +1,7 @@
-"""The o2cb error table as exceptions, and the sentence that a chain of them makes.
+"""The o2cb error table as exceptions, and the one-line message for a chain of them.
 
-Codes and texts are those of com_err's table "o2cb", base -1485349888; tools print the texts, and some clients send the
-codes as the number of their MRESULT. Import from libo2cb.errors.
+Codes and texts are those of com_err's table "o2cb", base -1485349888. Tools print the texts, and some clients send the
+codes as the number in their MRESULT. Import from libo2cb.errors.
 """
 
 import errno as errnos
@@ -14,24 +14,23 @@ BASE = -1485349888
 """Code of the first entry of the table "o2cb"."""
 
 O2DLM_BASE = -1485330944
-"""Code of the first entry of the table "o2dlm"; fsck, tunefs and mkfs send such codes as the number of an MRESULT."""
+"""Code of the first entry of the table "o2dlm"; fsck, tunefs and mkfs send such codes in an MRESULT."""
 
 COM_ERR_TABLE = 256
-"""Codes that one com_err table may hold."""
+"""Number of codes in one com_err table."""
 
 _TABLE: dict[int, "type[O2cbError]"] = {}
 
 
 class O2cbError(Exception):
-    """An entry of the o2cb error table, said of something.
+    """An entry of the o2cb error table, with its context.
 
     Args:
-        subject: what it is said of: "node n3".
-        says: what is the matter with it, as the subject's predicate ("cannot be removed yet"); the table's text if
-            empty.
-        why: the reason, a clause: "filesystem A1B2 still links it".
-        do: what to do, a clause in the imperative: "unmount it first".
-        cause: what led to this, when it is not raised from it. The sentence walks `__cause__`.
+        subject: what the error is about: "node n3".
+        says: what is wrong, as the subject's predicate: "cannot be removed yet". Default: the table's text.
+        why: the reason, as a clause: "filesystem A1B2 still links it".
+        do: the remedy, as an imperative clause: "unmount it first".
+        cause: the underlying error, if `raise ... from` is not used. `sentence` follows `__cause__`.
 
     Attributes:
         code: the com_err code.
@@ -44,7 +43,7 @@ class O2cbError(Exception):
     text: str = "Internal logic failure"
 
     def __init_subclass__(cls, *, number: int | None = None, name: str = "", text: str = "") -> None:
-        """Enter a class with a number into the table; a class without one inherits its parent's entry."""
+        """Register a subclass that has a number; one without inherits its parent's entry."""
         super().__init_subclass__()
         if number is not None:
             cls.code, cls.name, cls.text = BASE + number, f"O2CB_ET_{name}", text
@@ -62,7 +61,7 @@ class O2cbError(Exception):
             self.__cause__ = cause
 
     def head(self) -> str:
-        """Subject and predicate, without reason and advice."""
+        """Return subject and predicate, without reason and remedy."""
         if self.says:
             return f"{self.subject} {self.says}".strip()
         if not self.subject:
@@ -71,7 +70,7 @@ class O2cbError(Exception):
         return f"{self.subject}: {text if text[1:2] == '/' else text[:1].lower() + text[1:]}"
 
     def sentence(self) -> str:
-        """One line: what failed, why down to the last cause, and what to do. Never with a newline."""
+        """Return one line, without a newline: what failed, the chain of causes, and what to do."""
         reasons: list[str] = []
         advice: list[str] = []
         for error in _chain(self):
@@ -89,7 +88,7 @@ class O2cbError(Exception):
 
 
 def _chain(error: BaseException) -> Iterator[BaseException]:
-    """The error and its causes, outermost first; a circle of causes ends where it closes."""
+    """Yield the error and its causes, outermost first, stopping at a cycle."""
     seen: set[int] = set()
     at: BaseException | None = error
     while at is not None and id(at) not in seen:
@@ -99,7 +98,7 @@ def _chain(error: BaseException) -> Iterator[BaseException]:
 
 
 def _foreign(error: BaseException, told: str) -> str:
-    """What an exception of somebody else says, without Python's decoration, nor a name that was told already."""
+    """Describe a non-o2cb exception, without Python's decoration or any file name that is already in `told`."""
     if isinstance(error, OSError) and error.errno is not None:
         names = [shown(n) for n in map(_name_text, (error.filename, error.filename2)) if n and shown(n) not in told]
         said = errno_words(error.errno)
@@ -112,7 +111,7 @@ def _name_text(name: object) -> str:
 
 
 class InvalidClusterName(O2cbError, number=0, name="INVALID_CLUSTER_NAME", text="Cluster name is invalid"):
-    """The cluster's name cannot be used, or is another cluster's."""
+    """The cluster name is unusable, or belongs to another cluster."""
 
 
 class NoMemory(O2cbError, number=1, name="NO_MEMORY", text="Memory allocation failed"):
@@ -120,45 +119,45 @@ class NoMemory(O2cbError, number=1, name="NO_MEMORY", text="Memory allocation fa
 
 
 class IoError(O2cbError, number=2, name="IO", text="I/O error on channel"):
-    """A connection, device or attribute broke while it was read or written."""
+    """Reading or writing a connection, device or attribute failed."""
 
 
 class ServiceUnavailable(O2cbError, number=3, name="SERVICE_UNAVAILABLE", text="Unable to access cluster service"):
-    """A daemon does not run, or a file system of the kernel is not there."""
+    """A daemon is not running, or a kernel pseudo-filesystem is missing."""
 
 
 class InternalFailure(O2cbError, number=4, name="INTERNAL_FAILURE", text="Internal logic failure"):
-    """What nobody foresaw."""
+    """An unexpected error."""
 
 
 class PermissionDenied(
     O2cbError, number=5, name="PERMISSION_DENIED", text="Insufficient permissions to access cluster service"
 ):
-    """EACCES, EPERM, EROFS; or the other side of a socket is not root."""
+    """EACCES, EPERM or EROFS; or the peer of a socket is not root."""
 
 
 class ClusterExists(O2cbError, number=6, name="CLUSTER_EXISTS", text="Cluster already exists"):
-    """A cluster of this name stands."""
+    """A cluster of this name exists."""
 
 
 class NodeExists(O2cbError, number=7, name="NODE_EXISTS", text="Node already exists"):
-    """A node of this name, or its link, stands."""
+    """A node of this name, or its link, exists."""
 
 
 class RegionExists(O2cbError, number=8, name="REGION_EXISTS", text="Heartbeat region already exists"):
-    """A region of this name stands."""
+    """A region of this name exists."""
 
 
 class RegionInUse(O2cbError, number=9, name="REGION_IN_USE", text="Heartbeat region in use"):
-    """A region holds links, or a node is held by one."""
+    """A region still has links, or a region still links the node."""
 
 
 class InvalidBlockSize(O2cbError, number=10, name="INVALID_BLOCK_SIZE", text="Block size is invalid"):
-    """A block size that OCFS2 does not have."""
+    """A block size that OCFS2 does not support."""
 
 
 class InvalidBlockCount(O2cbError, number=11, name="INVALID_BLOCK_COUNT", text="Block count is invalid"):
-    """A count of blocks that a region cannot have."""
+    """A block count that is invalid for a region."""
 
 
 class HostnameUnknown(O2cbError, number=12, name="HOSTNAME_UNKNOWN", text="Could not determine local host name"):
@@ -166,11 +165,11 @@ class HostnameUnknown(O2cbError, number=12, name="HOSTNAME_UNKNOWN", text="Could
 
 
 class ConfigurationError(O2cbError, number=13, name="CONFIGURATION_ERROR", text="Configuration error discovered"):
-    """A setting, or what a daemon refuses on the strength of one."""
+    """A setting is invalid, or a daemon refuses a request because of a setting."""
 
 
 class InvalidNodeNum(O2cbError, number=14, name="INVALID_NODE_NUM", text="Node number is invalid"):
-    """A node number that o2cb cannot hold."""
+    """A node number outside o2cb's range."""
 
 
 class ModuleNotLoaded(O2cbError, number=15, name="MODULE_NOT_LOADED", text="Node manager kernel module is not loaded"):
@@ -182,11 +181,11 @@ class BadSem(O2cbError, number=16, name="BAD_SEM", text="Could not access heartb
 
 
 class NoSem(O2cbError, number=17, name="NO_SEM", text="Region semaphore set destroyed"):
-    """The reference count of a region went away meanwhile."""
+    """The reference count of a region was removed while in use."""
 
 
 class BadVersion(O2cbError, number=18, name="BAD_VERSION", text="Revision of OCFS2-Tools is out of date."):
-    """The kernel's interface is newer than we know."""
+    """The kernel's interface is newer than this library supports."""
 
 
 class InvalidStackName(O2cbError, number=19, name="INVALID_STACK_NAME", text="Cluster stack is invalid"):
@@ -198,11 +197,11 @@ class UnknownRegion(O2cbError, number=20, name="UNKNOWN_REGION", text="Heartbeat
 
 
 class InvalidHeartbeatMode(O2cbError, number=21, name="INVALID_HEARTBEAT_MODE", text="Heartbeat mode is invalid"):
-    """Neither local nor global, or not the running one."""
+    """The mode is neither local nor global, or is not the running one."""
 
 
 def from_code(code: int) -> type[O2cbError]:
-    """The class of a code of the table.
+    """Return the exception class for a code.
 
     Raises:
         ValueError: the code is not in the table.
@@ -214,7 +213,7 @@ def from_code(code: int) -> type[O2cbError]:
 
 
 def describe_code(code: int) -> str:
-    """Words for the number of an MRESULT or STATUS: 0, an errno, or a com_err code of the tables o2cb and o2dlm."""
+    """Describe the number in an MRESULT or STATUS: 0, an errno, or a com_err code of the o2cb or o2dlm table."""
     if code == 0:
         return "success"
     if code in _TABLE:

@@ -1,4 +1,4 @@
-"""Reads the superblock of a GFS2 volume (struct gfs2_sb in linux/gfs2_ondisk.h). Reading can block without limit."""
+"""Reads the superblock of a GFS2 volume (struct gfs2_sb in linux/gfs2_ondisk.h). Reading can block indefinitely."""
 
 import os
 import struct
@@ -14,12 +14,12 @@ _LAYOUT: Final = struct.Struct(">II88x64s64s32x16s")  # magic, block type, lock 
 
 @frozen
 class Gfs2Superblock:
-    """What identifies a GFS2 volume.
+    """The identity of a GFS2 volume.
 
     Attributes:
         uuid: 32 upper-case hexadecimal digits.
         label: its lock table, CLUSTER:NAME, which blkid shows as the label.
-        local: whether it was made for one node, with lock_nolock.
+        local: whether it is a single-node volume (lock_nolock).
     """
 
     uuid: str
@@ -33,7 +33,7 @@ class Gfs2Superblock:
 
 
 def read_gfs2_superblock(path: str) -> Gfs2Superblock | None:
-    """The superblock on a device or in an image; None if there is none, or it cannot be read."""
+    """Read the superblock of a device or image; return None if it is missing or unreadable."""
     try:
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as device:
             magic, kind, protocol, table, uuid = _LAYOUT.unpack(os.pread(device.fileno(), _LAYOUT.size, OFFSET))

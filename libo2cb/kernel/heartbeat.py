@@ -1,21 +1,21 @@
-"""Heartbeat regions and links: which nodes are alive in which filesystem, as the kernel is told.
+"""Heartbeat regions and links, which tell the kernel which nodes are alive in which filesystem.
 
-A region stands for a filesystem and is named by its UUID, 32 characters. A link in it stands for a node that is alive
-there, and pins the node. Making a link needs the node's lock (libo2cb.kernel.locks), which is granted only for a
-complete node; removing one needs nothing.
+A region represents a filesystem and is named by its 32-character UUID. A link in it marks a node as alive there, and
+pins the node entry. Creating a link requires the node-entry lock (libo2cb.kernel.locks), which is granted only for a
+complete node. Removing one needs no lock.
 """
 
 from libo2cb.kernel.port import KernelPort
 
 
 def create_region(kernel: KernelPort, cluster: str, region: str) -> None:
-    """Make a region.
+    """Create a region.
 
     Raises:
-        AlreadyThere: it stands.
+        AlreadyThere: it exists.
         NameTooLong: its name has more than 32 bytes.
-        NotThere: the cluster does not stand.
-        KernelRefusal: anything else that the kernel says.
+        NotThere: the cluster does not exist.
+        KernelRefusal: any other kernel error.
     """
     kernel.create_region(cluster, region)
 
@@ -24,31 +24,31 @@ def remove_region(kernel: KernelPort, cluster: str, region: str) -> None:
     """Remove a region.
 
     Raises:
-        NotThere: it does not stand. Unlike that of a node this is no success: somebody else has taken it down.
-        NotEmpty: it holds links.
+        NotThere: it does not exist. Unlike for a node, this is an error: something else has removed it.
+        NotEmpty: it still has links.
         Pinned: a mounted filesystem depends on it.
-        KernelRefusal: anything else that the kernel says.
+        KernelRefusal: any other kernel error.
     """
     kernel.remove_region(cluster, region)
 
 
 def node_up(kernel: KernelPort, cluster: str, region: str, name: str) -> None:
-    """Tell the kernel that the node is alive in the region. When this returns, the kernel's listeners have heard it.
+    """Mark the node as alive in the region. On return, the kernel's heartbeat callbacks have run.
 
     Raises:
-        AlreadyThere: it is linked already.
-        NotThere: the node or the region does not stand.
-        NotAllowed: the regions of this kernel allow no links; it needs the user heartbeat.
-        KernelRefusal: anything else that the kernel says.
+        AlreadyThere: it is already linked.
+        NotThere: the node or the region does not exist.
+        NotAllowed: this kernel allows no heartbeat links; it lacks user-space heartbeat.
+        KernelRefusal: any other kernel error.
     """
     kernel.link(cluster, region, name)
 
 
 def node_down(kernel: KernelPort, cluster: str, region: str, name: str) -> None:
-    """Tell the kernel that the node is dead in the region, or left. When this returns, its listeners have heard it.
+    """Mark the node as failed or departed in the region. On return, the kernel's heartbeat callbacks have run.
 
     Raises:
         NotThere: it is not linked.
-        KernelRefusal: anything else that the kernel says.
+        KernelRefusal: any other kernel error.
     """
     kernel.unlink(cluster, region, name)

@@ -1,7 +1,7 @@
-"""Being told by the kernel when a name in a directory is replaced: as much of inotify as that takes.
+"""A minimal inotify wrapper that reports when a name in a directory is replaced or removed.
 
-No polling: a descriptor that an event loop watches. Only files that are made by rename are seen, which is how the
-sandbox makes all of its files.
+It gives the event loop a descriptor to watch, so nothing polls. Only files created by rename are seen, which is how the
+sandbox creates all of its files.
 """
 
 import ctypes
@@ -44,13 +44,13 @@ class DirectoryWatch:
             raise error
 
     def fileno(self) -> int:
-        """Readable when something happened; -1 after close."""
+        """Return the descriptor, which is readable when there are events; -1 after close."""
         return self._fd
 
     def changed(self) -> set[str] | None:
-        """Names that were replaced or removed since the last call; never waits.
+        """Return the names replaced or removed since the last call. Never blocks.
 
-        None when names may be missing from the answer: the kernel's queue ran over, or the directory is gone.
+        Returns None if names may be missing: the kernel's queue overflowed, or the directory is gone.
         """
         names: set[str] = set()
         whole = True

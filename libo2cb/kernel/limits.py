@@ -1,4 +1,4 @@
-"""What a cluster or a node must be like: for the kernel's tree, and for the programs of ocfs2-tools."""
+"""Limits that the kernel's cluster tree and ocfs2-tools place on clusters and nodes."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,12 +18,12 @@ CLUSTER_NAME_BYTES = 16
 
 
 class Remedies(NamedTuple):
-    """What an operator does about a value that cannot be used, in the words of the file where it was typed.
+    """Advice for fixing an unusable value, in the terms of the file that sets it.
 
     Attributes:
-        cluster_key: where the cluster's name is typed.
-        cluster: what to do about that name.
-        number: what to do about a node's number; so the next two.
+        cluster_key: where the cluster name is set.
+        cluster: how to fix the cluster name.
+        number: how to fix a node's number; `name` and `address` likewise.
     """
 
     cluster_key: str
@@ -56,11 +56,11 @@ REMEDIES: Final[Mapping[str, Remedies]] = {
         address="give it a dotted IPv4 address: o2cb_sandbox readdress NODE ADDRESS",
     ),
 }
-"""By engine.kind."""
+"""Keyed by engine.kind."""
 
 
 def _bad_name(name: str, limit: int) -> str:
-    """Why a name cannot be a directory of the tree; empty if it can."""
+    """Return why a name cannot be a configfs directory, or "" if it can."""
     try:
         size = len(name.encode("utf-8", "surrogateescape"))
     except UnicodeEncodeError:
@@ -78,32 +78,32 @@ def _bad_name(name: str, limit: int) -> str:
 
 
 def bad_cluster_name(name: str) -> str:
-    """Why no volume and no MOUNT could carry a cluster's name; empty if they can.
+    """Return why a cluster name cannot be used in a superblock or a MOUNT request, or "" if it can.
 
-    It has 1 to 16 bytes in UTF-8, as a superblock holds it; no slash, NUL, newline, and no blank, for the cluster is
-    not the last word of MOUNT.
+    A superblock holds 1 to 16 bytes of UTF-8. Slash, NUL and newline are not allowed. Nor is a space, because the
+    cluster name is not the last argument of MOUNT.
     """
     why = _bad_name(name, CLUSTER_NAME_BYTES)
     return why or ("its name holds a blank, which would shift the words of MOUNT" if " " in name else "")
 
 
 def check_cluster_name(name: str, remedies: Remedies = ANYWHERE) -> None:
-    """Refuse a cluster name that a volume or a MOUNT could not carry.
+    """Check that a cluster name can be used in a superblock and a MOUNT request.
 
     Raises:
-        InvalidClusterName: says what is wrong.
+        InvalidClusterName: with the reason.
     """
     if why := bad_cluster_name(name):
         raise InvalidClusterName(f'cluster "{shown(name)}"', says="cannot be used", why=why, do=remedies.cluster)
 
 
 def about_names(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str]:
-    """What an operator should know of names that the kernel takes, a sentence each.
+    """Yield warnings, one sentence each, about names that the kernel accepts but that may cause trouble.
 
     Args:
-        cluster: the cluster's.
-        driver: kernel.driver: the classic one has volumes of the stack o2cb, whose names have letters and digits alone.
-        nodes: the nodes'.
+        cluster: the cluster name.
+        driver: kernel.driver. `classic` uses the o2cb stack, whose cluster names have only letters and digits.
+        nodes: the node names.
     """
     for what, name in (("cluster", cluster), *(("node", node) for node in nodes)):
         if found := unseen(name):
@@ -119,11 +119,11 @@ def about_names(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str
 
 
 def check_identity(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> None:
-    """Refuse a node that the node tree cannot hold, naming the node.
+    """Check that the node tree can hold a node. The error names the node.
 
     Raises:
         InvalidNodeNum: the number is not 1 to 254.
-        ConfigurationError: name, address or port cannot be used.
+        ConfigurationError: the name, address or port is unusable.
     """
     subject = f'node "{shown(identity.name)}" (number {identity.number})'
     says = "cannot be held by o2cb"
@@ -142,7 +142,7 @@ def check_identity(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> Non
 
 
 def _bad_address(address: str) -> str:
-    """Why an address cannot be a node's; empty if it can."""
+    """Return why an address cannot be a node's, or "" if it can."""
     if ":" in address:
         return f"{shown(address)} is IPv6 or carries a port, and the node tree holds IPv4 only"
     try:
@@ -155,11 +155,11 @@ def _bad_address(address: str) -> str:
 
 
 def check_identities(identities: Iterable[NodeIdentity]) -> None:
-    """Refuse a set of nodes that cannot stand in one tree together: each by check_identity, and no two alike.
+    """Check that the nodes fit in one tree: each passes check_identity, and no two conflict.
 
     Raises:
-        InvalidNodeNum: a number cannot be used.
-        ConfigurationError: something else cannot be used, or two nodes share a number, a name, or an address with port.
+        InvalidNodeNum: a number is unusable.
+        ConfigurationError: another value is unusable, or two nodes share a number, a name, or an address and port.
     """
     seen: dict[object, NodeIdentity] = {}
     for identity in identities:

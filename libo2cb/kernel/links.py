@@ -1,8 +1,8 @@
-"""Whether the regions of this kernel take links, found out without making one.
+"""Detects whether this kernel allows heartbeat links, without creating one.
 
-Stock kernels refuse heartbeat links with EPERM: a region item allows none. configfs asks that first, and only then
-looks for the link's target. So a link to nothing, in a region of our own, is refused with EPERM where no link can ever
-be made, and with ENOENT where one can: neither changes anything, and no heartbeat callback runs.
+Stock kernels refuse them with EPERM, because a region item allows no links. configfs checks that before it looks up the
+target. So a link to a nonexistent node, in a region of our own, fails with EPERM if links are unsupported and with
+ENOENT if they are supported. Neither changes anything or runs a heartbeat callback.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ from libo2cb.errors import AlreadyThere, KernelRefusal
 from libo2cb.kernel.port import KernelPort
 
 PROBE: Final = "controld_links_probe"
-"""The region that stands for the time of three calls. No UUID is called that."""
+"""Name of the temporary probe region. It cannot clash with a UUID."""
 NOBODY: Final = "n" * 65
 """No node can have this name: 64 bytes is the kernel's limit."""
 
@@ -22,16 +22,16 @@ WHY_NOT: Final = (
     "this kernel refuses heartbeat links (EPERM), and kernel.driver is links: use a kernel whose regions take them, or"
     ' say kernel.driver = "dlm" on all nodes, which works on stock kernels (docs/other-drivers.md)'
 )
-"""For an operator: what a kernel without links means."""
+"""The error message for a kernel without heartbeat links."""
 
 
 def takes_links(kernel: KernelPort, cluster: str) -> bool:
-    """Whether a node can be linked into a region here. One at a time, and while no probe of another process runs.
+    """Return whether this kernel allows heartbeat links. Probes must not run concurrently, even across processes.
 
     Raises:
-        KernelRefusal: it cannot be found out: the cluster does not stand, or the kernel has no room.
+        KernelRefusal: the probe failed: the cluster does not exist, or the kernel has no room.
     """
-    # It stands already when a probe was killed before it had removed it.
+    # The region exists already if an earlier probe was killed before removing it.
     with contextlib.suppress(AlreadyThere):
         kernel.create_region(cluster, PROBE)
     try:
@@ -41,14 +41,14 @@ def takes_links(kernel: KernelPort, cluster: str) -> bool:
             raise
         return refusal.errno == errno.ENOENT
     else:
-        kernel.unlink(cluster, PROBE, NOBODY)  # a tree that is no configfs
+        kernel.unlink(cluster, PROBE, NOBODY)  # the tree is not configfs
         return True
     finally:
         kernel.remove_region(cluster, PROBE)
 
 
 class LinksProbe:
-    """Asks, and asks again: without a mount the module can be replaced by one that takes links. From any thread.
+    """Thread-safe probe. It caches nothing, since the module can be replaced while nothing is mounted.
 
     Args:
         kernel: the kernel.
@@ -56,10 +56,10 @@ class LinksProbe:
 
     def __init__(self, kernel: KernelPort) -> None:
         self._kernel = kernel
-        self._one = threading.Lock()  # all share one region
+        self._one = threading.Lock()  # all probes share one region
 
     def refusal(self) -> tuple[int, str] | None:
-        """Why no filesystem can be mounted by this kernel, as errno and sentence; None where that cannot be said."""
+        """Return errno and message if this kernel refuses links; None if it allows them or the probe fails."""
         try:
             with self._one:
                 refused = any(not takes_links(self._kernel, cluster) for cluster in self._kernel.clusters())

@@ -1,17 +1,17 @@
-"""Node locks and the service lock: flocks that travel as descriptors.
+"""Node-entry locks and the service lock: flocks that are passed between processes as descriptors.
 
-The lock on a node is an open file description, not a message. The kernel frees it with its last descriptor, wherever
-that is: in a daemon that ends, in one that is killed, or in a socket whose reader died. Why not a message: A tells C
-"B is yours" and is killed. A's successor knows nothing of it, and removes B while C links it. With a descriptor the
+A node-entry lock is an open file description, not a message. The kernel releases it when its last descriptor closes,
+whether that is in a daemon that exits or is killed, or in a socket whose reader died. A message would not be safe: A
+tells C "B is yours" and is killed. A's successor does not know, and removes B while C links it. With a descriptor, the
 kernel refuses the successor's LOCK_EX for as long as C lives and holds it.
 
-Traps, each with its test:
+Pitfalls, each covered by a test:
 
-- The files are never unlinked, renamed or replaced: a second inode would be a second lock.
-- LOCK_UN on any copy of a descriptor frees the lock for all of them. Nothing here calls it; one closes.
-- recv() drops descriptors without a word: a socket that may carry them is read with receive() or RecordReceiver only.
-- A LOCKED whose descriptor is missing is no grant.
-- Some 167 unread grants fill a socket: a send that does not go is kept, with its descriptor, and sent later.
+- Never unlink, rename or replace the files: a second inode would be a second lock.
+- LOCK_UN on any copy of a descriptor releases the lock for all copies. Close the descriptor instead.
+- recv() silently drops descriptors. Read a socket that may carry them only with receive() or RecordReceiver.
+- A LOCKED without its descriptor is not a grant.
+- About 167 unread grants fill a socket. Keep an unsent record with its descriptor, and send it later.
 - /proc/locks names the process that took the lock, not the one that holds it.
 """
 
@@ -29,21 +29,21 @@ from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
 from protocol.frozen import frozen
 
 RECORD: Final = 256
-"""Bytes of a record on the ordering socket."""
+"""Size in bytes of a record on the ordering socket."""
 
 _INT = array.array("i").itemsize
 _ROOM = socket.CMSG_SPACE(4 * _INT)
-"""More than the one descriptor that may come with a record, so that a peer that sends two is seen to."""
+"""A record carries at most one descriptor. Room for more lets us detect a peer that sends two."""
 _FULL = {errno.EAGAIN, errno.ETOOMANYREFS}
-"""The socket is full; or too many descriptors of this user are on their way (not for root)."""
+"""The socket is full, or this user has too many descriptors in flight (root is exempt)."""
 
 
 class Descriptor:
-    """An open file descriptor that has one owner. Close it, or use it as a context manager.
+    """An open file descriptor with a single owner. Close it, or use it as a context manager.
 
     Args:
-        fd: the number; this object owns it from now on.
-        name: what it is, for messages.
+        fd: the descriptor; this object takes ownership.
+        name: a description, for messages.
     """
 
     __slots__ = ("_fd", "_name")
@@ -62,7 +62,7 @@ class Descriptor:
         self.close()
 
     def __del__(self) -> None:
-        # getattr: a half-made object has no _fd. A lock that nobody can close any more would stand for ever.
+        # getattr: a partly constructed object has no _fd. Close here, or a leaked lock would be held forever.
         if getattr(self, "_fd", -1) >= 0:
             warnings.warn(f"{self!r} was never closed", ResourceWarning, stacklevel=2, source=self)
             self.close()
@@ -73,7 +73,7 @@ class Descriptor:
         return self._fd < 0
 
     def fileno(self) -> int:
-        """The number.
+        """Return the descriptor number.
 
         Raises:
             ValueError: it is closed.
@@ -83,17 +83,17 @@ class Descriptor:
         return self._fd
 
     def close(self) -> None:
-        """Close it; again does nothing. The lock goes when the last copy is closed, wherever that one is."""
+        """Close the descriptor; idempotent. The lock is released when the last copy in any process is closed."""
         fd, self._fd = self._fd, -1
         if fd >= 0:
             os.close(fd)
 
 
 class LockDirectory:
-    """The lock files of one node's run directory. Both daemons name the same directory, which outlives either.
+    """The lock files in a node's run directory. Both daemons use the same directory, and it outlives them.
 
     Args:
-        path: the directory; made when it is not there.
+        path: the directory; created if missing.
     """
 
     def __init__(self, path: Path) -> None:
@@ -101,7 +101,7 @@ class LockDirectory:
         path.mkdir(mode=0o755, parents=True, exist_ok=True)
 
     def exclusive(self, number: int) -> Descriptor | None:
-        """The right to change the node of this number; None while a grant lives anywhere.
+        """Lock a node entry in order to change it; return None while a grant is held anywhere.
 
         Raises:
             ValueError: the number is not 1 to 254.
@@ -109,7 +109,7 @@ class LockDirectory:
         return self._lock(_node_file(number), fcntl.LOCK_EX)
 
     def shared(self, number: int) -> Descriptor | None:
-        """A new grant for the node of this number, to be sent and then closed; None while somebody changes the node.
+        """Return a new grant on a node entry, to be sent and then closed; None while the entry is being changed.
 
         Raises:
             ValueError: the number is not 1 to 254.
@@ -117,14 +117,15 @@ class LockDirectory:
         return self._lock(_node_file(number), fcntl.LOCK_SH)
 
     def hold_service(self) -> Descriptor | None:
-        """What ocfs2_controld keeps while any group lives or joins; None while o2cb_controld ends.
+        """Take the service lock shared; return None while o2cb_controld is exiting.
 
-        With fs/dlm it keeps one for as long as a lockspace can be made: beside each copy of the monitor's descriptor.
+        ocfs2_controld holds it while any mount group exists or is joining. With fs/dlm it holds it for as long as a
+        lockspace can be created, alongside each copy of the dlm-monitor descriptor.
         """
         return self._lock("service.lock", fcntl.LOCK_SH)
 
     def claim_service(self) -> Descriptor | None:
-        """What o2cb_controld takes before it ends; None while ocfs2_controld needs it."""
+        """Take the service lock exclusively, before o2cb_controld exits; return None while ocfs2_controld holds it."""
         return self._lock("service.lock", fcntl.LOCK_EX)
 
     def _lock(self, name: str, how: int) -> Descriptor | None:
@@ -148,14 +149,14 @@ def _node_file(number: int) -> str:
 
 
 def send_with_descriptor(sock: socket.socket, record: bytes, fd: int) -> int:
-    """Send a record with a copy of a descriptor, on a nonblocking stream socket of AF_UNIX.
+    """Send a record with a copy of a descriptor on a nonblocking AF_UNIX stream socket.
 
-    The descriptor goes with the first byte. Once anything was sent, the caller closes its own copy and sends what is
-    left of the record, without a descriptor and before anything else.
+    The descriptor travels with the first byte. Once anything has been sent, the caller closes its own copy and sends
+    the rest of the record, without a descriptor and before any other data.
 
     Returns:
-        How many bytes went: all of them in practice; 0 when nothing and no descriptor did, because the socket is full
-        or this user has too many descriptors on their way. Keep both then, and send later.
+        The number of bytes sent, in practice all. 0 means that nothing was sent, because the socket is full or this
+        user has too many descriptors in flight: keep the record and the descriptor, and retry later.
 
     Raises:
         OSError: the connection is broken.
@@ -171,16 +172,15 @@ def send_with_descriptor(sock: socket.socket, record: bytes, fd: int) -> int:
 def receive(sock: socket.socket, bufsize: int) -> tuple[bytes, list[Descriptor], int]:
     """Receive bytes and the descriptors that came with them.
 
-    On a stream a descriptor is a barrier: the bytes of one call end with the message that carried it, at the latest.
-    So it belongs to the message of the last byte, never to an earlier one, and two messages with descriptors never come
-    in one call.
+    On a stream a descriptor acts as a barrier: one call never reads past the message that carried it. So it belongs to
+    the message of the last byte, and one call never returns two messages with descriptors.
 
     Returns:
-        The bytes (none: the peer closed), the descriptors, and the flags; MSG_CTRUNC says that descriptors were lost,
-        for want of free numbers.
+        The bytes (empty if the peer closed), the descriptors, and the flags. MSG_CTRUNC means that descriptors were
+        lost because this process had no free descriptor numbers.
 
     Raises:
-        BlockingIOError: there is nothing now.
+        BlockingIOError: there is nothing to read.
         OSError: the connection is broken.
     """
     data, ancillary, flags, _ = sock.recvmsg(bufsize, _ROOM, socket.MSG_CMSG_CLOEXEC)
@@ -193,12 +193,12 @@ def receive(sock: socket.socket, bufsize: int) -> tuple[bytes, list[Descriptor],
 
 @frozen
 class Received:
-    """A record of the ordering socket.
+    """A record from the ordering socket.
 
     Attributes:
-        record: its bytes, all of them.
-        descriptor: what came with it. Whoever takes the record owns it.
-        lost: whether a descriptor came that could not be kept, for want of free numbers: ask again.
+        record: the complete record.
+        descriptor: the descriptor that came with it; the recipient of the record owns it.
+        lost: a descriptor was dropped for lack of free descriptor numbers; repeat the request.
     """
 
     record: bytes
@@ -207,18 +207,18 @@ class Received:
 
 
 class StrayDescriptorError(ConnectionError):
-    """The peer sent descriptors that belong to no single record; the connection is to be closed."""
+    """The peer sent descriptors that belong to no single record; close the connection."""
 
 
 class RecordReceiver:
-    """Records with their descriptors, from a nonblocking stream socket.
+    """Reads records and their descriptors from a nonblocking stream socket.
 
-    It never asks for bytes beyond the end of a record. So whatever descriptor comes belongs to the record at hand, and
-    a grant is never paired with a neighbour, however many come in one burst.
+    It never reads past the end of a record. So a descriptor always belongs to the current record, and a grant is never
+    paired with an adjacent one, however many arrive in a burst.
 
     Args:
-        sock: the socket; nobody else may read from it.
-        size: bytes of a record.
+        sock: the socket; nothing else may read from it.
+        size: the record size in bytes.
     """
 
     def __init__(self, sock: socket.socket, size: int = RECORD) -> None:
@@ -228,10 +228,10 @@ class RecordReceiver:
         self._descriptor: Descriptor | None = None
         self._lost = False
         self.ended = False
-        """Whether the peer has closed; half a record may have been left."""
+        """Whether the peer has closed the connection, possibly in the middle of a record."""
 
     def next(self) -> Received | None:
-        """The next whole record; None when there is none yet, or when the connection has ended.
+        """Return the next complete record, or None if there is none yet or the connection has ended.
 
         Raises:
             StrayDescriptorError: more than one descriptor came for one record. All of them are closed.
@@ -260,7 +260,7 @@ class RecordReceiver:
         return received
 
     def close(self) -> None:
-        """Close a descriptor whose record never became whole. The socket stays the caller's."""
+        """Close the descriptor of an incomplete record. The caller still owns the socket."""
         if self._descriptor:
             self._descriptor.close()
             self._descriptor = None

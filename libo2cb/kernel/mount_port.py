@@ -1,6 +1,6 @@
-"""The port to the mount table, and what it speaks of: devices, mounts, and whether a device is in use.
+"""The mount table interface and its types: devices, mounts, and whether a device is in use.
 
-Import from libo2cb.kernel.mounts, which has the adapters as well.
+Import from libo2cb.kernel.mounts, which also has the implementations.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from protocol.frozen import frozen
 
 
 class DeviceKind(Enum):
-    """What a volume lies on."""
+    """The kind of storage that holds a volume."""
 
     BLOCK = "block"
     FILE = "file"
@@ -26,7 +26,7 @@ class DeviceKind(Enum):
 
 @frozen
 class DeviceId:
-    """Identity of a device, whatever path led to it.
+    """Identity of a device, independent of its path.
 
     Attributes:
         kind: a block device or a regular file.
@@ -44,11 +44,11 @@ class DeviceId:
 
 
 class NoDevice(ConfigurationError):
-    """A path that leads to no block device or regular file.
+    """The path does not lead to a block device or regular file.
 
     Attributes:
         path: the path.
-        errno: why it could not be looked at; ENOTBLK for one that is something else.
+        errno: why stat failed; ENOTBLK if it is another kind of file.
     """
 
     def __init__(
@@ -62,10 +62,10 @@ class NoDevice(ConfigurationError):
 
 
 def identify(path: str) -> DeviceId:
-    """Which device a path leads to. Follows links, opens nothing.
+    """Return the identity of the device at a path. Follows symlinks and opens nothing.
 
     Raises:
-        NoDevice: it leads nowhere, or to something that holds no volume.
+        NoDevice: the path does not exist, or cannot hold a volume.
     """
     try:
         status = os.stat(path)  # noqa: PTH116 (Path("") would be the working directory)
@@ -82,7 +82,7 @@ def identify(path: str) -> DeviceId:
 
 
 def device_of(status: os.stat_result) -> DeviceId | None:
-    """The identity in a stat result; None for what can hold no volume."""
+    """Return the identity in a stat result, or None if the file cannot hold a volume."""
     if stat.S_ISBLK(status.st_mode):
         return DeviceId(DeviceKind.BLOCK, status.st_rdev)
     if stat.S_ISREG(status.st_mode):
@@ -92,13 +92,13 @@ def device_of(status: os.stat_result) -> DeviceId | None:
 
 @frozen
 class Mount:
-    """One mount of a volume. One volume may be mounted at several places.
+    """One mount of a volume. A volume may be mounted in several places.
 
     Attributes:
         device: the volume's device.
-        mount_point: where, as this process sees it; stray bytes by surrogateescape.
+        mount_point: the path as this process sees it, decoded with surrogateescape.
         fstype: "ocfs2".
-        source: the device as it was named at the mount.
+        source: the device name given to mount.
     """
 
     device: DeviceId
@@ -108,51 +108,51 @@ class Mount:
 
 
 class Busy(Enum):
-    """Whether somebody uses a device exclusively."""
+    """Whether a device is open exclusively."""
 
     FREE = "free"
     BUSY = "busy"
     UNKNOWN = "unknown"
-    """Nobody can say: a regular file, or a device that is gone or not ours to open."""
+    """It cannot be determined: a regular file, or a device that is gone or that we may not open."""
 
 
 class MountTable(Protocol):
-    """What is mounted, and what is still in use."""
+    """Reports what is mounted and which devices are still in use."""
 
     def mounts(self) -> list[Mount]:
-        """All mounts of OCFS2 volumes, in the table's order.
+        """Return all mounts of OCFS2 volumes, in table order.
 
         Raises:
             O2cbError: the table cannot be read.
         """
 
     def watch(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
-        """Call back on the loop after every change; read the table once after this call.
+        """Run the callback on the loop after every change. The caller should read the table once after this call.
 
-        A call may stand for many changes, or for none that concerns us.
+        One callback may cover many changes, or only irrelevant ones.
 
         Raises:
             O2cbError: the table cannot be watched.
-            RuntimeError: it is watched already.
+            RuntimeError: it is already being watched.
         """
 
     def has_changed(self) -> bool:
-        """Whether the table may be another than when this was last asked, or since `watch`. Never waits.
+        """Return whether the table may have changed since the last call, or since `watch`. Never blocks.
 
-        A change that came before the call is seen by it, whatever the watcher has been told so far; the watcher may
-        then be told no more of that one.
+        It sees every earlier change, whether or not the `watch` callback has run yet. The callback may then be skipped
+        for that change.
         """
 
     def close(self) -> None:
         """Stop watching. May be called twice."""
 
     def busy(self, path: str, device: DeviceId | None = None) -> Busy:
-        """Whether somebody uses the device exclusively, as a mount does.
+        """Return whether the device is open exclusively, as it is while mounted.
 
-        To be asked only after an UNMOUNT: the question itself holds the device for a moment, and between MOUNT and its
-        outcome that would make the mount fail. It may wait without limit: ask in a thread.
+        Call it only after an UNMOUNT. The check briefly holds the device, which between a MOUNT and its result would
+        make the mount fail. It can block indefinitely, so call it in a thread.
 
         Args:
             path: the device.
-            device: which device that path meant; when it means another one by now, the answer is UNKNOWN.
+            device: the expected device; if the path now leads to another, the result is UNKNOWN.
         """

@@ -1,11 +1,11 @@
-r"""The mount table: what is mounted where, being told when that changes, and whether a device is still in use.
+r"""The mount table: what is mounted where, change notification, and whether a device is still in use.
 
-The outcome of a mount is what the kernel says, so the table is asked and not remembered. Two things are asked, and
-they differ. A story: A's umount(2) takes the mount out of the table, then runs `ocfs2_hb_ctl -K`, and waits for it with
-the device still held. So "not in the table" does not mean "not in use", nor does it with `umount -l`, or with a mount
-in a namespace that we cannot see. `busy` answers the second question.
+The kernel decides the outcome of a mount, so the table is read each time and never cached. "Not in the table" does not
+mean "not in use": A's umount(2) removes the mount from the table, then runs `ocfs2_hb_ctl -K` and waits for it while
+still holding the device. `umount -l`, or a mount in a namespace that we cannot see, has the same effect. `busy` checks
+whether the device is in use.
 
-/proc/self/mountinfo, one line a mount, blank, tab, newline and backslash of a name as \ooo:
+/proc/self/mountinfo has one line per mount, with space, tab, newline and backslash in names escaped as \ooo:
 
     36 35 253:16 / /srv/vm\040images rw,noatime shared:1 - ocfs2 /dev/vdb rw,...
     id parent major:minor root mount-point options optional... - fstype source options
@@ -49,7 +49,7 @@ READ_ATTEMPTS = 10
 READ_BYTES = 64 * 1024
 
 LOOP_GET_STATUS64 = 0x4C05
-_LOOP_INFO64 = struct.Struct("=QQ216x")  # device and inode of the backing file, and what does not matter here
+_LOOP_INFO64 = struct.Struct("=QQ216x")  # device and inode of the backing file; the rest is unused
 
 _FIELDS_BEFORE_OPTIONAL = 6
 _FIELDS_AFTER_DASH = 2
@@ -57,10 +57,11 @@ _ESCAPE = re.compile(rb"\\([0-7]{3})")
 
 
 def _read_table() -> bytes:
-    """The whole table as it stood at one moment, unless it changes faster than it can be read.
+    """Read a consistent snapshot of the table, unless it changes faster than it can be read.
 
-    The kernel hands it out a page at a time. A's volume is behind the page's end while B's, before it, is unmounted:
-    on kernels before 5.8 all behind moves up by one, the next page begins after A's line, and A's volume seems gone.
+    The kernel returns it a page at a time. Suppose A's volume is just past the end of a page when B's, listed earlier,
+    is unmounted. Before Linux 5.8 all later lines move up by one, so the next page skips A's line and A's volume seems
+    gone.
     """
     fd = os.open(MOUNTINFO, os.O_RDONLY | os.O_CLOEXEC)
     try:
@@ -75,14 +76,14 @@ def _read_table() -> bytes:
 
 
 def _changed(fd: int) -> bool:
-    """Whether the table changed since the descriptor was opened, or last asked."""
+    """Return whether the table changed since the descriptor was opened or last polled."""
     poll = select.poll()
     poll.register(fd, select.POLLPRI)
     return bool(poll.poll(0))
 
 
 def parse_mountinfo(data: bytes, fstypes: Iterable[str] = (OCFS2,)) -> list[Mount]:
-    """The mounts of these file system types in the text of a mountinfo. Lines that are none are passed over."""
+    """Parse mountinfo and return the mounts of these filesystem types. Malformed lines are skipped."""
     wanted = {os.fsencode(f) for f in fstypes}
     return [mount for line in data.split(b"\n") if (mount := _parse_line(line, wanted)) is not None]
 
@@ -106,21 +107,21 @@ def _unescape(field: bytes) -> str:
 
 
 class KernelMounts:
-    """The mount table of the kernel, as this process's namespace shows it.
+    """The kernel's mount table, as seen in this process's namespace.
 
     Args:
-        fstypes: which file systems count.
+        fstypes: the filesystem types to report.
     """
 
     def __init__(self, fstypes: Iterable[str] = (OCFS2,)) -> None:
         self._fstypes = tuple(fstypes)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._table: int | None = None
-        self._asked: int | None = None  # has_changed's own: a descriptor is told of each change once
+        self._asked: int | None = None  # for has_changed: a descriptor reports each change only once
         self._inner: select.epoll | None = None
 
     def mounts(self) -> list[Mount]:
-        """All mounts, in the kernel's order."""
+        """Return all mounts, in the kernel's order."""
         try:
             data = _read_table()
         except OSError as error:
@@ -131,15 +132,15 @@ class KernelMounts:
         return parse_mountinfo(data, self._fstypes)
 
     def watch(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
-        """Call back on the loop after every change."""
+        """Run the callback on the loop after every change."""
         if self._inner is not None:
             raise RuntimeError("the mount table is watched already")
         try:
             self._table = os.open(MOUNTINFO, os.O_RDONLY | os.O_CLOEXEC)
             self._asked = os.open(MOUNTINFO, os.O_RDONLY | os.O_CLOEXEC)
             self._inner = select.epoll()
-            # mountinfo is always readable, and a change is told as priority data: a plain add_reader on it would spin.
-            # So an epoll that waits for priority data only lies between.
+            # mountinfo is always readable and signals a change as priority data, so a plain add_reader would spin. Put
+            # an epoll in between that waits only for priority data.
             self._inner.register(self._table, select.EPOLLPRI)
         except OSError as error:
             self.close()
@@ -147,8 +148,8 @@ class KernelMounts:
             raise ServiceUnavailable("the mount table", says="cannot be watched", do=do) from error
 
         def woken() -> None:
-            # The kernel tells each change once, and the loop's own look at the inner epoll may already have used it
-            # up: that poll(0) comes back empty says nothing. It is called to end the wake-up, not to be believed.
+            # The kernel reports each change once, and the loop's own poll of the inner epoll may have consumed it. So
+            # an empty result means nothing here; the call only clears the wake-up.
             if self._inner is not None:
                 self._inner.poll(0)
             callback()
@@ -157,7 +158,7 @@ class KernelMounts:
         self._loop = loop
 
     def has_changed(self) -> bool:
-        """Whether the table may be another than when this was last asked, or since `watch`. Never waits."""
+        """Return whether the table may have changed since the last call, or since `watch`. Never blocks."""
         return self._asked is None or _changed(self._asked)
 
     def close(self) -> None:
@@ -172,10 +173,10 @@ class KernelMounts:
         self._loop = self._inner = self._table = self._asked = None
 
     def busy(self, path: str, device: DeviceId | None = None) -> Busy:
-        """Ask the kernel: an exclusive open of a block device fails with EBUSY while it is mounted.
+        """Test with an exclusive open, which fails with EBUSY while a block device is mounted.
 
-        A regular file knows no exclusive open. Where loop devices lie on it they are asked in its place; where none is
-        seen, the answer is UNKNOWN.
+        Regular files have no exclusive open, so the loop devices backed by the file are tested instead. If none is
+        found, the result is UNKNOWN.
         """
         try:
             found = identify(path)
@@ -201,14 +202,14 @@ def _exclusive(path: str, device: DeviceId | None) -> Busy:
     verbosef(Scope.OCFS2, "open", path, "O_RDONLY|O_EXCL", result=fd)
     try:
         if device is not None and device_of(os.fstat(fd)) != device:
-            return Busy.UNKNOWN  # the name was given to another device between stat and open
+            return Busy.UNKNOWN  # the path changed to another device between stat and open
         return Busy.FREE
     finally:
         os.close(fd)
 
 
 def _loops_on(file: DeviceId) -> Iterator[str]:
-    """Loop devices that lie on a file, by the kernel's own word and not by the path that it remembers."""
+    """Yield the loop devices backed by a file, matched by device and inode rather than by the recorded path."""
     for backing in Path(BLOCK_DEVICES).glob("loop*/loop/backing_file"):
         loop = f"/dev/{backing.parent.parent.name}"
         try:

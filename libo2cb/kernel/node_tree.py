@@ -1,6 +1,6 @@
-"""The node tree as o2cb_controld needs it, whichever part of the kernel has it: o2cb, or fs/dlm (dlm/node_tree.py).
+"""o2cb_controld's interface to the kernel's node entries, for both o2cb and fs/dlm (dlm/node_tree.py).
 
-What is called a region here is whatever links nodes: of o2cb a heartbeat region, of fs/dlm a lockspace.
+Here "region" means whatever references nodes: a heartbeat region in o2cb, a lockspace in fs/dlm.
 """
 
 from collections.abc import Mapping
@@ -15,11 +15,11 @@ from protocol.identity import NodeIdentity
 
 
 class StandingTree(NamedTuple):
-    """What stands.
+    """What currently exists in the kernel.
 
     Attributes:
         clusters: names of all clusters in the kernel, ours or not.
-        nodes: the nodes of ours, by name; none when it does not stand.
+        nodes: our cluster's nodes, sorted by name; empty if it does not exist.
     """
 
     clusters: tuple[str, ...]
@@ -27,11 +27,11 @@ class StandingTree(NamedTuple):
 
 
 class Pins(NamedTuple):
-    """What keeps a node from being changed.
+    """The references that keep a node entry from being changed.
 
     Attributes:
-        regions: those that link it, or see it beat on disk.
-        blind: it cannot be seen who beats in them, so they count.
+        regions: the regions that link the node or see its disk heartbeat.
+        blind: their disk heartbeat cannot be read, so they are assumed to reference it.
     """
 
     regions: tuple[str, ...]
@@ -39,37 +39,37 @@ class Pins(NamedTuple):
 
 
 class NodeTree(Protocol):
-    """What o2cb_controld may ask. Each refusal is a KernelRefusal."""
+    """The operations that o2cb_controld needs. Each raises KernelRefusal on failure."""
 
     def read(self, cluster: str) -> StandingTree:
-        """What stands."""
+        """Return the current clusters and nodes."""
 
     def create_cluster(self, cluster: str) -> None:
-        """Make the cluster. EEXIST when it stands; ENOSPC when another does."""
+        """Create the cluster. EEXIST if it exists; ENOSPC if another one does."""
 
     def remove_cluster(self, cluster: str) -> None:
-        """Remove the cluster. One that is not there is removed already."""
+        """Remove the cluster. A missing cluster is not an error."""
 
     def add_node(self, cluster: str, identity: NodeIdentity, *, local: bool) -> None:
-        """Make a node, complete or not at all."""
+        """Create a node entry, completely or not at all."""
 
     def remove_node(self, cluster: str, name: str, *, unlinked: bool) -> None:
-        """Remove a node. EBUSY while anything pins it.
+        """Remove a node entry. EBUSY while anything references it.
 
         Args:
             cluster: the cluster.
             name: the node's directory.
-            unlinked: the caller has listed the pins and found none, under the node's lock, which it still holds.
+            unlinked: the caller found no references, and has held the node-entry lock since it checked.
         """
 
     def pins(self, cluster: str, name: str, number: int) -> Pins:
-        """What pins a node; its number is 0 while it has none."""
+        """Return the references to a node. `number` is 0 if it has none yet."""
 
     def links(self, cluster: str) -> Mapping[str, tuple[str, ...]]:
-        """The regions of the cluster, each with the nodes that it links."""
+        """Return the cluster's regions, each with the nodes that it links."""
 
     def uses(self, cluster: str | None) -> list[str]:
-        """Who needs the nodes of the cluster, each as the subject of a sentence; of any cluster when None."""
+        """Describe, one clause each, what uses the nodes of the cluster, or of any cluster if None."""
 
 
 class O2cbTree:
@@ -77,7 +77,7 @@ class O2cbTree:
 
     Args:
         kernel: the kernel.
-        heartbeat: who beats on disk, with the classic driver; None where links say who lives.
+        heartbeat: the disk heartbeat, with the classic driver; None if heartbeat links mark the live nodes.
     """
 
     def __init__(self, kernel: KernelPort, heartbeat: DiskHeartbeat | None = None) -> None:
@@ -85,12 +85,12 @@ class O2cbTree:
         self._heartbeat = heartbeat
 
     def read(self, cluster: str) -> StandingTree:
-        """What stands."""
+        """Return the current clusters and nodes."""
         clusters = tuple(self._kernel.clusters())
         return StandingTree(clusters, tuple(self._kernel.nodes(cluster)) if cluster in clusters else ())
 
     def create_cluster(self, cluster: str) -> None:
-        """Make the cluster."""
+        """Create the cluster."""
         o2cb_create_cluster(self._kernel, cluster)
 
     def remove_cluster(self, cluster: str) -> None:
@@ -98,15 +98,15 @@ class O2cbTree:
         o2cb_remove_cluster(self._kernel, cluster)
 
     def add_node(self, cluster: str, identity: NodeIdentity, *, local: bool) -> None:
-        """Make a node, complete or not at all."""
+        """Create a node entry, completely or not at all."""
         o2cb_add_node(self._kernel, cluster, identity, local)
 
     def remove_node(self, cluster: str, name: str, *, unlinked: bool) -> None:
-        """Remove a node. Who beats says nothing of links, so with a heartbeat they are listed all the same."""
+        """Remove a node entry. With disk heartbeat, `pins` did not check for links, so they are checked here."""
         o2cb_remove_node(self._kernel, cluster, name, unlinked=unlinked and self._heartbeat is None)
 
     def pins(self, cluster: str, name: str, number: int) -> Pins:
-        """The regions that link a node; with a heartbeat, those in which it beats."""
+        """Return the regions that link a node or, with disk heartbeat, those in which it heartbeats."""
         if self._heartbeat is None or not number:
             return Pins(tuple(self._kernel.linked(cluster, name)))
         live = {region: self._heartbeat.live(region) for region in self._kernel.regions(cluster)}
@@ -115,12 +115,12 @@ class O2cbTree:
         return Pins(beats or unseen, blind=not beats and bool(unseen))
 
     def links(self, cluster: str) -> dict[str, tuple[str, ...]]:
-        """The regions, each with the nodes that it links."""
+        """Return the regions, each with the nodes that it links."""
         regions = sorted(self._kernel.regions(cluster)) if cluster else ()
         return {region: tuple(self._kernel.links(cluster, region)) for region in regions}
 
     def uses(self, cluster: str | None) -> list[str]:
-        """The regions, with whom they link."""
+        """Describe each region and the nodes that it links."""
         clusters = [cluster] if cluster is not None else self._kernel.clusters()
         return [use for each in clusters for use in self._of(each)]
 

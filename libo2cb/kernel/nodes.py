@@ -1,8 +1,8 @@
-"""Clusters and nodes in the kernel: the two doors to the node tree, and the way to the tree itself.
+"""Creates and removes o2cb clusters and node entries in the kernel.
 
-Whoever calls o2cb_add_node or o2cb_remove_node for a cluster that daemons serve must hold the node's lock for writing
-(libo2cb.kernel.locks): the doors look at the links, and only the lock keeps a link from being made between look and
-change.
+If daemons serve the cluster, the caller of o2cb_add_node or o2cb_remove_node must hold the node-entry lock exclusively
+(libo2cb.kernel.locks). Both functions check for links, and only the lock keeps a link from being created between the
+check and the change.
 """
 
 import errno
@@ -14,24 +14,24 @@ from protocol.identity import NodeIdentity
 
 
 def o2cb_create_cluster(kernel: KernelPort, cluster: str) -> None:
-    """Make the cluster in the kernel.
+    """Create the cluster in the kernel.
 
     Raises:
-        InvalidClusterName: a volume or a MOUNT could not carry the name.
-        AlreadyThere: it stands.
-        NoRoom: another cluster stands; the kernel holds one.
-        KernelRefusal: anything else that the kernel says.
+        InvalidClusterName: the name cannot be used in a superblock or a MOUNT request.
+        AlreadyThere: it exists.
+        NoRoom: another cluster exists; the kernel holds only one.
+        KernelRefusal: any other kernel error.
     """
     check_cluster_name(cluster)
     kernel.create_cluster(cluster)
 
 
 def o2cb_remove_cluster(kernel: KernelPort, cluster: str) -> None:
-    """Remove the cluster from the kernel. One that is not there is removed already.
+    """Remove the cluster from the kernel. A missing cluster is not an error.
 
     Raises:
         NotEmpty: it still has nodes or regions.
-        KernelRefusal: anything else that the kernel says.
+        KernelRefusal: any other kernel error.
     """
     try:
         kernel.remove_cluster(cluster)
@@ -40,31 +40,31 @@ def o2cb_remove_cluster(kernel: KernelPort, cluster: str) -> None:
 
 
 def is_incomplete(standing: StandingNode, *, local: bool = False) -> bool:
-    """Whether a node directory is one whose maker was stopped half-way.
+    """Return whether the creation of a node entry was interrupted.
 
     Args:
-        standing: the directory.
-        local: whether it ought to be this node's own, which is complete only when the kernel listens for it.
+        standing: the entry.
+        local: whether it should be the local node's entry, which is complete only once the kernel listens for it.
     """
     return not standing.complete or (local and not standing.local)
 
 
 def incomplete_nodes(kernel: KernelPort, cluster: str) -> list[StandingNode]:
-    """The node directories that have no identity. No link may be made to them; they are removed and made again."""
+    """Return the node entries without a full identity. They must not be linked; they are removed and recreated."""
     return [standing for standing in kernel.nodes(cluster) if is_incomplete(standing)]
 
 
 def o2cb_add_node(kernel: KernelPort, cluster: str, identity: NodeIdentity, local: bool = False) -> None:
-    """Make a node, complete or not at all.
+    """Create a node entry, completely or not at all.
 
-    mkdir, then ipv4_port, ipv4_address, num and local, in this order; read back and compared; taken back by rmdir when
-    anything fails. An incomplete directory of the same name is removed first.
+    Runs mkdir, writes ipv4_port, ipv4_address, num and local in this order, and verifies them. Any failure is rolled
+    back with rmdir. An incomplete entry of the same name is removed first.
 
     Raises:
         InvalidNodeNum, ConfigurationError: the node tree cannot hold this node.
         AlreadyThere: a complete node has this name, or another node has its number or its address.
-        Pinned: the incomplete directory cannot be removed, or another node is the local one.
-        KernelRefusal: anything else that the kernel says; EIO when the node reads otherwise than it was written.
+        Pinned: the incomplete entry cannot be removed, or another node is the local one.
+        KernelRefusal: any other kernel error; EIO if the values read back differ from those written.
     """
     check_identity(identity)
     if any(s.name == identity.name and is_incomplete(s, local=local) for s in kernel.nodes(cluster)):
@@ -103,20 +103,20 @@ def _fill(kernel: KernelPort, cluster: str, identity: NodeIdentity, local: bool)
 
 
 def o2cb_remove_node(kernel: KernelPort, cluster: str, name: str, *, unlinked: bool = False) -> None:
-    """Remove a node. One that is not there is removed already.
+    """Remove a node entry. A missing entry is not an error.
 
-    A node that a region links is not touched, also where the kernel would allow it.
+    A node that a region links is never removed, even if the kernel would allow it.
 
     Args:
         kernel: the kernel.
         cluster: the cluster.
         name: the node's directory.
-        unlinked: the caller has listed the links and found none, under the node's lock, which it still holds. A
-            cluster with a thousand regions has a thousand directories to list.
+        unlinked: the caller found no links, and has held the node-entry lock since it checked. This saves listing
+            one directory per region, of which there may be a thousand.
 
     Raises:
-        Pinned: a region links it, or something else in the kernel holds it.
-        KernelRefusal: anything else that the kernel says.
+        Pinned: a region links it, or something else in the kernel references it.
+        KernelRefusal: any other kernel error.
     """
     try:
         if regions := () if unlinked else kernel.linked(cluster, name):

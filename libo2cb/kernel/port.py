@@ -1,11 +1,11 @@
-"""The port to the kernel's cluster tree: clusters, nodes, heartbeat regions, links.
+"""Interface to the kernel's cluster tree: clusters, nodes, heartbeat regions and links.
 
-The same shape as configfs under /sys/kernel/config/cluster:
+It mirrors configfs under /sys/kernel/config/cluster:
 
     CLUSTER/node/NAME/{num,ipv4_address,ipv4_port,local}
     CLUSTER/heartbeat/REGION/NAME -> CLUSTER/node/NAME
 
-All calls are synchronous and short; each raises KernelRefusal (libo2cb.errors) with the kernel's errno.
+All calls are synchronous and short. On failure they raise KernelRefusal (libo2cb.errors) with the kernel's errno.
 """
 
 from dataclasses import dataclass
@@ -34,68 +34,68 @@ class StandingNode:
 
     @property
     def complete(self) -> bool:
-        """Whether every attribute that makes an identity is set."""
+        """Whether number, address and port are all set."""
         return self.number != 0 and self.port != 0 and self.address != "0.0.0.0"  # noqa: S104 (the kernel's "not set")
 
     @property
     def identity(self) -> NodeIdentity:
-        """The identity that stands here; meaningful only when complete."""
+        """The node's identity; meaningful only if the entry is complete."""
         return NodeIdentity(self.number, self.address, self.port, self.name)
 
 
 class KernelPort(Protocol):
-    """What the daemons may ask of the kernel's cluster tree."""
+    """The daemons' operations on the kernel's cluster tree."""
 
     def boot_id(self) -> str:
-        """The id of this boot: the name of this node's life."""
+        """Return the boot id, which identifies this boot of the node."""
 
     def clusters(self) -> list[str]:
-        """Names of the clusters in the kernel (at most one on a real kernel)."""
+        """Return the names of the clusters (at most one on a real kernel)."""
 
     def create_cluster(self, cluster: str) -> None:
-        """Make the cluster. EEXIST when it stands; ENOSPC when another does."""
+        """Create the cluster. EEXIST if it exists; ENOSPC if another one does."""
 
     def remove_cluster(self, cluster: str) -> None:
         """Remove the cluster. ENOTEMPTY while it has nodes or regions."""
 
     def nodes(self, cluster: str) -> list[StandingNode]:
-        """All node directories of the cluster, complete or not, by name."""
+        """Return all node entries of the cluster, complete or not, sorted by name."""
 
     def number(self, cluster: str, name: str) -> int:
-        """The number of a node directory; 0 while it has none. One that has a number is complete."""
+        """Return a node entry's number, or 0 if it is not set. An entry with a number is complete."""
 
     def make_node(self, cluster: str, name: str) -> None:
-        """Make the bare node directory. EEXIST, ENAMETOOLONG beyond 64 bytes."""
+        """Create an empty node directory. EEXIST; ENAMETOOLONG beyond 64 bytes."""
 
     def set_node(self, cluster: str, name: str, attribute: str, value: str) -> None:
         """Write one attribute; each can be set once (EBUSY after that)."""
 
     def remove_node(self, cluster: str, name: str) -> None:
-        """Remove a node directory. EBUSY while a link, or something else, pins it; ENOENT when it is not there."""
+        """Remove a node directory. EBUSY while a link or anything else references it; ENOENT if it is missing."""
 
     def regions(self, cluster: str) -> list[str]:
-        """Names (UUIDs) of the heartbeat regions."""
+        """Return the names (UUIDs) of the heartbeat regions."""
 
     def create_region(self, cluster: str, region: str) -> None:
-        """Make the region. EEXIST; ENAMETOOLONG beyond 32 bytes."""
+        """Create the region. EEXIST; ENAMETOOLONG beyond 32 bytes."""
 
     def remove_region(self, cluster: str, region: str) -> None:
         """Remove the region. ENOTEMPTY while it holds links."""
 
     def links(self, cluster: str, region: str) -> list[str]:
-        """Names of the nodes that the region links."""
+        """Return the names of the nodes that the region links."""
 
     def link(self, cluster: str, region: str, name: str) -> None:
-        """Link the node into the region: "this node is alive here".
+        """Link the node into the region, marking it as alive there.
 
-        EEXIST; ENOENT without the node; EPERM on a kernel whose regions allow no links.
+        EEXIST; ENOENT if the node is missing; EPERM if the kernel allows no heartbeat links.
         """
 
     def unlink(self, cluster: str, region: str, name: str) -> None:
-        """Remove the link: "this node is dead here, or left". ENOENT."""
+        """Remove the link, marking the node as failed or departed in the region. ENOENT if it is not linked."""
 
     def linked(self, cluster: str, name: str) -> list[str]:
-        """Regions that link the node: what pins it."""
+        """Return the regions that link the node, and so pin its entry."""
 
     def power_off(self, why: str) -> None:
-        """Reset this node at once (law 9). In the sandbox: a power-off of its own home."""
+        """Reset this node immediately (invariant 9). In the sandbox, power off the simulated node."""

@@ -1,8 +1,8 @@
-"""Processes named so that a reused pid is never taken for its predecessor, and who holds a socket's name.
+"""Process identities that are safe against pid reuse, and finding the process that holds a socket name.
 
-A process is its pid with its start time, counted by the kernel in clock ticks since boot (field 22 of /proc/PID/stat,
-see proc(5)). Wall-clock start times will not do: they are computed from a boot time that moves when the clock is set,
-so one step of NTP would make every living holder look dead.
+A process is identified by its pid and its start time in clock ticks since boot (field 22 of /proc/PID/stat, see
+proc(5)). Wall-clock start times do not work: they derive from a boot time that moves when the clock is set, so one NTP
+step would make every live process look dead.
 """
 
 import errno
@@ -19,9 +19,9 @@ from typing import Final, Self
 import psutil
 
 UNKNOWN_PROGRAM: Final = "unknown"
-_STATE = 0  # fields of /proc/PID/stat, counted behind the program's name
+_STATE = 0  # fields of /proc/PID/stat, counted after the program name
 _START_TIME = 19
-_STAT_BYTES: Final = 4096  # some fifty numbers; the kernel gives it out whole
+_STAT_BYTES: Final = 4096  # about fifty numbers; one read returns them all
 _DEAD: Final = "ZXx"
 _SOCKET_LINE: Final = re.compile(rb"\S+: (?:\S+ ){5} *(?P<inode>\d+) (?P<name>.*)", re.DOTALL)
 _UCRED: Final = struct.Struct("=iII")
@@ -29,7 +29,7 @@ _UCRED: Final = struct.Struct("=iII")
 
 @dataclass(frozen=True, slots=True, order=True)
 class Process:
-    """One process, told apart from every other that had or will have its pid.
+    """One process, distinct from any other that had or will have its pid.
 
     Attributes:
         pid: process id in our own pid namespace.
@@ -41,15 +41,15 @@ class Process:
 
     @classmethod
     def of(cls, pid: int) -> Self | None:
-        """The process that has this pid now; None when there is none, or only its zombie."""
+        """Return the process that has this pid now; None if there is none or it is a zombie."""
         return cls.named(pid)[0]
 
     @classmethod
     def named(cls, pid: int) -> tuple[Self | None, str]:
-        """The process that has this pid now, and its program's name, by one look at /proc.
+        """Return the process that has this pid now and its program name, from one read of /proc.
 
         Returns:
-            None for the process when there is none, or only its zombie; the name as of `program_name`.
+            The process, or None if there is none or it is a zombie; and the name as `program_name` gives it.
         """
         found = _stat(pid)
         if found is None:
@@ -60,7 +60,7 @@ class Process:
 
     @classmethod
     def current(cls) -> Self:
-        """This process.
+        """Return the calling process.
 
         Raises:
             OSError: /proc is not mounted.
@@ -71,7 +71,7 @@ class Process:
         return process
 
     def alive(self) -> bool:
-        """Whether this very process still runs. A zombie does not: it holds no file and no socket any more."""
+        """Return whether this process is still running. A zombie is not: it holds no files or sockets."""
         found = _stat(self.pid)
         if found is None:
             return False
@@ -79,25 +79,25 @@ class Process:
         return started == self.started and (state not in _DEAD or _has_other_threads(self.pid))
 
     def kill(self, sig: signal.Signals = signal.SIGKILL) -> bool:
-        """Send a signal to this very process; never to a successor that has its pid.
+        """Send a signal to this process, never to a later one that reuses its pid.
 
         Returns:
-            Whether it was there to be signalled.
+            Whether the process still existed.
 
         Raises:
-            PermissionError: it is another user's.
+            PermissionError: it belongs to another user.
         """
         try:
             descriptor = os.pidfd_open(self.pid)
         except ProcessLookupError:
             return False
         except OSError as error:
-            if error.errno in (errno.EINVAL, errno.ENOENT):  # no pid at all, or a thread's (EINVAL until Linux 6.8)
+            if error.errno in (errno.EINVAL, errno.ENOENT):  # invalid pid, or a thread id (EINVAL until Linux 6.8)
                 return False
             raise
         try:
-            # The descriptor names whoever had the pid when it was opened. Had A ended before that and B taken its pid,
-            # the start time is B's; should A end from here on, the signal finds nobody.
+            # The pidfd refers to whichever process had the pid when it was opened. If A exited earlier and B reused its
+            # pid, the start time is B's. If A exits from here on, the signal reaches no process.
             if not self.alive():
                 return False
             signal.pidfd_send_signal(descriptor, sig)
@@ -109,7 +109,7 @@ class Process:
 
     @property
     def program(self) -> str:
-        """The program's name; UNKNOWN_PROGRAM when it has ended."""
+        """The program name; UNKNOWN_PROGRAM if the process has exited."""
         name = program_name(self.pid)
         return name if self.alive() else UNKNOWN_PROGRAM
 
@@ -118,9 +118,9 @@ class Process:
 
 
 def program_name(pid: int) -> str:
-    """What the kernel calls the program of this pid: at most 15 bytes, as in ps(1); UNKNOWN_PROGRAM when it is gone.
+    """Return the program name of a pid, at most 15 bytes as in ps(1); UNKNOWN_PROGRAM if it has exited.
 
-    The command line would say more, but to read it waits for the other's memory lock, and so for the other.
+    The command line would be more informative, but reading it can block on the other process's memory lock.
     """
     try:
         raw = Path(f"/proc/{pid}/comm").read_bytes()
@@ -134,7 +134,7 @@ def _text(name: bytes) -> str:
 
 
 def set_program_name(name: str) -> None:
-    """Name this process in ps(1) and in others' errors. Cut to 15 bytes; ignored where the kernel refuses it."""
+    """Set this process's name for ps(1) and error messages. Truncated to 15 bytes; failure is ignored."""
     try:
         Path("/proc/self/comm").write_bytes(name.encode("utf-8", "surrogateescape")[:15])
     except OSError:
@@ -142,7 +142,7 @@ def set_program_name(name: str) -> None:
 
 
 def connect_to_daemon(sock: socket.socket, name: str) -> None:
-    """Connect to a Unix socket, and fail as if nobody listened when only the service manager holds it open.
+    """Connect to a Unix socket; fail with ECONNREFUSED if only the service manager holds it open.
 
     Raises:
         OSError: as connect(2) does.
@@ -159,27 +159,26 @@ def connect_to_daemon(sock: socket.socket, name: str) -> None:
 
 
 def socket_address(name: str) -> bytes:
-    """The bytes of a Unix socket's address: a leading "@" is an abstract name, anything else a path."""
+    """Return a Unix socket address as bytes. A leading "@" means an abstract name, anything else a path."""
     raw = os.fsencode(name)
     return b"\0" + raw[1:] if raw.startswith(b"@") else raw
 
 
 def peer_credentials(connected: socket.socket) -> tuple[int, int, int]:
-    """Pid, uid and gid of the other end of a connected Unix socket (SO_PEERCRED).
+    """Return pid, uid and gid of the peer of a connected Unix socket (SO_PEERCRED).
 
-    They are those at the other's connect() or listen(). The pid is 0 when it lives in a pid namespace that we cannot
-    see.
+    They date from the peer's connect() or listen(). The pid is 0 if the peer is in a pid namespace that we cannot see.
     """
     pid, uid, gid = _UCRED.unpack(connected.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size))
     return pid, uid, gid
 
 
 def holder_of(name: str) -> Process | None:
-    """Who holds a Unix stream socket's name ("@abstract" or a path).
+    """Return the process that holds a Unix stream socket name ("@abstract" or a path).
 
-    The socket itself is asked first, since the kernel remembers who called listen(), and tells everyone. Where that
-    process has passed it on and ended, or nobody listens, the open files of all processes are searched: those of other
-    users only as root. May take some 100 ms on a busy machine: for start-up and errors, not for the event loop.
+    It first connects to the socket, since the kernel tells any client who called listen(). If that process has passed
+    the socket on and exited, or nothing listens, it searches the open files of all processes; those of other users need
+    root. This can take about 100 ms on a busy machine, so use it at startup and for errors, not on the event loop.
     """
     listener = _listener(name)
     if listener is not None:
@@ -189,7 +188,7 @@ def holder_of(name: str) -> Process | None:
 
 
 def _inodes_of(name: str) -> set[str]:
-    """The sockets of this name. psutil knows them as well, but none whose name holds a blank."""
+    """Return the inodes of the sockets with this name. psutil would miss names that contain a space."""
     wanted = os.fsencode(name)
     try:
         lines = Path("/proc/net/unix").read_bytes().split(b"\n")[1:]
@@ -200,7 +199,7 @@ def _inodes_of(name: str) -> set[str]:
 
 
 def _owners(inodes: set[str]) -> Iterator[int]:
-    """Pids of the processes that have one of these sockets open."""
+    """Yield the pids of the processes that have one of these sockets open."""
     links = {f"socket:[{inode}]" for inode in inodes}
     for pid in psutil.pids() if links else ():
         if any(_target(entry) in links for entry in _entries(Path(f"/proc/{pid}/fd"))):
@@ -208,7 +207,7 @@ def _owners(inodes: set[str]) -> Iterator[int]:
 
 
 def _entries(directory: Path) -> list[Path]:
-    """What a directory of /proc holds; nothing when its process has ended, or is another user's."""
+    """List a directory in /proc; empty if its process has exited or belongs to another user."""
     try:
         return list(directory.iterdir())
     except OSError:
@@ -232,7 +231,7 @@ def _listener(name: str) -> Process | None:
 
 
 def _stat(pid: int) -> tuple[str, int, bytes] | None:
-    """State, start time and program's name, from one read, so that they are of one process."""
+    """Return state, start time and program name from one read, so that all belong to the same process."""
     if pid <= 0:
         return None
     try:
@@ -241,16 +240,16 @@ def _stat(pid: int) -> tuple[str, int, bytes] | None:
         return None
     try:
         raw = os.read(descriptor, _STAT_BYTES)
-    except OSError:  # it has ended since the open
+    except OSError:  # it has exited since the open
         return None
     finally:
         os.close(descriptor)
-    # The name is in parentheses and may hold blanks and parentheses itself; all behind the last one is numbers.
+    # The name is in parentheses and may itself contain spaces and parentheses, so split at the last one.
     head, _, tail = raw.rpartition(b")")
     fields = tail.split()
     return fields[_STATE].decode("ascii"), int(fields[_START_TIME]), head.partition(b"(")[2]
 
 
 def _has_other_threads(pid: int) -> bool:
-    """Whether a "zombie" is only the first thread of a process whose other threads go on."""
+    """Return whether a "zombie" is only the main thread of a process whose other threads still run."""
     return len(_entries(Path(f"/proc/{pid}/task"))) > 1

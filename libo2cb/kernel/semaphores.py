@@ -1,14 +1,15 @@
-"""Reference counts of heartbeat regions: kernel state that outlives every program, and ends with a boot.
+"""Reference counts of heartbeat regions, kept in System V semaphores so that they last until reboot.
 
-The tools of the classic stack count there who uses a region, in a set of two System V semaphores for each region; both
-kinds of tools print it (`ocfs2_hb_ctl -I -u UUID`: "UUID: 2 refs"). With a user stack they count nothing: there
-ocfs2_controld counts the regions that were started by hand, since nothing else in the kernel would tell its successor.
+The classic stack's tools count the users of each region in a set of two semaphores. Both their `ocfs2_hb_ctl -I -u
+UUID` and ours print the count ("UUID: 2 refs"). With a user-space stack those tools count nothing. There ocfs2_controld
+uses the sets for regions that were started manually, since its successor could learn of them from no other kernel
+state.
 
-    key     CRC-32 (that of zlib) of the UUID as 32 upper-case hex digits
-    set     two semaphores, mode 000: for root alone
-    sem 0   a mutex: wait for 0 and add 1 in one operation; minus 1 to let go; both undone at the holder's death
-    sem 1   the count: plus or minus 1, undone at the caller's death unless it is to persist
-    at 0    the set is removed, under the mutex. Who waited then gets EIDRM, and looks the set up again.
+    key     CRC-32 (zlib's) of the UUID as 32 upper-case hex digits
+    set     two semaphores, mode 000: root only
+    sem 0   a mutex: lock waits for 0 and adds 1 atomically, unlock subtracts 1; both are undone on exit
+    sem 1   the count: plus or minus 1, undone when the caller exits unless it is persistent
+    at 0    the set is removed, under the mutex. Waiters get EIDRM and look the set up again.
 """
 
 import contextlib
@@ -25,9 +26,9 @@ from libo2cb.errors import BadSem, NoSem, O2cbError, RegionInUse
 from libo2cb.kernel.verbose import Scope, verbosef
 
 MUTEX_SECONDS: Final = 5.0
-"""How long another program may hold the mutex of a set. The originals hold it for the removal of a region."""
+"""How long to wait for the mutex of a set. ocfs2-tools holds it while removing a region."""
 LARGEST: Final = 32767
-"""The kernel's limit of a semaphore's value."""
+"""The kernel's maximum semaphore value."""
 
 _IPC_CREAT: Final = 0o1000
 _IPC_RMID: Final = 0
@@ -40,32 +41,32 @@ _SIZE: Final = 2
 
 
 class RegionRefs(Protocol):
-    """Counts of who holds which region, as the kernel keeps them. May wait: for threads."""
+    """Region reference counts kept in the kernel. Calls may block, so run them in a thread."""
 
     def count(self, region: str) -> int:
-        """References of a region; 0 for one that nobody counts.
+        """Return a region's reference count, or 0 if it has none.
 
         Raises:
-            O2cbError: they cannot be read.
+            O2cbError: the count cannot be read.
         """
 
     def keep(self, region: str, count: int) -> None:
-        """Let so many references stand from now on, whatever stood before. They outlive this process.
+        """Set a region's reference count. It outlives this process.
 
         Raises:
-            O2cbError: they cannot be changed.
+            O2cbError: the count cannot be changed.
         """
 
 
 class NoRefs:
-    """A kernel that counts nothing."""
+    """A RegionRefs that counts nothing."""
 
-    def count(self, region: str) -> int:  # noqa: ARG002 (the port's name)
-        """None."""
+    def count(self, region: str) -> int:  # noqa: ARG002 (named as in RegionRefs)
+        """Return 0."""
         return 0
 
     def keep(self, region: str, count: int) -> None:
-        """Nothing is kept."""
+        """Do nothing."""
 
 
 class _SemBuf(ctypes.Structure):
@@ -77,15 +78,15 @@ class _TimeSpec(ctypes.Structure):
 
 
 def key_of(region: str) -> int:
-    """The key of a region's set, as an unsigned number; region: its UUID, in either case."""
+    """Return the unsigned IPC key for a region's UUID, which may be in upper or lower case."""
     return zlib.crc32(region.upper().encode("ascii", "surrogateescape"))
 
 
 class RegionSemaphores:
-    """The semaphores of this machine, or of this process's IPC namespace.
+    """RegionRefs on the semaphores of this process's IPC namespace.
 
     Args:
-        mutex_seconds: how long the mutex of a set is waited for.
+        mutex_seconds: how long to wait for the mutex of a set.
     """
 
     def __init__(self, mutex_seconds: float = MUTEX_SECONDS) -> None:
@@ -93,7 +94,7 @@ class RegionSemaphores:
         self._libc = ctypes.CDLL(None, use_errno=True)
 
     def count(self, region: str) -> int:
-        """References of a region. Makes no set where none is, unlike the originals.
+        """Return a region's reference count. Unlike ocfs2-tools, it does not create a missing set.
 
         Raises:
             BadSem: the set cannot be read.
@@ -110,34 +111,34 @@ class RegionSemaphores:
 
         Args:
             region: its UUID.
-            persist: whether it outlives this process.
+            persist: whether the reference outlives this process.
 
         Returns:
-            How many there are now.
+            The new count.
 
         Raises:
-            BadSem: the kernel refuses.
-            NoSem: somebody removed the set meanwhile, without its mutex.
-            RegionInUse: the mutex does not come free.
+            BadSem: a system call failed.
+            NoSem: another process removed the set without taking its mutex.
+            RegionInUse: waiting for the mutex timed out.
         """
         with self._locked(region) as found:
             self._change(region, found, 1, undo=not persist)
             return self._value(region, found)
 
     def put(self, region: str, *, persist: bool = True) -> int:
-        """Give one reference back. With none left, nothing happens: the originals tolerate that as well.
+        """Release one reference. As in ocfs2-tools, it is not an error if there is none.
 
         Args:
             region: its UUID.
-            persist: whether it was taken so.
+            persist: the value that was passed to `get`.
 
         Returns:
-            How many are left; with 0 the set is gone.
+            The remaining count; at 0 the set is removed.
 
         Raises:
-            BadSem: the kernel refuses.
-            NoSem: somebody removed the set meanwhile, without its mutex.
-            RegionInUse: the mutex does not come free.
+            BadSem: a system call failed.
+            NoSem: another process removed the set without taking its mutex.
+            RegionInUse: waiting for the mutex timed out.
         """
         with self._locked(region) as found:
             count = self._value(region, found)
@@ -149,11 +150,11 @@ class RegionSemaphores:
             return count
 
     def keep(self, region: str, count: int) -> None:
-        """Let so many references stand, persistent ones.
+        """Set the reference count, persistently.
 
         Raises:
-            BadSem: the kernel refuses, or the count is below 0 or more than LARGEST.
-            NoSem: somebody removed the set meanwhile, without its mutex.
+            BadSem: a system call failed, or the count is outside 0 to LARGEST.
+            NoSem: another process removed the set without taking its mutex.
         """
         if not 0 <= count <= LARGEST:
             says, why = f"cannot become {count}", f"a semaphore holds 0 to {LARGEST}"
@@ -167,10 +168,10 @@ class RegionSemaphores:
             if not count:
                 self._remove(region, found)
 
-    # The kernel's calls.
+    # System calls.
 
     def _find(self, region: str, *, create: bool) -> int | None:
-        """The identifier of a region's set; None when there is none."""
+        """Return the id of a region's semaphore set, or None if there is none."""
         key = ctypes.c_int(key_of(region) - (1 << 32) if key_of(region) >> 31 else key_of(region))
         found = self._libc.semget(key, _SIZE, _IPC_CREAT if create else 0)
         code = ctypes.get_errno()
@@ -183,11 +184,11 @@ class RegionSemaphores:
 
     @contextmanager
     def _locked(self, region: str) -> Iterator[int]:
-        """The set of a region, made where it is missing, with its mutex held. Removed meanwhile: looked up again."""
+        """Yield a region's set with its mutex held. Creates a missing set, and retries if it is removed meanwhile."""
         deadline = time.monotonic() + self._mutex_seconds
         while True:
             found = self._find(region, create=True)
-            assert found is not None  # noqa: S101 (made if it was missing)
+            assert found is not None  # noqa: S101 (created if it was missing)
             with contextlib.suppress(_GoneError):
                 self._lock(region, found, deadline)
                 break
@@ -197,7 +198,7 @@ class RegionSemaphores:
             subject = f"the reference count of filesystem {region}"
             raise NoSem(subject, says="was removed by somebody who did not lock it", do="see who calls ipcrm") from gone
         finally:
-            # Gone: it was removed in the block, and the mutex with it.
+            # The block may have removed the set, and the mutex with it.
             with contextlib.suppress(_GoneError):
                 self._operate(region, found, [(_MUTEX, -1, _UNDO)])
 
@@ -243,7 +244,7 @@ class RegionSemaphores:
             self._failed(region, "cannot be changed")
 
     def _failed(self, region: str, says: str) -> None:
-        """Raise what the errno of the last call means."""
+        """Raise the exception for the errno of the last call."""
         code = ctypes.get_errno()
         if code in (errnos.EIDRM, errnos.EINVAL):
             raise _GoneError
@@ -262,4 +263,4 @@ class _GoneError(Exception):
 
 
 class _WaitedError(Exception):
-    """The mutex did not come free."""
+    """Waiting for the mutex timed out."""

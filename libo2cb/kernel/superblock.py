@@ -1,7 +1,7 @@
-r"""What an OCFS2 volume says of itself: UUID, label, sizes, slots, and the cluster that it belongs to.
+r"""Reads the superblock of an OCFS2 volume: UUID, label, sizes, slots, cluster stack and cluster name.
 
-The superblock is an inode-shaped block, number 2, whatever the block size (512, 1024, 2048 or 4096 bytes), so it is
-looked for at four places. All numbers are little-endian. The offsets, checked against volumes of mkfs.ocfs2 1.8.7:
+The superblock has the layout of an inode and is always block 2. The block size is 512, 1024, 2048 or 4096 bytes, so
+there are four places to look. All numbers are little-endian. The offsets were checked against mkfs.ocfs2 1.8.7:
 
     0x000  8   signature "OCFSV2\0\0"          0x100  2   slots
     0x050  8   its own block number, 2         0x110  64  label, NUL padded
@@ -9,9 +9,9 @@ looked for at four places. All numbers are little-endian. The offsets, checked a
     0x0e0  4   incompatible features           0x160  4   cluster stack
     0x0e8  8+8 root and system directory       0x164  1   stack flags
     0x0f8  4   log2 of the block size          0x168  16  cluster name, ends at NUL; mkfs leaves
-    0x0fc  4   log2 of the cluster size                   rubbish behind it
+    0x0fc  4   log2 of the cluster size                   garbage after it
 
-Nothing here writes. Reading a device may block without limit: never on an event loop.
+Nothing here writes. Reading a device can block indefinitely, so never do it on an event loop.
 """
 
 import errno as errnos
@@ -28,7 +28,7 @@ from protocol.frozen import frozen
 BLOCK_SIZES = (512, 1024, 2048, 4096)
 SUPERBLOCK_BLOCK = 2
 READ_BYTES = (SUPERBLOCK_BLOCK + 1) * BLOCK_SIZES[-1]
-"""All that is ever read: the first 12 KiB."""
+"""Only the first 12 KiB are ever read."""
 
 SIGNATURE = b"OCFSV2\0\0"
 OLD_SIGNATURE = b"OracleCFS"
@@ -55,17 +55,17 @@ _SUPER = struct.Struct(
 
 @frozen
 class Superblock:
-    """What a volume says of itself. Nothing in it is to be trusted as a name of a file or node.
+    """The contents of a superblock. They are untrusted: never use them as a file or node name.
 
     Attributes:
         uuid: 32 upper-case hexadecimal digits.
-        label: up to 64 bytes, may be empty or hold blanks; stray bytes by surrogateescape.
+        label: up to 64 bytes, decoded with surrogateescape; may be empty or contain spaces.
         block_size: 512 to 4096 bytes.
         cluster_size: allocation unit, 4 KiB to 1 MiB, in bytes.
         slots: how many nodes may mount it at once, 1 to 255.
         stack: cluster stack, 4 characters: "o2cb", "pcmk", "cman"; "" for a local volume.
-        cluster: name of the cluster, up to 16 bytes; "" for a local volume, and for a classic one that names none.
-        global_heartbeat: whether the o2cb stack heartbeats on devices of its own.
+        cluster: cluster name, up to 16 bytes; "" for a local volume, or a classic one without a name.
+        global_heartbeat: whether the o2cb stack heartbeats on dedicated devices.
     """
 
     uuid: str
@@ -79,7 +79,7 @@ class Superblock:
 
     @property
     def local(self) -> bool:
-        """Whether one node mounts it alone, without any cluster."""
+        """Whether it is a single-node volume that needs no cluster."""
         return not self.stack
 
 
@@ -111,7 +111,7 @@ class OldOcfs(SuperblockError):
 
 
 class HeartbeatDevice(SuperblockError):
-    """A device for global heartbeats, without a file system."""
+    """A global heartbeat device, which has no filesystem."""
 
 
 class Corrupt(SuperblockError):
@@ -143,7 +143,7 @@ def _advice(error: Exception) -> str:
 
 
 def _read_start(path: str) -> bytes:
-    """The first READ_BYTES, or all there is. Never waits for the other end of a FIFO."""
+    """Read the first READ_BYTES, or less if the file is shorter. Never blocks on a FIFO."""
     try:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY)
     except OSError as error:
@@ -175,11 +175,11 @@ def _read_start(path: str) -> bytes:
 
 
 def parse_superblock(data: bytes, name: str = "image") -> Superblock:
-    """Find and check the superblock in the first bytes of a volume.
+    """Find and validate the superblock in the first bytes of a volume.
 
     Args:
-        data: the volume from its start, READ_BYTES of it or all there is.
-        name: what errors call it.
+        data: the first READ_BYTES of the volume, or all of a shorter one.
+        name: the volume's name in errors.
 
     Raises:
         Truncated, NotOcfs2, OldOcfs, HeartbeatDevice, Corrupt: each a SuperblockError.
@@ -189,8 +189,8 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
         block = data[SUPERBLOCK_BLOCK * size : (SUPERBLOCK_BLOCK + 1) * size]
         if not block.startswith(SIGNATURE):
             continue
-        # A volume that was formatted anew with another block size may show the old signature at a place that comes
-        # first: a block that does not fit is put aside, and only if none fits is it the answer.
+        # A volume reformatted with another block size may still have the old signature at an earlier offset. So skip an
+        # invalid block, and report its error only if no block is valid.
         try:
             return _decode(block, size, name)
         except (Corrupt, Truncated) as error:
@@ -217,7 +217,7 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
 
 
 def _decode(block: bytes, size: int, name: str) -> Superblock:
-    """The superblock in a block that has the signature."""
+    """Decode a block that starts with the signature."""
     if len(block) < size:
         raise Truncated(
             name, says="is too short", why=f"it ends inside its superblock, {size - len(block)} bytes early"
@@ -261,7 +261,7 @@ def _decode(block: bytes, size: int, name: str) -> Superblock:
 
 
 def _cluster_info(block: bytes, incompat: int) -> tuple[str | None, str, int]:
-    """Stack, cluster name and stack flags; None as the stack if it is none."""
+    """Return stack, cluster name and stack flags. The stack is None if it is invalid."""
     if incompat & INCOMPAT_LOCAL_MOUNT:
         return "", "", 0
     if not incompat & (INCOMPAT_USERSPACE_STACK | INCOMPAT_CLUSTER_INFO):
@@ -278,10 +278,13 @@ def _text(field: bytes) -> str:
 
 
 def relabel_command(device: str) -> str:
-    """The line that gives a volume the stack and cluster that run on this node; it needs that cluster online."""
+    """Return the command that sets a volume's stack and cluster to this node's; that cluster must be online."""
     return f"tunefs.ocfs2 --update-cluster-stack {shlex.quote(device)}"
 
 
 def relabel_offline_command(device: str, stack: str, cluster: str) -> str:
-    """The line that gives a volume a stack and cluster by name, with no cluster online and no node using the volume."""
+    """Return the command that sets a volume's stack and cluster by name, with no cluster online.
+
+    No node may be using the volume.
+    """
     return f"o2cluster {shlex.quote(f'--update={stack},{cluster},none')} {shlex.quote(device)}"

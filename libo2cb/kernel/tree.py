@@ -1,4 +1,4 @@
-"""The kernel port over a tree of directories, attributes and links: what configfs and the sandbox have in common."""
+"""KernelPort on a tree of directories, attributes and links; shared by configfs and the sandbox."""
 
 import errno
 from collections.abc import Callable
@@ -15,7 +15,7 @@ R = TypeVar("R")
 
 
 class What(Enum):
-    """What a name in a directory stands for."""
+    """The type of a directory entry."""
 
     DIRECTORY = "directory"
     ATTRIBUTE = "attribute"
@@ -24,51 +24,51 @@ class What(Enum):
 
 @frozen
 class Listed:
-    """A name in a directory of the tree, and what it stands for."""
+    """A directory entry: its name and type."""
 
     name: str
     what: What
 
 
 class TreeFs(Protocol):
-    """The primitive calls, each one system call of a kind. Paths are below the cluster root; all raise OSError."""
+    """The primitive calls, one system call each. Paths are relative to the cluster root; errors are OSError."""
 
     def mkdir(self, path: str) -> None:
-        """Make a directory, with the default files of its place."""
+        """Create a directory and its default files."""
 
     def rmdir(self, path: str) -> None:
         """Remove a directory, with its default files."""
 
     def symlink(self, target: str, path: str) -> None:
-        """Make a link at path to the directory target, a path below the cluster root as well."""
+        """Create a link at `path` to the directory `target`, which is also relative to the cluster root."""
 
     def unlink(self, path: str) -> None:
         """Remove a link."""
 
     def read(self, path: str) -> bytes:
-        """Content of an attribute, with its newline."""
+        """Read an attribute, including its newline."""
 
     def write(self, path: str, value: bytes) -> None:
         """Write an attribute in one write."""
 
     def listdir(self, path: str) -> list[Listed]:
-        """What stands in a directory, in no order."""
+        """List a directory, in arbitrary order."""
 
     def readlink(self, path: str) -> str:
-        """Where a link points, as a path below the cluster root."""
+        """Return a link's target, relative to the cluster root."""
 
     def boot_id(self) -> str:
-        """The id of this boot."""
+        """Return the boot id."""
 
     def power_off(self, why: str) -> None:
-        """Reset this node at once."""
+        """Reset this node immediately."""
 
 
 class TreeKernel:
     """A KernelPort over a TreeFs.
 
-    Each refusal is a KernelRefusal with the call, the path below the cluster root, and the errno. A name that is no
-    name of a directory (empty, ".", "..", with a slash or NUL) is refused with EINVAL before anything is called.
+    Failures raise KernelRefusal with the call, the path relative to the cluster root, and the errno. An invalid
+    directory name (empty, ".", "..", or containing a slash or NUL) fails with EINVAL before any call is made.
 
     Args:
         fs: the primitive calls.
@@ -78,15 +78,15 @@ class TreeKernel:
         self._fs = fs
 
     def boot_id(self) -> str:
-        """The id of this boot: the name of this node's life."""
+        """Return the boot id, which identifies this boot of the node."""
         return run("boot_id", Kind.OTHER, "boot_id", self._fs.boot_id)
 
     def clusters(self) -> list[str]:
-        """Names of the clusters in the kernel (at most one on a real kernel)."""
+        """Return the names of the clusters (at most one on a real kernel)."""
         return self._list(What.DIRECTORY)
 
     def create_cluster(self, cluster: str) -> None:
-        """Make the cluster. EEXIST when it stands; ENOSPC when another does."""
+        """Create the cluster. EEXIST if it exists; ENOSPC if another one does."""
         self._mkdir(Kind.CLUSTER, cluster)
 
     def remove_cluster(self, cluster: str) -> None:
@@ -94,11 +94,11 @@ class TreeKernel:
         self._rmdir(Kind.CLUSTER, cluster)
 
     def nodes(self, cluster: str) -> list[StandingNode]:
-        """All node directories of the cluster, complete or not, by name. One that goes meanwhile is left out.
+        """Return all node entries, complete or not, sorted by name. One that disappears meanwhile is skipped.
 
         Raises:
-            KernelRefusal: ENOENT without the cluster; EIO for an attribute that cannot be understood, since to take it
-                for "not set" would get the node removed.
+            KernelRefusal: ENOENT if the cluster is missing; EIO for an unparsable attribute, since treating it as
+                unset would get the node removed.
         """
         found = []
         for name in self._list(What.DIRECTORY, cluster, "node"):
@@ -110,15 +110,15 @@ class TreeKernel:
         return found
 
     def number(self, cluster: str, name: str) -> int:
-        """The number of a node directory; 0 while it has none. The kernel takes it only after address and port.
+        """Return a node entry's number, or 0 if it is not set. The kernel accepts it only after address and port.
 
         Raises:
-            KernelRefusal: ENOENT without the node; EIO for an attribute that cannot be understood.
+            KernelRefusal: ENOENT if the node is missing; EIO for an unparsable attribute.
         """
         return self._attribute(cluster, name, "num", int)
 
     def make_node(self, cluster: str, name: str) -> None:
-        """Make the bare node directory. EEXIST, ENAMETOOLONG beyond 64 bytes."""
+        """Create an empty node directory. EEXIST; ENAMETOOLONG beyond 64 bytes."""
         self._mkdir(Kind.NODE, cluster, "node", name)
 
     def set_node(self, cluster: str, name: str, attribute: str, value: str) -> None:
@@ -128,15 +128,15 @@ class TreeKernel:
         run("write", Kind.ATTRIBUTE, path, lambda: self._fs.write(path, data), value)
 
     def remove_node(self, cluster: str, name: str) -> None:
-        """Remove a node directory. EBUSY while a link, or something else, pins it; ENOENT when it is not there."""
+        """Remove a node directory. EBUSY while a link or anything else references it; ENOENT if it is missing."""
         self._rmdir(Kind.NODE, cluster, "node", name)
 
     def regions(self, cluster: str) -> list[str]:
-        """Names (UUIDs) of the heartbeat regions."""
+        """Return the names (UUIDs) of the heartbeat regions."""
         return self._list(What.DIRECTORY, cluster, "heartbeat")
 
     def create_region(self, cluster: str, region: str) -> None:
-        """Make the region. EEXIST; ENAMETOOLONG beyond 32 bytes."""
+        """Create the region. EEXIST; ENAMETOOLONG beyond 32 bytes."""
         self._mkdir(Kind.REGION, cluster, "heartbeat", region)
 
     def remove_region(self, cluster: str, region: str) -> None:
@@ -144,31 +144,31 @@ class TreeKernel:
         self._rmdir(Kind.REGION, cluster, "heartbeat", region)
 
     def links(self, cluster: str, region: str) -> list[str]:
-        """Names of the region's links; each is the name of the node that it links."""
+        """Return the names of the region's links; each is named after its node."""
         return self._list(What.LINK, cluster, "heartbeat", region)
 
     def link(self, cluster: str, region: str, name: str) -> None:
-        """Link the node into the region: "this node is alive here".
+        """Link the node into the region, marking it as alive there.
 
-        EEXIST; ENOENT without the node; EPERM on a kernel whose regions allow no links.
+        EEXIST; ENOENT if the node is missing; EPERM if the kernel allows no heartbeat links.
         """
         path = path_to("symlink", cluster, "heartbeat", region, name)
         target = path_to("symlink", cluster, "node", name)
         run("symlink", Kind.LINK, path, lambda: self._fs.symlink(target, path))
 
     def unlink(self, cluster: str, region: str, name: str) -> None:
-        """Remove the link: "this node is dead here, or left". ENOENT."""
+        """Remove the link, marking the node as failed or departed in the region. ENOENT if it is not linked."""
         path = path_to("unlink", cluster, "heartbeat", region, name)
         run("unlink", Kind.LINK, path, lambda: self._fs.unlink(path))
 
     def linked(self, cluster: str, name: str) -> list[str]:
-        """Regions that link the node: what pins it. A link counts by its target, whatever its own name is."""
+        """Return the regions that link the node, and so pin its entry. Links are matched by target, not by name."""
         node = path_to("readlink", cluster, "node", name)
         heartbeat = f"{cluster}/heartbeat"
         return [region for region in self.regions(cluster) if self._leads_to(f"{heartbeat}/{region}", node)]
 
     def power_off(self, why: str) -> None:
-        """Reset this node at once (law 9). In the sandbox: a power-off of its own home."""
+        """Reset this node immediately (invariant 9). In the sandbox, power off the simulated node."""
         run("power_off", Kind.OTHER, why, lambda: self._fs.power_off(why))
 
     def _mkdir(self, kind: Kind, *names: str) -> None:
@@ -185,7 +185,7 @@ class TreeKernel:
         return sorted(entry.name for entry in entries if entry.what is what)
 
     def _leads_to(self, region: str, node: str) -> bool:
-        """Whether a link in the directory of a region leads to that of a node."""
+        """Return whether a link in the region's directory points to the node's directory."""
         try:
             entries = run("listdir", Kind.OTHER, region, lambda: self._fs.listdir(region))
         except KernelRefusal as refusal:
@@ -195,7 +195,7 @@ class TreeKernel:
         return any(e.what is What.LINK and self._target(f"{region}/{e.name}") == node for e in entries)
 
     def _target(self, path: str) -> str | None:
-        """Where the link points; None when it has gone since it was listed."""
+        """Return the link's target, or None if the link has been removed since it was listed."""
         try:
             return run("readlink", Kind.LINK, path, lambda: self._fs.readlink(path))
         except KernelRefusal as refusal:
@@ -204,7 +204,7 @@ class TreeKernel:
             return None
 
     def _node(self, cluster: str, name: str) -> StandingNode:
-        # The order is the reverse of that of writing: a number that is seen comes with its address and port.
+        # Read the number first: it is written after address and port, so if it is set, they are too.
         return StandingNode(
             name=name,
             number=self._attribute(cluster, name, "num", int),
@@ -223,18 +223,18 @@ class TreeKernel:
 
 
 def run(call: str, kind: Kind, path: str, do: Callable[[], R], *more: object, scope: Scope = Scope.O2CB) -> R:
-    """Make one system call, and tell of it.
+    """Make one system call and trace it.
 
     Args:
-        call: its name.
-        kind: what it is about.
-        path: what it is done to.
-        do: it.
-        more: further arguments, for whoever is told.
-        scope: who tells.
+        call: the name of the call.
+        kind: the kind of object that it acts on.
+        path: the path that it acts on.
+        do: the function that makes the call.
+        more: further arguments, for the trace.
+        scope: the trace scope.
 
     Raises:
-        KernelRefusal: the kernel's.
+        KernelRefusal: the call failed.
     """
     try:
         result = do()
@@ -246,10 +246,10 @@ def run(call: str, kind: Kind, path: str, do: Callable[[], R], *more: object, sc
 
 
 def path_to(call: str, *names: str) -> str:
-    """The path that these names make.
+    """Join the names into a path.
 
     Raises:
-        KernelRefusal: EINVAL, one of them is no name for a directory.
+        KernelRefusal: EINVAL if one of them is not a valid directory name.
     """
     path = "/".join(names)
     for name in names:

@@ -1,6 +1,6 @@
-r"""What the library does, told line by line to who asks.
+r"""Optional line-by-line tracing of what the library does.
 
-The library prints nothing by itself. With a stream set for a scope, each message and each system call of that scope
+The library prints nothing by default. Once a stream is set for a scope, each message and each system call in that scope
 becomes one line:
 
     o2cb: -> @ocfs2_controld_sock 256 bytes: MOUNT ocfs2 94A9... demo /dev/vdb ocfs2
@@ -8,10 +8,10 @@ becomes one line:
     o2cb: rmdir("cluster/c/node/n3") = -1 EBUSY (Device or resource busy)
     ocfs2: pread(3, 512, 8192) = 512
 
-`verbosef` is the one way in; `sent`, `received` and `call` say in their names what the line will be.
+`verbosef` and `told` trace calls; `sent` and `received` trace messages.
 
-A line costs nothing while its scope is off: one test, and no formatting. Give values, not formatted strings. What a
-stream refuses (it is closed, full, or broken) is dropped: telling must never hurt what is told of.
+While a scope is off, tracing costs one test and no formatting, so pass values rather than formatted strings. Write
+errors (a closed, full or broken stream) are ignored: tracing must never break the traced operation.
 """
 
 from collections.abc import Iterator
@@ -22,14 +22,14 @@ from typing import TextIO
 from libo2cb.wording import errno_words, one_line, shown
 
 ARGUMENT_LIMIT = 256
-"""Characters of a string argument or message that are told."""
+"""Maximum number of characters traced for a string argument or message."""
 
 Result = int | str | BaseException | None
-"""What a system call gave: a number, a text, the error that it raised, or None for plain success."""
+"""The result of a system call: a number, a string, the exception that it raised, or None for plain success."""
 
 
 class Scope(Enum):
-    """Which part of the library speaks."""
+    """The part of the library that a trace line comes from."""
 
     O2CB = "o2cb"
     OCFS2 = "ocfs2"
@@ -40,23 +40,23 @@ _streams: dict[Scope, TextIO] = {}
 
 
 def o2cb_set_verbose(stream: TextIO | None) -> None:
-    """Tell what is done to the node tree, and all that passes on the sockets, to this stream; None turns it off."""
+    """Trace node tree operations and all socket traffic to this stream; None turns it off."""
     _set(Scope.O2CB, stream)
 
 
 def ocfs2_set_verbose(stream: TextIO | None) -> None:
-    """Tell what is done to volumes and the mount table to this stream; None turns it off."""
+    """Trace volume and mount table operations to this stream; None turns it off."""
     _set(Scope.OCFS2, stream)
 
 
 def o2dlm_set_verbose(stream: TextIO | None) -> None:
-    """Tell what is done to the lock manager to this stream; None turns it off."""
+    """Trace lock manager operations to this stream; None turns it off."""
     _set(Scope.O2DLM, stream)
 
 
 @contextmanager
 def everything_told(stream: TextIO | None) -> Iterator[None]:
-    """Tell all of it to this stream, for as long as the block takes; None tells nothing."""
+    """Trace all scopes to this stream for the duration of the block; None traces nothing."""
     setters = (o2cb_set_verbose, ocfs2_set_verbose, o2dlm_set_verbose)
     try:
         for setter in setters:
@@ -75,19 +75,19 @@ def _set(scope: Scope, stream: TextIO | None) -> None:
 
 
 def verbose(scope: Scope) -> bool:
-    """Whether anybody listens: for callers whose arguments are costly to make."""
+    """Return whether the scope is traced, for callers whose arguments are expensive to build."""
     return scope in _streams
 
 
 def verbosef(scope: Scope, call: str, *arguments: object, result: Result = None) -> None:
-    """Tell of one system call, or of anything else that reads as one.
+    """Trace one system call, or anything that can be shown as one.
 
     Args:
-        scope: who speaks.
+        scope: the trace scope.
         call: name of the call: "mkdir".
-        arguments: what it was given. Strings are quoted; bytes are told by their length.
-        result: what it gave. An OSError becomes "-1 EBUSY (Device or resource busy)"; an object with a positive `errno`
-            (a KernelRefusal) likewise; another exception its own words; None becomes 0.
+        arguments: its arguments. Strings are quoted; bytes are shown by length.
+        result: its result. An exception with an `errno` (OSError, KernelRefusal) is shown as
+            "-1 EBUSY (Device or resource busy)", any other by its type and message, and None as 0.
     """
     if scope not in _streams:
         return
@@ -95,27 +95,27 @@ def verbosef(scope: Scope, call: str, *arguments: object, result: Result = None)
 
 
 def sent(scope: Scope, peer: str, size: int, text: str) -> None:
-    """Tell of a message that went out.
+    """Trace an outgoing message.
 
     Args:
-        scope: who speaks.
-        peer: the other side: the socket's name.
+        scope: the trace scope.
+        peer: the socket's name.
         size: bytes on the wire.
-        text: the words in them.
+        text: the message as text.
     """
     if scope in _streams:
         _tell(scope, _message("->", peer, size, text))
 
 
 def received(scope: Scope, peer: str, size: int, text: str) -> None:
-    """Tell of a message that came in; arguments as for sent."""
+    """Trace an incoming message; the arguments are as for `sent`."""
     if scope in _streams:
         _tell(scope, _message("<-", peer, size, text))
 
 
 @contextmanager
 def told(scope: Scope, call: str, *arguments: object) -> Iterator[None]:
-    """Tell of the one call in the block, with the error that it raises, if it does."""
+    """Trace the single call in the block, with its exception if it raises one."""
     try:
         yield
     except BaseException as error:
@@ -150,8 +150,8 @@ def _result(result: Result) -> str:
 
 
 def _tell(scope: Scope, line: str) -> None:
-    # One write for each line, so that the lines of two threads do not mix. A stream in a strict encoding may refuse a
-    # name, and ValueError is what a closed one raises.
+    # One write per line, so that lines from two threads do not interleave. ValueError comes from a closed stream, or
+    # from one with a strict encoding that rejects a name.
     with suppress(OSError, ValueError):
         stream = _streams[scope]
         stream.write(f"{scope.value}: {one_line(line)}\n")

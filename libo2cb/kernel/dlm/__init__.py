@@ -1,1 +1,1 @@
-"""fs/dlm, the lock manager of stock kernels, driven by our two daemons. port.py says what each may ask."""
+"""Control of fs/dlm, the lock manager in stock kernels. port.py defines each daemon's interface."""

@@ -1,6 +1,6 @@
-"""The primitive calls that drive fs/dlm, each one system call: what a real kernel and the sandbox have in common.
+"""The primitive calls that control fs/dlm, one system call each; shared by the real kernel and the sandbox.
 
-Paths are below /sys, on a real kernel and in the sandbox alike.
+In both, paths are relative to /sys.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,7 +13,7 @@ from libo2cb.kernel.verbose import Scope
 
 CLUSTERS: Final = ("kernel", "config", "dlm")
 CLUSTER: Final = (*CLUSTERS, "cluster")
-"""LVM and others look for this very name."""
+"""LVM and others depend on this exact name."""
 COMMS: Final = (*CLUSTER, "comms")
 SPACES: Final = (*CLUSTER, "spaces")
 LOCKSPACES: Final = ("kernel", "dlm")
@@ -26,58 +26,58 @@ R = TypeVar("R")
 
 
 class KernelMessages(Protocol[T_co]):
-    """What the kernel says by itself: events, or lines of its log."""
+    """A stream of messages from the kernel: uevents, or log lines."""
 
     def fileno(self) -> int:
-        """Readable when there is something new."""
+        """Return a descriptor that is readable when there are new messages."""
 
     def read(self) -> tuple[Sequence[T_co], bool]:
-        """All that is new, and whether nothing was lost before we came to read it. Never waits."""
+        """Return all new messages, and True if none was lost. Never blocks."""
 
     def close(self) -> None:
-        """Hear no more. May be called twice."""
+        """Stop reading. May be called twice."""
 
 
 class KernelEvents(KernelMessages[tuple[str, str]], Protocol):
-    """The events of lockspaces: ("online", "add", ...; the lockspace's name)."""
+    """Lockspace uevents, as pairs of action ("online", "add", ...) and lockspace name."""
 
     def to_keep(self) -> int:
-        """A descriptor through which a successor reads on where we stopped. It stays ours."""
+        """Return a descriptor from which a successor can continue reading. This object still owns it."""
 
 
 class DlmFs(Protocol):
-    """The calls; all raise OSError."""
+    """The primitive calls; errors are OSError."""
 
     def mkdir(self, path: str) -> None:
-        """Make a directory, with the default files of its place."""
+        """Create a directory and its default files."""
 
     def rmdir(self, path: str) -> None:
         """Remove a directory, with its default files."""
 
     def read(self, path: str) -> bytes:
-        """Content of an attribute, with its newline."""
+        """Read an attribute, including its newline."""
 
     def write(self, path: str, value: bytes) -> None:
         """Write an attribute in one write."""
 
     def listdir(self, path: str) -> list[Listed]:
-        """What stands in a directory, in no order."""
+        """List a directory, in arbitrary order."""
 
     def open_monitor(self) -> int:
-        """A descriptor of /dev/dlm-monitor."""
+        """Open /dev/dlm-monitor and return the descriptor."""
 
     def is_monitor(self, descriptor: int) -> bool:
-        """Whether a descriptor that somebody kept is one of it."""
+        """Return whether an inherited descriptor refers to /dev/dlm-monitor."""
 
     def open_events(self, kept: int | None = None) -> KernelEvents:
-        """The events of lockspaces from now on, or from the first that a predecessor did not read."""
+        """Open the lockspace uevents: from now on or, with `kept`, from the first that a predecessor did not read."""
 
     def open_log(self) -> KernelMessages[str]:
-        """The kernel's log, a text for each message, from the oldest that there is."""
+        """Open the kernel log at its oldest message; each message is one string."""
 
 
 class Calls:
-    """The calls by the names of a path, with refusals for errors. Names that are none are refused with EINVAL.
+    """Wraps a DlmFs to take path components and raise KernelRefusal. Invalid components fail with EINVAL.
 
     Args:
         fs: the primitive calls.
@@ -87,7 +87,7 @@ class Calls:
         self.fs = fs
 
     def mkdir(self, kind: Kind, *names: str) -> None:
-        """Make a directory."""
+        """Create a directory."""
         path = path_to("mkdir", *names)
         self.run("mkdir", kind, path, lambda: self.fs.mkdir(path))
 
@@ -97,19 +97,19 @@ class Calls:
         self.run("rmdir", kind, path, lambda: self.fs.rmdir(path))
 
     def write(self, value: object, *names: str) -> None:
-        """Write an attribute; what is no bytes as text."""
+        """Write an attribute; values other than bytes are written as text."""
         path = path_to("write", *names)
         data = value if isinstance(value, bytes) else str(value).encode()
         self.run("write", Kind.ATTRIBUTE, path, lambda: self.fs.write(path, data), value)
 
     def read(self, *names: str) -> str:
-        """An attribute, without its newline."""
+        """Read an attribute, without its newline."""
         path = path_to("read", *names)
         text = self.run("read", Kind.ATTRIBUTE, path, lambda: self.fs.read(path))
         return text.decode("utf-8", "surrogateescape").removesuffix("\n")
 
     def directories(self, *names: str) -> list[str]:
-        """Names of the directories in one; none where it is not there."""
+        """Return the sorted names of a directory's subdirectories; empty if it does not exist."""
         path = path_to("listdir", *names)
         try:
             entries = self.run("listdir", Kind.OTHER, path, lambda: self.fs.listdir(path))
@@ -122,7 +122,7 @@ class Calls:
         return run(call, kind, path, do, *more, scope=Scope.O2DLM)
 
     def node(self, number: int) -> DlmNode | None:
-        """A node as it stands."""
+        """Read a node entry; return None if it does not exist."""
         try:
             # addr_list has lines such as "AF_INET\t10.0.0.1".
             addresses = tuple(line.split()[-1] for line in self.read(*COMMS, str(number), "addr_list").splitlines())
@@ -133,10 +133,10 @@ class Calls:
         return DlmNode(number, addresses if written else (), local)
 
     def nodes(self) -> list[DlmNode]:
-        """All nodes, by number.
+        """Return all node entries, sorted by number.
 
         Raises:
-            KernelRefusal: EINVAL, a directory is called by no number. It is nobody's that we know.
+            KernelRefusal: EINVAL if a directory's name is not a number, which means an unknown program created it.
         """
         found = []
         for name in self.directories(*COMMS):

@@ -1,8 +1,8 @@
-"""How a join or leave that waits for its answer gets from one run of the daemon to the next.
+"""Hands an unanswered join or leave uevent from one run of the daemon to the next.
 
-sysfs does not show that an event waits, and the kernel's log may have been overwritten. So the service manager keeps
-two descriptors: the socket, in which events queue up while no daemon runs, and a note of the event that was read from
-it and not yet answered.
+sysfs does not show that an event is pending, and the kernel log may have been overwritten. So the service manager keeps
+two descriptors: the uevent socket, where events queue while no daemon runs, and a note of the event that was read from
+it but not yet answered.
 """
 
 import os
@@ -13,15 +13,15 @@ from libo2cb.kernel.dlm.told import ACTIONS, Event
 
 SOCKET: Final = "dlm-uevents"
 NOTE: Final = "dlm-event"
-"""Names of the parked descriptors. A successor of a later release looks for them."""
+"""Names of the stored descriptors. Later releases look them up by these names."""
 
 _BYTES: Final = 128
-"""Room for an action and a lockspace's name of 64 bytes. It is always written whole, in one call."""
+"""Room for an action and a 64-byte lockspace name. The note is always written whole, in one call."""
 _ACTION_OF: Final[dict[Waits, str]] = {waits: action for action, waits in ACTIONS.items()}
 
 
 class EventNote:
-    """The event that waits, in a file in memory: it needs no room in /run, and does not outlive the boot.
+    """The pending event, stored in a memfd, which needs no space in /run and does not survive a reboot.
 
     Args:
         kept: the descriptor of a predecessor's note.
@@ -34,7 +34,7 @@ class EventNote:
         self.event: Event | None = (name, ACTIONS[action]) if action in ACTIONS else None
 
     def set(self, event: Event | None) -> None:
-        """Note this event, or that none waits."""
+        """Record the pending event, or None if there is none."""
         if event != self.event:
             text = "" if event is None else f"{_ACTION_OF[event[1]]}@{event[0]}"
             os.pwrite(self.descriptor, os.fsencode(text).ljust(_BYTES, b"\0"), 0)

@@ -1,4 +1,4 @@
-"""The lockspaces of fs/dlm, as ocfs2_controld drives them."""
+"""Control of fs/dlm lockspaces, for ocfs2_controld."""
 
 import asyncio
 import contextlib
@@ -20,26 +20,26 @@ from libo2cb.kernel.dlm.told import ACTIONS, Told
 from libo2cb.kernel.tree import path_to
 
 DONE: Final = 0x40
-"""In recover_status: this node is through its recovery."""
+"""Bit in recover_status: this node has finished recovery."""
 TAKEN_UP: Final = 10.0
-"""Seconds for the kernel's thread to take a START up. It takes a millisecond on an idle machine."""
+"""Seconds to wait for the kernel thread to act on a START. It takes a millisecond on an idle machine."""
 LOG_PACE: Final = 0.5
-"""Seconds for which the kernel's log may stay unread."""
+"""Seconds for which the kernel log may stay unread."""
 STEP: Final = 0.002
-"""Seconds between two looks, where another thread has read the log's line first."""
+"""Polling interval in seconds, in case another thread consumes the awaited log line."""
 
 
 def lockspace_id(lockspace: str) -> int:
-    """The number of a lockspace on every node: as dlm_controld has it, CRC-32 of its name with a head and a NUL."""
+    """Return the global lockspace id as dlm_controld computes it: CRC-32 of "dlm:ls:", the name and a NUL."""
     return zlib.crc32(b"dlm:ls:" + os.fsencode(lockspace) + b"\0")
 
 
 class DlmLockspaces:
-    """A DlmLockspacesPort over the primitive calls. It listens from its making on.
+    """A DlmLockspacesPort over the primitive calls. It receives events from construction on.
 
     Args:
         fs: the primitive calls.
-        kept: descriptors by name, among them those that a predecessor's `to_keep` gave. These become ours.
+        kept: descriptors by name. This object takes ownership of those from a predecessor's `to_keep`.
     """
 
     def __init__(self, fs: DlmFs, kept: Mapping[str, int] | None = None) -> None:
@@ -47,11 +47,11 @@ class DlmLockspaces:
         self._calls = Calls(fs)
         self._told = Told()
         self._lock = threading.RLock()
-        """Of what was told. Nobody waits under it."""
+        """Protects `_told`. Never block while holding it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
         self._log = self._calls.run("open", Kind.OTHER, "kmsg", fs.open_log)
         self._made: dict[tuple[str, int], DlmNode] = {}
-        """The links that we have made, with their nodes. A link pins its node, so neither has to be read again."""
+        """Member entries that we created, with their nodes. An entry pins its node, so neither needs rereading."""
         self._monitor: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed: Callable[[str], object] | None = None
@@ -59,27 +59,27 @@ class DlmLockspaces:
         if SOCKET in kept:
             self._take_over()
 
-    # From one run of the daemon to the next.
+    # Handover between runs of the daemon.
 
     def to_keep(self) -> dict[str, int]:
-        """Descriptors, by name, with which a successor misses no event. They stay ours."""
+        """Return, by name, the descriptors that a successor needs to miss no event. This object still owns them."""
         return {SOCKET: self._events.to_keep(), NOTE: self._note.descriptor}
 
     def _take_over(self) -> None:
-        """Find the event that the predecessor left unanswered. The kernel sends none while another one waits."""
+        """Find the event that the predecessor left unanswered. The kernel sends no event while another is pending."""
         queued = [(name, ACTIONS[action]) for action, name in self._events.read()[0] if action in ACTIONS]
         event = queued[-1] if queued else self._note.event
         if event is None or event[0] not in self._calls.directories(*LOCKSPACES):
             return
-        # A release that knows nothing of the socket may have run meanwhile, and answered what is queued in it.
+        # A release that does not use the stored socket may have run meanwhile and answered the queued events.
         if event == self._note.event or event[1] is Waits.LEAVE or not self._id(event[0]):
             self._told.expect(event)
             self._note.set(event)
 
-    # What there is.
+    # Queries.
 
     def lockspaces(self) -> list[Lockspace]:
-        """All lockspaces, by name."""
+        """Return all lockspaces, sorted by name."""
         standing = self._calls.directories(*LOCKSPACES)
         self._listen()
         found = []
@@ -91,13 +91,13 @@ class DlmLockspaces:
         return found
 
     def waiting(self) -> tuple[str, Waits] | None:
-        """The event that waits for an answer, with its lockspace's name. Reads nothing of sysfs."""
+        """Return the lockspace name and kind of the pending event. Does not read sysfs."""
         with self._lock:
             self._listen()
             return self._told.waits
 
     def leaves_cleanly(self, lockspace: str) -> bool:
-        """Whether the leave that waits is known not to be a withdraw of GFS2."""
+        """Return whether the pending leave is known not to be a GFS2 withdraw."""
         with self._lock:
             self._listen()
             return self._told.leaves_cleanly(lockspace)
@@ -129,10 +129,10 @@ class DlmLockspaces:
             return Running.RUNNING
         return Running.STARTING if status or recovering else Running.STOPPED
 
-    # What the kernel says.
+    # Uevents and the kernel log.
 
     def watch(self, changed: Callable[[str], None]) -> None:
-        """Have the running loop call `changed` with a lockspace's name when an event of it waits."""
+        """Have the running loop call `changed` with a lockspace's name when it has a pending event."""
         if self._changed is not None:
             raise RuntimeError("the lockspaces are watched already")
         loop = self._loop = asyncio.get_running_loop()
@@ -145,18 +145,21 @@ class DlmLockspaces:
         self._watch_log(loop)
 
     def _watch_log(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Events and calls read the log anyway. To wake for each line of a recovery would only slow that down."""
+        """Read the log at most every LOG_PACE.
+
+        Events and calls read it anyway, and waking for each line would slow recovery down.
+        """
 
         def later() -> None:
             loop.remove_reader(self._log.fileno())
             loop.call_later(LOG_PACE, self._watch_log, loop)
 
-        if self._loop is loop:  # else closed meanwhile
+        if self._loop is loop:  # otherwise it was closed meanwhile
             loop.add_reader(self._log.fileno(), later)
             self._listen()
 
     def _listen(self) -> None:
-        """Take in what is new, whoever calls, and tell the watcher of it."""
+        """Read new uevents and log lines, and notify the watcher. Any thread may call this."""
         with self._lock:
             events, all_events = self._events.read()
             heard = [self._told.heard(*event) for event in events]
@@ -172,10 +175,10 @@ class DlmLockspaces:
                 for name in dict.fromkeys(names):
                     self._changed(name)
 
-    # Links.
+    # Member entries.
 
     def link(self, lockspace: str, number: int) -> None:
-        """Link a node: a member from the next START on."""
+        """Add a member entry; the node is a member from the next START on."""
         place = (*SPACES, lockspace, "nodes", str(number))
         node = self._calls.node(number)
         if node is None or not node.complete:
@@ -187,23 +190,23 @@ class DlmLockspaces:
             self._calls.mkdir(Kind.LINK, *place)
         except AlreadyThere:
             if self._linked(lockspace, number):
-                raise  # else its maker was stopped half-way
+                raise  # otherwise its creation was interrupted: finish it
         self._calls.write(number, *place, "nodeid")
         self._made[lockspace, number] = node
 
     def _linked(self, lockspace: str, number: int) -> bool:
-        """Whether a link is complete."""
+        """Return whether a member entry is complete."""
         return self._calls.read(*SPACES, lockspace, "nodes", str(number), "nodeid") == str(number)
 
     def unlink(self, lockspace: str, number: int, *, recover: bool = False) -> None:
-        """Remove a link: no member from the next START on."""
+        """Remove a member entry; the node is no longer a member from the next START on."""
         self._listen()
         place = (*SPACES, lockspace, "nodes", str(number))
         if (running := self._running(lockspace)) in {Running.STARTING, Running.RUNNING}:
             path = path_to("rmdir", *place)
             raise Pinned("rmdir", path, errnos.EBUSY, kind=Kind.LINK, why=f"it is {running.value}", do="STOP it first")
         if recover and self._is_gfs2(lockspace):
-            with contextlib.suppress(NotThere):  # a kernel before 6.18; a missing link is reported by the rmdir
+            with contextlib.suppress(NotThere):  # a kernel before 6.18; the rmdir reports a missing entry
                 self._calls.write(1, *place, "release_recover")
         self._made.pop((lockspace, number), None)
         self._calls.rmdir(Kind.LINK, *place)
@@ -211,14 +214,17 @@ class DlmLockspaces:
             self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
 
     def _is_gfs2(self, lockspace: str) -> bool:
-        """Only GFS2 withdraws. OCFS2 and md-cluster would take the flag for a failure of a node that may be back."""
+        """Return whether a lockspace belongs to GFS2, the only user that withdraws.
+
+        OCFS2 and md-cluster would treat release_recover as the failure of a node that may already be back.
+        """
         tables = (name.partition(":")[2] for name in self._calls.directories(*GFS2))
-        return lockspace.replace("!", "_") in (name.replace("!", "_") for name in tables)  # each has its own for "/"
+        return lockspace.replace("!", "_") in (name.replace("!", "_") for name in tables)  # they escape "/" differently
 
     # STOP and START.
 
     def identify(self, lockspace: str) -> int:
-        """Give the lockspace the id that it has on every node."""
+        """Set the lockspace's global id, and return it."""
         number = lockspace_id(lockspace)
         for other in self._calls.directories(*LOCKSPACES):
             if other != lockspace and lockspace_id(other) == number and self._id(other) == number:
@@ -229,7 +235,7 @@ class DlmLockspaces:
         return number
 
     def stop(self, lockspace: str) -> None:
-        """STOP: returns when no lock is granted any more."""
+        """STOP the lockspace. Returns once no more locks are granted."""
         self._listen()
         if self._running(lockspace) is Running.ENDING:
             self._refuse(lockspace, "control", errnos.EBUSY, "its leave was answered: the kernel would never return")
@@ -238,7 +244,7 @@ class DlmLockspaces:
             self._told.stopped(lockspace)
 
     def start(self, lockspace: str) -> None:
-        """START with the linked nodes. Returns when the kernel has begun."""
+        """START the lockspace with its member entries. Returns once the kernel has begun recovery."""
         self._listen()
         if (running := self._running(lockspace)) is not Running.STOPPED:
             self._refuse(lockspace, "control", errnos.EBUSY, f"it is {running.value}, not stopped")
@@ -266,7 +272,7 @@ class DlmLockspaces:
             return self._told.taken(lockspace)
 
     def _unfit(self, lockspace: str) -> str:
-        """Why a START would start nothing, or hang; "" if it is fit."""
+        """Return why a START would do nothing or hang, or "" if it is safe."""
         links = self._links(lockspace)
         found = (self._made.get((lockspace, number)) or self._calls.node(number) for number in links)
         nodes = {node.number: node for node in found if node is not None}
@@ -282,22 +288,23 @@ class DlmLockspaces:
     # Events.
 
     def answer(self, lockspace: str, errno: int = 0) -> None:
-        """Answer the event that waits. Exactly once."""
+        """Answer the pending event. Call it exactly once per event."""
         self._listen()
         with self._lock:
             waits, running = self._waits(lockspace), self._running(lockspace)
             stands = running in {Running.STARTING, Running.RUNNING}
             if waits is None:
                 self._refuse(lockspace, "event_done", errnos.EALREADY, "no event of it waits for an answer")
-            # A recovery that has failed at once leaves it stopped. The kernel wants the answer, and then leaves.
+            # A recovery that fails immediately leaves the lockspace stopped. The kernel still needs the answer, and
+            # then leaves.
             if waits is Waits.JOIN and errno == 0 and not stands and not self._told.taken(lockspace):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, "mount(2) would hang: START it first")
             if stands and (waits is Waits.LEAVE or errno):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, f"it is {running.value}: STOP it first")
             if waits is Waits.LEAVE or errno:
-                with contextlib.suppress(NotEmpty, NotThere):  # left by a daemon that was killed after its last unlink
+                with contextlib.suppress(NotEmpty, NotThere):  # left by a daemon killed after its last unlink
                     self._calls.rmdir(Kind.REGION, *SPACES, lockspace)
-            # In this order: an event that is forgotten is still in the log, while a second answer does harm.
+            # Clear the note first: a forgotten event can still be found in the log, but a second answer does harm.
             self._note.set(None)
             self._calls.write(-errno, *LOCKSPACES, lockspace, "event_done")
             self._told.answered(-errno)
@@ -311,7 +318,7 @@ class DlmLockspaces:
     # The monitor.
 
     def hold_monitor(self, kept: int | None = None) -> int:
-        """Tell the kernel that its daemon lives: open /dev/dlm-monitor, and hold it until close_monitor."""
+        """Open /dev/dlm-monitor, which tells the kernel that its daemon is alive, and hold it until close_monitor."""
         if self._monitor is None:
             fs, run = self._calls.fs, self._calls.run
             if kept is None:
@@ -322,7 +329,7 @@ class DlmLockspaces:
         return self._monitor
 
     def close_monitor(self) -> None:
-        """Close it for good."""
+        """Close /dev/dlm-monitor permanently."""
         if standing := self._calls.directories(*LOCKSPACES):
             why = f"lockspace {standing[0]} stands, and would be stopped"
             raise Pinned("close", "dlm-monitor", errnos.EBUSY, why=why)

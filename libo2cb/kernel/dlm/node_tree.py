@@ -1,7 +1,7 @@
-"""The nodes of fs/dlm as the node tree of o2cb_controld.
+"""fs/dlm's node entries as the NodeTree of o2cb_controld.
 
-A directory is called by the node's number, and has no port: all kernels of a cluster use one. The cluster is a fixed
-directory, which stays when we end; what it is set up for is seen to before its nodes are read or made.
+A node's directory is named by its number and has no port, since all nodes use the same one. The cluster is a fixed
+directory that remains after the daemon exits; its settings are applied before nodes are read or created.
 """
 
 import os
@@ -17,8 +17,8 @@ from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 
 LABELS: Final = ("cman", "pcmk")
-"""The labels of volumes that mount with fs/dlm. With the first mount.ocfs2 asks ocfs2_controld before the kernel."""
-_UNSET: Final = "0.0.0.0"  # noqa: S104 (as o2cb shows what is not set)
+"""The cluster stacks that use fs/dlm. With "cman", mount.ocfs2 asks ocfs2_controld before it calls the kernel."""
+_UNSET: Final = "0.0.0.0"  # noqa: S104 (o2cb's value for an unset address)
 
 
 class DlmTree:
@@ -36,49 +36,49 @@ class DlmTree:
         self._port = port
 
     def read(self, cluster: str) -> StandingTree:
-        """What stands, once the kernel is set up for this cluster."""
+        """Set the kernel up for this cluster, then return its nodes."""
         self.create_cluster(cluster)
         return StandingTree((cluster,), tuple(sorted(map(self._standing, self._nodes.nodes()))))
 
     def create_cluster(self, cluster: str) -> None:
-        """Make the cluster, or adopt it, and let volumes be mounted that are labelled for it."""
+        """Create or adopt the cluster, and select a cluster stack that uses fs/dlm."""
         self._nodes.set_up(cluster, port=self._port)
         if self._nodes.stack() not in LABELS:
             self._nodes.set_stack(LABELS[0])
 
     def remove_cluster(self, cluster: str) -> None:
-        """Nothing: without nodes it changes nothing, and other programs may look for it."""
+        """Do nothing: without nodes the directory has no effect, and other programs may look for it."""
 
     def add_node(self, cluster: str, identity: NodeIdentity, *, local: bool) -> None:
-        """Make a node, complete or not at all.
+        """Create a node entry, completely or not at all.
 
-        With this node lockspaces can be made. While the monitor was never open the kernel takes that alone for a sign
-        that somebody answers, and a mount without ocfs2_controld would hang for good. Once it was open, and is not,
-        such a mount fails at once.
+        Once the local node exists, lockspaces can be created. If the monitor has never been open, the kernel then
+        assumes that a daemon will answer, and a mount without ocfs2_controld would hang forever. After the monitor has
+        been opened and closed, such a mount fails immediately.
         """
         if local:
             os.close(self._calls.run("open", Kind.OTHER, "dlm-monitor", self._fs.open_monitor))
         self._nodes.add_node(identity.number, (identity.address,), local=local)
 
     def remove_node(self, cluster: str, name: str, *, unlinked: bool) -> None:
-        """Remove a node.
+        """Remove a node entry.
 
-        This node goes last. By then nobody can make a lockspace: who has the monitor open, or keeps it for another run,
-        holds the service lock (libo2cb.kernel.locks), and o2cb_controld has taken that for itself. The kernel is looked
-        at once more all the same, for without this node it crashes under a lockspace.
+        The local node is removed last. By then no lockspace can be created: whoever has the monitor open, or stores it
+        for another run, holds the service lock (libo2cb.kernel.locks), and o2cb_controld has taken that exclusively.
+        The kernel is checked again anyway, because it crashes if a lockspace exists without the local node.
         """
         self._nodes.remove_node(int(name))
 
     def pins(self, cluster: str, name: str, number: int) -> Pins:
-        """The lockspaces that link a node."""
+        """Return the lockspaces that have a member entry for the node."""
         return Pins(tuple(self._nodes.linked(int(name))))
 
     def links(self, cluster: str) -> dict[str, tuple[str, ...]]:
-        """The lockspaces, each with the nodes that it links."""
+        """Return the lockspaces, each with its member entries."""
         return {name: tuple(self._calls.directories(*SPACES, name, "nodes")) for name in self._lockspaces()}
 
     def uses(self, cluster: str | None) -> list[str]:
-        """The lockspaces, whoever made them."""
+        """Describe all lockspaces, whoever created them."""
         links = self.links("")
         return [
             f"lockspace {shown(name)} links node{'s' if len(nodes) > 1 else ''} {', '.join(nodes)}"
@@ -88,7 +88,7 @@ class DlmTree:
         ]
 
     def _lockspaces(self) -> list[str]:
-        """Those that run, and those of which links were left."""
+        """Return the lockspaces that exist, and those with leftover member entries."""
         linking = (name for name in self._calls.directories(*SPACES) if self._calls.directories(*SPACES, name, "nodes"))
         return sorted({*self._calls.directories(*LOCKSPACES), *linking})
 

@@ -1,4 +1,4 @@
-"""The nodes of fs/dlm, as o2cb_controld keeps them."""
+"""Management of fs/dlm's node entries, for o2cb_controld."""
 
 import errno
 import ipaddress
@@ -29,7 +29,7 @@ class DlmNodes:
         self._calls = Calls(fs)
 
     def set_up(self, cluster: str, transport: Transport = Transport.TCP, port: int | None = None) -> None:
-        """Make the cluster, or adopt it, and see that lockspaces will be made as we drive them."""
+        """Create or adopt the cluster, and apply the settings that our lockspaces need."""
         check_cluster_name(cluster)
         if others := [name for name in self._calls.directories(*CLUSTERS) if name != CLUSTER[-1]]:
             raise NoRoom(
@@ -48,7 +48,7 @@ class DlmNodes:
             refusal.why, refusal.do = "this kernel runs without fs/dlm", "modprobe dlm (Debian's cloud kernel has none)"
             raise
         wanted = {
-            "log_info": "1",  # the log is how a daemon that was restarted learns which event waits
+            "log_info": "1",  # a restarted daemon finds the pending event in the log
             "cluster_name": cluster,
             "recover_callbacks": "1",
             "protocol": str(transport.value),
@@ -58,7 +58,7 @@ class DlmNodes:
                 self._set(attribute, value, now)
 
     def _set(self, attribute: str, value: str, now: str) -> None:
-        """Write an attribute of the cluster that a lockspace reads when it is made, or that the kernel has in use."""
+        """Write a cluster attribute. Except for log_info, it must not change while a lockspace exists."""
         lockspaces = self._calls.directories(*LOCKSPACES)
         if lockspaces and attribute != "log_info":
             raise Pinned(
@@ -72,11 +72,11 @@ class DlmNodes:
         self._calls.write(value, *CLUSTER, attribute)
 
     def nodes(self) -> list[DlmNode]:
-        """All nodes, complete or not, by number."""
+        """Return all node entries, complete or not, sorted by number."""
         return self._calls.nodes()
 
     def add_node(self, number: int, addresses: Sequence[str], *, local: bool = False) -> None:
-        """Make a node, complete or not at all; an incomplete one is replaced."""
+        """Create a node entry, completely or not at all. An incomplete entry is replaced."""
         place = (*COMMS, str(number))
         packed = [_sockaddr(number, address) for address in addresses]
         if not 1 <= number <= LAST_NUMBER or not 1 <= len(packed) <= MOST_ADDRESSES:
@@ -89,7 +89,7 @@ class DlmNodes:
                 raise AlreadyThere("mkdir", path_to("mkdir", *place), errno.EEXIST, kind=Kind.NODE, why=why)
         self._calls.mkdir(Kind.NODE, *place)
         try:
-            # An address is registered for the number that stands by then.
+            # nodeid goes first: the kernel registers each address under the nodeid that is set at that time.
             self._calls.write(number, *place, "nodeid")
             for address in packed:
                 self._calls.write(address, *place, "addr")
@@ -103,12 +103,12 @@ class DlmNodes:
             raise
 
     def remove_node(self, number: int) -> None:
-        """Remove a node. One that is not there is removed already."""
+        """Remove a node entry. A missing entry is not an error."""
         node = self._calls.node(number)
         if node is None:
             return
-        # A and B are in F. B dies, and A's kernel is told to forget B before F was stopped there: what applications of
-        # A ask of B's locks fails with ENOBUFS, or hangs until the machine is reset. No errno tells.
+        # A and B are in F. B fails, and A removes B's entry before F is stopped on A. Requests on A for B's locks then
+        # fail with ENOBUFS, or hang until the machine is reset. The rmdir itself reports no error.
         if linking := self.linked(number):
             self._refuse(
                 number,
@@ -127,7 +127,7 @@ class DlmNodes:
         raise Pinned("rmdir", path_to("rmdir", *COMMS, str(number)), errno.EBUSY, kind=Kind.NODE, why=why)
 
     def linked(self, number: int) -> list[str]:
-        """The lockspaces that link a node: what pins it."""
+        """Return the lockspaces that have a member entry for the node, and so pin it."""
         return [name for name in self._calls.directories(*SPACES) if self._links(name, number)]
 
     def _links(self, lockspace: str, number: int) -> bool:
@@ -138,17 +138,17 @@ class DlmNodes:
         return True
 
     def stack(self) -> str:
-        """The label of the volumes that can be mounted."""
+        """Return the active cluster stack; only volumes with this stack can be mounted."""
         return self._calls.read(*STACK)
 
     def set_stack(self, label: str) -> None:
-        """Let volumes with this label be mounted. EBUSY while one with another label is."""
+        """Set the active cluster stack. EBUSY while a volume with another stack is mounted."""
         if self.stack() != label:
             self._calls.write(label, *STACK)
 
 
 def _in_the_way(other: DlmNode, number: int, addresses: Sequence[str], *, local: bool) -> str:
-    """Why a node cannot be made beside another one, which the kernel would let pass; "" if it can."""
+    """Return how a new node conflicts with an existing one, or "" if it does not. The kernel does not check this."""
     if other.number == number:
         return "it stands"
     wanted = {ipaddress.ip_address(address) for address in addresses}
@@ -158,7 +158,7 @@ def _in_the_way(other: DlmNode, number: int, addresses: Sequence[str], *, local:
 
 
 def _sockaddr(number: int, address: str) -> bytes:
-    """The address as the kernel takes it. Port 0: by that it knows the peer that calls."""
+    """Pack an address for the kernel. The port must be 0 for the kernel to recognise a connecting peer."""
     try:
         ip = ipaddress.ip_address(address)
     except ValueError as error:

@@ -1,17 +1,18 @@
-"""The port to fs/dlm: what o2cb_controld and ocfs2_controld may ask of it.
+"""The interfaces through which o2cb_controld and ocfs2_controld control fs/dlm.
 
-A *node* is an entry that the kernel connects to. A *lockspace* is a group: OCFS2, LVM and GFS2 make one for each volume
-or volume group, and every node that takes part is *linked* into it. A link pins its node.
+A *node* is an entry with the addresses that the kernel connects to. OCFS2, LVM and GFS2 create one *lockspace* per
+volume or volume group. Each participating node has a *member entry* in it, called a link in the code, which pins the
+node entry.
 
     /sys/kernel/config/dlm/cluster/             the cluster's name and transport        o2cb_controld
-    .../cluster/comms/N/                        node N, its addresses                   o2cb_controld
-    .../cluster/spaces/LOCKSPACE/nodes/N/       the link of node N                      ocfs2_controld
-    /sys/kernel/dlm/LOCKSPACE/                  the lockspace as it runs                ocfs2_controld
-    /sys/fs/ocfs2/cluster_stack                 the label of the volumes that mount     o2cb_controld
+    .../cluster/comms/N/                        node N and its addresses                o2cb_controld
+    .../cluster/spaces/LOCKSPACE/nodes/N/       the member entry of node N              ocfs2_controld
+    /sys/kernel/dlm/LOCKSPACE/                  the running lockspace                   ocfs2_controld
+    /sys/fs/ocfs2/cluster_stack                 the active cluster stack                o2cb_controld
 
-fs/dlm trusts its daemon: it carries out orders that corrupt a volume, or take the machine down, without a word. Those
-that can be seen from one node are refused here, with EBUSY or another errno and the reason; the calls name them.
-Each refusal is a KernelRefusal (libo2cb.errors).
+fs/dlm trusts its daemon: it silently obeys commands that corrupt a volume or crash the machine. Those that one node can
+detect are refused here, as each method documents, with a KernelRefusal (libo2cb.errors) that gives an errno and the
+reason.
 """
 
 from collections.abc import Callable, Sequence
@@ -22,11 +23,11 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True, order=True)
 class DlmNode:
-    """A node as the kernel has it.
+    """A node entry in the kernel.
 
     Attributes:
         number: the name of its directory.
-        addresses: where the kernel connects to; none for an entry whose maker was stopped half-way.
+        addresses: where the kernel connects to; empty if the entry's creation was interrupted.
         local: whether it is this node.
     """
 
@@ -41,20 +42,20 @@ class DlmNode:
 
 
 class Running(Enum):
-    """How far a lockspace is on this node."""
+    """The state of a lockspace on this node."""
 
     STOPPED = "stopped"
     STARTING = "starting"
-    """START was given; the members are not all through their recovery."""
+    """START was issued, and not all members have finished recovery."""
     RUNNING = "running"
     ENDING = "ending"
-    """Its last event was answered, and the kernel takes it down: nothing may be written to it any more."""
+    """Its last event was answered and the kernel is releasing it; nothing more may be written to it."""
     GONE = "gone"
-    """The kernel has no such lockspace; links were left."""
+    """The kernel has no such lockspace, but member entries remain."""
 
 
 class Waits(Enum):
-    """Whose event waits for an answer. Processes wait with it, and cannot be killed."""
+    """The kind of uevent that awaits an answer. The process that caused it is blocked and cannot be killed."""
 
     JOIN = "join"
     LEAVE = "leave"
@@ -62,14 +63,14 @@ class Waits(Enum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Lockspace:
-    """A lockspace of this node.
+    """A lockspace on this node.
 
     Attributes:
-        name: of an OCFS2 volume its UUID.
-        id: the number by which the nodes' kernels call it; 0 while it has none.
-        links: numbers of the linked nodes, this one among them.
-        running: how far it is.
-        waits: the event that waits for an answer. On a node there is one at a time, over all lockspaces.
+        name: for an OCFS2 volume, its UUID.
+        id: its global id, which the kernels use among themselves; 0 until it is set.
+        links: numbers of the nodes with a member entry, including this one.
+        running: its state.
+        waits: its pending event. A node has at most one at a time, across all lockspaces.
     """
 
     name: str
@@ -80,36 +81,36 @@ class Lockspace:
 
 
 class Transport(Enum):
-    """How the kernels talk; the same on all nodes."""
+    """The DLM's network protocol; it must be the same on all nodes."""
 
     TCP = 0
     SCTP = 1
 
 
 class DlmNodesPort(Protocol):
-    """What o2cb_controld may ask."""
+    """The operations that o2cb_controld needs."""
 
     def set_up(self, cluster: str, transport: Transport = Transport.TCP, port: int | None = None) -> None:
-        """Make the cluster, or adopt it, and see that lockspaces will be made as we drive them.
+        """Create or adopt the cluster, and apply the settings that our lockspaces need.
 
-        Refused: EBUSY, lockspaces stand that were made for another name, transport or port; ENOSPC, a cluster
-        directory of somebody else stands, and the kernel obeys the one that was made last.
+        Refused with EBUSY if lockspaces exist that were created with another name, transport or port. Refused with
+        ENOSPC if another program's cluster directory exists, since the kernel uses the one created last.
 
         Args:
-            cluster: its name, which each volume carries.
-            transport: how the kernels talk.
-            port: of TCP or SCTP; None: as it is.
+            cluster: the cluster name, which each volume also stores.
+            transport: the DLM's network protocol.
+            port: the TCP or SCTP port; None leaves it unchanged.
         """
 
     def nodes(self) -> list[DlmNode]:
-        """All nodes, complete or not, by number."""
+        """Return all node entries, complete or not, sorted by number."""
 
     def add_node(self, number: int, addresses: Sequence[str], *, local: bool = False) -> None:
-        """Make a node, complete or not at all; an incomplete one is replaced.
+        """Create a node entry, completely or not at all. An incomplete entry is replaced.
 
-        Add this node last: from then on lockspaces can be made. /dev/dlm-monitor is open by then.
+        Add the local node last, after /dev/dlm-monitor has been opened: from then on lockspaces can be created.
 
-        Refused: EEXIST, the node stands, its address is another node's, or another node is the local one.
+        Refused with EEXIST if the node exists, another node has its address, or another node is the local one.
 
         Args:
             number: 1 to 2^31-1.
@@ -118,114 +119,116 @@ class DlmNodesPort(Protocol):
         """
 
     def remove_node(self, number: int) -> None:
-        """Remove a node: where it was a member, the next START takes it for failed, and replays its journal.
+        """Remove a node entry. Where it was a member, the next START treats it as failed and replays its journal.
 
-        One that is not there is removed already.
+        A missing entry is not an error.
 
-        Refused: EBUSY while a lockspace links it (calls of applications would fail, or hang for good), and for this
-        node while any lockspace stands (newer kernels crash).
+        Refused with EBUSY while it has a member entry (applications' calls would fail or hang forever), and for the
+        local node while any lockspace exists (newer kernels crash).
         """
 
     def linked(self, number: int) -> list[str]:
-        """The lockspaces that link a node: what pins it."""
+        """Return the lockspaces that have a member entry for the node, and so pin it."""
 
     def stack(self) -> str:
-        """The label of the volumes that can be mounted: "pcmk", "cman" or "o2cb"."""
+        """Return the active cluster stack, "pcmk", "cman" or "o2cb"; only volumes with this stack can be mounted."""
 
     def set_stack(self, label: str) -> None:
-        """Let volumes with this label be mounted. EBUSY while one with another label is."""
+        """Set the active cluster stack. EBUSY while a volume with another stack is mounted."""
 
 
 class DlmLockspacesPort(Protocol):
-    """What ocfs2_controld may ask. Calls may come from several threads."""
+    """The operations that ocfs2_controld needs. Calls may come from several threads."""
 
     def lockspaces(self) -> list[Lockspace]:
-        """All lockspaces, by name."""
+        """Return all lockspaces, sorted by name."""
 
     def waiting(self) -> tuple[str, Waits] | None:
-        """The event that waits for an answer, with its lockspace's name. Reads nothing of sysfs."""
+        """Return the lockspace name and kind of the pending event. Does not read sysfs."""
 
     def leaves_cleanly(self, lockspace: str) -> bool:
-        """Whether the leave that waits is known not to be a withdraw of GFS2."""
+        """Return whether the pending leave is known not to be a GFS2 withdraw."""
 
     def watch(self, changed: Callable[[str], None]) -> None:
-        """Have the running loop call `changed` with a lockspace's name when an event of it begins to wait.
+        """Have the running loop call `changed` with a lockspace's name when it gets a pending event.
 
-        Events that waited before are found by lockspaces(). After a loss of messages it is called for every lockspace:
-        look at them again.
+        Use lockspaces() to find events that were already pending. If kernel messages are lost, `changed` is called for
+        every lockspace, and the caller should check each again.
         """
 
     def link(self, lockspace: str, number: int) -> None:
-        """Link a node: a member from the next START on.
+        """Add a member entry; the node is a member from the next START on.
 
-        Refused: ENOENT without the complete node (the START would hang); EEXIST, it is linked.
+        Refused with ENOENT if the node entry is missing or incomplete (the START would hang), and with EEXIST if the
+        member entry exists.
         """
 
     def unlink(self, lockspace: str, number: int, *, recover: bool = False) -> None:
-        """Remove a link: no member from the next START on. ENOENT, there is none.
+        """Remove a member entry; the node is no longer a member from the next START on. ENOENT if there is none.
 
-        With `recover`, GFS2 replays the node's journal at that START although the node has not failed. This needs
-        Linux 6.18, and has no effect on other lockspaces.
+        With `recover`, GFS2 replays the node's journal at that START although the node has not failed. This needs Linux
+        6.18, and has no effect on other lockspaces.
 
-        Refused: EBUSY while the lockspace is not stopped, for with the link goes what pins the node.
+        Refused with EBUSY while the lockspace is starting or running, because removal unpins the node entry.
         """
 
     def identify(self, lockspace: str) -> int:
-        """Give the lockspace the id that it has on every node. Before its first START.
+        """Set the lockspace's global id. Call it before the first START.
 
-        Refused: EEXIST, another lockspace has this id, and would get its messages.
+        Refused with EEXIST if another lockspace has this id, since that one would receive its messages.
 
         Returns:
             The id.
         """
 
     def stop(self, lockspace: str) -> None:
-        """STOP: returns when no lock is granted any more. May wait without limit: for a thread that may be lost.
+        """STOP the lockspace. Returns once no more locks are granted.
 
-        Refused: EBUSY once its leave was answered, for then this call never returns, nor does umount(2).
+        It can block indefinitely, so call it in a thread that can be abandoned.
+
+        Refused with EBUSY once its leave has been answered: neither this call nor umount(2) would ever return.
         """
 
     def start(self, lockspace: str) -> None:
-        """START with the linked nodes. Returns when the kernel has begun; for a thread.
+        """START the lockspace with its member entries. Blocks until the kernel has begun recovery, so use a thread.
 
-        Every surviving member must have stopped before: one that starts alone corrupts the volume. This is for the
-        caller to know.
+        The caller must ensure that every surviving member has stopped first: one that starts alone corrupts the volume.
 
-        Refused: EBUSY unless it is stopped; EINVAL without an id, or unless this node and only complete nodes are
-        linked, for then the kernel starts nothing, or hangs, and says that all is well.
+        Refused with EBUSY unless the lockspace is stopped. Refused with EINVAL if it has no id, if this node is not a
+        member, or if a member is incomplete: the kernel would report success, but do nothing or hang.
         """
 
     def answer(self, lockspace: str, errno: int = 0) -> None:
-        """Answer the event that waits. Exactly once: a second answer lets the next leave pass unasked.
+        """Answer the pending event, exactly once: a second answer lets the next leave proceed without waiting for us.
+
+        Refused with EALREADY if no event is pending. Refused with EBUSY for accepting a join that was never started,
+        rejecting a join that is running, or answering a leave before the STOP.
 
         Args:
-            lockspace: whose event.
-            errno: what mount(2) shall fail with; 0: joined. Of a leave there is no refusal.
-
-        Refused: EALREADY, nothing waits; EBUSY, a join is let in that was never started, or refused that runs, or a
-        leave is answered that was not stopped.
+            lockspace: the lockspace of the event.
+            errno: the error for mount(2), or 0 to accept the join. A leave cannot be rejected.
         """
 
     def to_keep(self) -> dict[str, int]:
-        """Descriptors, by name, with which a successor misses no event. They stay ours."""
+        """Return, by name, the descriptors that a successor needs to miss no event. This object still owns them."""
 
     def hold_monitor(self, kept: int | None = None) -> int:
-        """Tell the kernel that its daemon lives: open /dev/dlm-monitor, and hold it until close_monitor.
+        """Open /dev/dlm-monitor, which tells the kernel that its daemon is alive, and hold it until close_monitor.
 
-        When the last descriptor of it is closed, by whatever death, the kernel stops every lockspace. One that is kept
-        elsewhere, such as in the store of systemd, keeps them running.
+        When its last descriptor is closed, for whatever reason, the kernel stops every lockspace. A copy held
+        elsewhere, such as in systemd's descriptor store, keeps them running.
 
         Args:
-            kept: a descriptor that was kept for us, to hold in place of a new one.
+            kept: an inherited descriptor to hold instead of opening a new one.
 
         Returns:
-            The descriptor; it stays ours, and a copy of it may be given away.
+            The descriptor. This object still owns it, but a copy may be passed on.
         """
 
     def close_monitor(self) -> None:
-        """Close it for good. The caller has had every kept copy closed.
+        """Close /dev/dlm-monitor permanently. The caller must have had every stored copy closed.
 
-        Refused: EBUSY while a lockspace stands, which would be stopped.
+        Refused with EBUSY while a lockspace exists, since the kernel would stop it.
         """
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""The real kernel's fs/dlm: configfs and sysfs, /dev/dlm-monitor, uevents, and the kernel's log."""
+"""The real kernel's fs/dlm: configfs and sysfs, /dev/dlm-monitor, uevents, and the kernel log."""
 
 import errno
 import os
@@ -14,11 +14,11 @@ MONITOR: Final = "/dev/dlm-monitor"
 KMSG: Final = "/dev/kmsg"
 
 _UEVENT: Final = 15
-"""NETLINK_KOBJECT_UEVENT, which the socket module does not name."""
+"""NETLINK_KOBJECT_UEVENT, which the socket module does not define."""
 _FROM_KERNEL: Final = 1
-"""The group to which the kernel itself speaks; udevd speaks to another."""
+"""The netlink group of the kernel's own uevents; udevd uses another."""
 _RCVBUFFORCE: Final = 33
-"""SO_RCVBUFFORCE, likewise."""
+"""SO_RCVBUFFORCE, which the socket module does not define."""
 _BUFFER: Final = 4 << 20
 _MESSAGE: Final = 8192
 _PREFIX: Final = "/kernel/dlm/"
@@ -26,34 +26,34 @@ _ESCAPED: Final = re.compile(rb"\\x([0-9a-f]{2})")
 
 
 class RealDlm(RealFs):
-    """fs/dlm as the primitive calls of a DlmFs.
+    """DlmFs on the real kernel.
 
     Args:
-        root: what stands for /sys.
+        root: where sysfs is mounted.
     """
 
     def __init__(self, root: str = SYS) -> None:
         super().__init__(root)
 
     def open_monitor(self) -> int:
-        """A descriptor of /dev/dlm-monitor."""
+        """Open /dev/dlm-monitor and return the descriptor."""
         return os.open(MONITOR, os.O_RDWR | os.O_CLOEXEC)
 
     def is_monitor(self, descriptor: int) -> bool:
-        """Whether a descriptor is one of it."""
-        return os.fstat(descriptor).st_rdev == os.stat(MONITOR).st_rdev  # noqa: PTH116 (beside its fstat)
+        """Return whether a descriptor refers to /dev/dlm-monitor."""
+        return os.fstat(descriptor).st_rdev == os.stat(MONITOR).st_rdev  # noqa: PTH116 (to match os.fstat)
 
     def open_events(self, kept: int | None = None) -> "Uevents":
-        """The events of lockspaces from now on, or those in a predecessor's socket."""
+        """Open a new uevent socket, or adopt a predecessor's with its queued events."""
         return Uevents(kept)
 
     def open_log(self) -> "KernelLog":
-        """The kernel's log, from the oldest message that there is."""
+        """Open the kernel log at its oldest message."""
         return KernelLog()
 
 
 class Uevents:
-    """The kernel's events of its lockspaces, as netlink brings them."""
+    """Reads lockspace uevents from netlink."""
 
     def __init__(self, kept: int | None = None) -> None:
         if kept is not None:
@@ -71,15 +71,15 @@ class Uevents:
             raise
 
     def fileno(self) -> int:
-        """Readable when there is something new."""
+        """Return a descriptor that is readable when there are new events."""
         return self._socket.fileno()
 
     def to_keep(self) -> int:
-        """The socket: events queue up in it for as long as anybody has it open."""
+        """Return the socket's descriptor; events queue in it for as long as any process has it open."""
         return self._socket.fileno()
 
     def read(self) -> tuple[list[tuple[str, str]], bool]:
-        """All events that are new, and whether none was lost."""
+        """Return all new events, and True if none was lost."""
         found: list[tuple[str, str]] = []
         whole = True
         while True:
@@ -92,12 +92,12 @@ class Uevents:
                     raise
                 whole = False
                 continue
-            # Whoever is root can send to this group, too; the kernel's own number is 0.
+            # Any root process can send to this group too; only the kernel has sender id 0.
             if sender == 0 and (event := _event(data)):
                 found.append(event)
 
     def close(self) -> None:
-        """Hear no more."""
+        """Close the socket."""
         self._socket.close()
 
 
@@ -114,17 +114,17 @@ def _event(data: bytes) -> tuple[str, str] | None:
 
 
 class KernelLog:
-    """/dev/kmsg, from its oldest message on."""
+    """Reads /dev/kmsg, starting at its oldest message."""
 
     def __init__(self) -> None:
         self._fd = os.open(KMSG, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
 
     def fileno(self) -> int:
-        """Readable when there is something new."""
+        """Return a descriptor that is readable when there are new messages."""
         return self._fd
 
     def read(self) -> tuple[list[str], bool]:
-        """All messages of the kernel that are new, and whether none was overwritten."""
+        """Return all new kernel messages, and True if none was overwritten."""
         found: list[str] = []
         whole = True
         while True:
@@ -139,16 +139,16 @@ class KernelLog:
                 found.append(text)
 
     def close(self) -> None:
-        """Read no more."""
+        """Close the log."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
 
 
 def _text(record: bytes) -> str | None:
-    r"""What the kernel itself says in a record "LEVEL,NUMBER,TIME,FLAGS;TEXT"; None for what a program wrote there."""
+    r"""Return the text of a record "LEVEL,NUMBER,TIME,FLAGS;TEXT", or None if it was written from user space."""
     head, _, rest = record.partition(b";")
-    if int(head.split(b",", 1)[0]) >> 3:  # the facility, which is 0 for the kernel alone
+    if int(head.split(b",", 1)[0]) >> 3:  # the facility, which is 0 only for the kernel
         return None
     line = rest.partition(b"\n")[0]
     return os.fsdecode(_ESCAPED.sub(lambda found: bytes([int(found[1], 16)]), line))

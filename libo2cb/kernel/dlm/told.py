@@ -1,11 +1,11 @@
-"""What fs/dlm says of its lockspaces, in events and in its log, and what follows from it: pure.
+"""Tracks lockspace state from fs/dlm's uevents and log messages. It does no I/O.
 
-Neither says all. An event is sent once, to whoever listens; without a service manager (handover.py), a daemon that was
-away has not heard it. Whether an event was answered, and whether a START was taken up, stands in the log alone. It
-lasts, unless others say so much that the kernel overwrites it.
+Neither source is complete. A uevent is sent once, so without a service manager (handover.py) a daemon that was not
+running misses it. Only the log shows whether an event was answered and whether the kernel acted on a START. The log
+persists, unless other messages overwrite it.
 
-A kernel lets one join or leave through at a time, over all lockspaces: so it sends an event, logs "joining" or
-"leaving", waits, and logs "done", before anything of the next one.
+The kernel handles one join or leave at a time, across all lockspaces. It sends the uevent, logs "joining" or "leaving",
+waits for the answer, and logs "done" before it begins the next.
 """
 
 import re
@@ -15,12 +15,12 @@ from typing import Final, TypeAlias
 from libo2cb.kernel.dlm.port import Waits
 
 Event: TypeAlias = tuple[str, Waits]
-"""A lockspace, and what of it waits."""
+"""A lockspace name and the kind of event."""
 
 WITHDRAW: Final = "withdraw"
 """Our name for "offline" with RELEASE_RECOVER set: GFS2 leaves after an error, with a journal that needs replay."""
 ACTIONS: Final = {"online": Waits.JOIN, WITHDRAW: Waits.LEAVE, "offline": Waits.LEAVE}
-"""The events that wait for an answer."""
+"""The uevent actions that need an answer."""
 
 _LINE: Final = re.compile(
     r"dlm: (?P<name>.*): (?:"
@@ -35,18 +35,18 @@ _LINE: Final = re.compile(
 
 
 class Told:
-    """What was heard so far.
+    """Lockspace state derived from the uevents and log lines read so far.
 
-    Read all events, say so with `heard_all`, then read the log: then each event is known by the one or the other.
+    Read all uevents, call `heard_all`, then read the log. In this order each event is seen in at least one of them.
     """
 
     def __init__(self) -> None:
         self._unlogged: list[Event] = []
-        """Events that were read, and that the log has not told yet."""
+        """Events received as uevents but not yet seen in the log."""
         self._unheard: list[Event] = []
-        """Those that the log has told, and that will be read next time."""
+        """Events seen in the log whose uevents the next read will return."""
         self._logged: Event | None = None
-        """The last that the log has told, while it is not done."""
+        """The last event seen in the log, until the log reports it done."""
         self._clean: str | None = None
         """The lockspace whose leave was the last event read, if that event asked for no recovery."""
         self._answered = False
@@ -57,33 +57,33 @@ class Told:
 
     @property
     def waits(self) -> Event | None:
-        """The event that waits for an answer."""
+        """The event that awaits an answer."""
         if self._answered:
             return None
         return self._unlogged[-1] if self._unlogged else self._logged
 
     def leaves_cleanly(self, lockspace: str) -> bool:
-        """Whether its leave is known not to be a withdraw. Only the event shows that, never the log."""
+        """Return whether its pending leave is known not to be a withdraw. Only the uevent shows that, not the log."""
         return lockspace == self._clean and self.waits == (lockspace, Waits.LEAVE)
 
     def ending(self, lockspace: str) -> bool:
-        """Whether its last event was answered so that the kernel takes it down."""
+        """Return whether the kernel is releasing the lockspace, after a leave or a failed join."""
         return lockspace == self._ending
 
     def recovering(self, lockspace: str) -> bool:
-        """Whether a START was taken up, and has not come to an end."""
+        """Return whether a recovery has begun and not yet ended."""
         return lockspace in self._recovering
 
     def taken(self, lockspace: str) -> int:
-        """How many STARTs of it were taken up since its join."""
+        """Return how many STARTs the kernel has acted on since the lockspace's join."""
         return self._taken[lockspace]
 
     def unused(self, lockspace: str) -> int:
-        """How many were not, because the next one came too early."""
+        """Return how many STARTs the kernel dropped because the next one came too early."""
         return self._unused[lockspace]
 
     def heard(self, action: str, lockspace: str) -> Event | None:
-        """An event was read; returns it where it is new."""
+        """Record a uevent; return the event if it is new."""
         if action not in ACTIONS:
             return None
         event = (lockspace, ACTIONS[action])
@@ -95,20 +95,20 @@ class Told:
         return event
 
     def expect(self, event: Event) -> None:
-        """This event waits, unless the log tells otherwise."""
+        """Treat this event as pending, unless the log shows otherwise."""
         self._unlogged.append(event)
         self._begin(event)
 
     def heard_all(self) -> None:
-        """All events were read that the kernel had sent. What is still awaited was sent before we listened, or lost."""
+        """Note that all uevents have been read. Any still expected predate our socket or were lost."""
         self._unheard.clear()
 
     def logged(self, text: str) -> Event | None:
-        """A message of the log was read; returns the event that it tells of, where that is new."""
+        """Record a log message; return the event that it announces, if that is new."""
         found = _LINE.fullmatch(text)
         if found is None:
             return None
-        name = found["name"].replace("/", "!")  # as sysfs calls it
+        name = found["name"].replace("/", "!")  # the name in sysfs
         if found["event"]:
             return self._tell((name, Waits.JOIN if found["event"] == "joining" else Waits.LEAVE))
         if found["result"]:
@@ -123,17 +123,17 @@ class Told:
         return None
 
     def answered(self, result: int) -> None:
-        """We have answered the event that waits; the log will say so later."""
+        """Record that we answered the pending event; the log confirms it later."""
         if self.waits is not None:
             self._end(self.waits, result)
         self._answered = True
 
     def stopped(self, lockspace: str) -> None:
-        """Our STOP has returned: it has ended any recovery, which the log will say later."""
+        """Record that our STOP has returned. It ended any recovery; the log confirms that later."""
         self._recovering.discard(lockspace)
 
     def lost(self, standing: set[str]) -> None:
-        """Something was not heard, and only these lockspaces stand: forget what may be over."""
+        """Drop possibly stale state after messages were lost. `standing` names the lockspaces that still exist."""
         self._recovering.clear()
         self._clean = None
         for of in (self._taken, self._unused):
@@ -151,7 +151,7 @@ class Told:
         return event
 
     def _begin(self, event: Event) -> None:
-        # The kernel is through with whatever was before.
+        # The kernel has finished the previous event.
         self._answered, self._ending = False, None
         if event[1] is Waits.JOIN:
             self._clean = None
@@ -160,8 +160,8 @@ class Told:
 
     def _done(self, name: str, result: int) -> None:
         if self._logged is None or self._logged[0] != name:
-            return  # its beginning was overwritten
-        if not self._unlogged:  # else the next one has begun
+            return  # the line that began the event was overwritten
+        if not self._unlogged:  # otherwise the next event has begun
             self._end(self._logged, result)
             self._answered = False
         self._logged = None
