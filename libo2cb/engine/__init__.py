@@ -1,1 +1,1 @@
-"""The port to the cluster engine, and corosync behind it."""
+"""The interface to the membership layer, and its corosync implementation."""

@@ -1,4 +1,4 @@
-"""Warnings and remedies about quorum and fencing, for the log and for status. Pure."""
+"""Warnings and remedies about quorum and fencing, for the log and for status. It does no I/O."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -24,26 +24,26 @@ _CUT: Final = "when the network between the two nodes is cut, two_node gives eac
 
 
 def about_fencing(kind: str) -> str:
-    """What fencing of this kind (fencing.kind) means for everybody who mounts; empty when nothing has to be said."""
+    """Return the warning that every mount prints for this fencing.kind, or "" if there is none."""
     return {"manual": NOT_ALONE, "none": UNSAFE}.get(kind, "")
 
 
 def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone: str = "") -> tuple[str, ...]:
-    """What can happen to such a cluster.
+    """Return warnings about how this cluster behaves when a node or the network fails.
 
-    Two nodes without two_node need both for quorum. With it each is a quorum alone after both have seen each other once
-    (wait_for_all, which two_node implies), so after a cut nothing but a fence decides who goes on:
+    Without two_node, two nodes both have to be up for quorum. With it, each has quorum alone once they have seen each
+    other (wait_for_all, which two_node implies), so after a partition only fencing decides which one continues:
 
-        A and B have F mounted, and the cable between them goes. A and B each have quorum, each take the other for lost.
-        By a command one of them is off first. By hand both wait, and both write on meanwhile, until an operator has
-        switched one off. Without fencing both go on for good, each with its own view of F.
+        A and B have F mounted, and the cable between them fails. Each has quorum and considers the other failed.
+        With a fence command, one of them is powered off first. With manual fencing both wait, and keep writing
+        meanwhile, until an operator powers one off. Without fencing both continue, each with its own view of F.
 
     Args:
-        nodes: how many are configured.
-        kind: fencing.kind; "" where fencing is not ours.
-        two_node: whether the engine grants quorum to either of two nodes alone.
-        device: whether a quorum device votes: it decides who goes on.
-        alone: name of the one of two nodes that has quorum without the other, by more votes or by a tie breaker.
+        nodes: the number of configured nodes.
+        kind: fencing.kind; "" if something else does the fencing.
+        two_node: whether either of two nodes has quorum alone.
+        device: whether there is a quorum device, which decides which node continues.
+        alone: the one of two nodes that has quorum without the other, through more votes or a tie breaker.
     """
     said: list[str] = []
     if kind == "manual":
@@ -70,14 +70,14 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
 
 
 def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], driver: str = "", engine: str = "") -> str:
-    """What an operator does while there is no quorum.
+    """Return advice for regaining quorum.
 
     Args:
-        votes: how they are counted.
+        votes: the vote configuration.
         here: numbers of the members.
         configured: numbers of the configured nodes.
-        driver: kernel.driver. With dlm an umount needs locks, and waits for them.
-        engine: engine.kind. On real machines, frozen volumes get a way forward without the missing nodes.
+        driver: kernel.driver. With dlm, umount needs locks and blocks without quorum.
+        engine: engine.kind. On real machines, the advice covers unfreezing volumes without the missing nodes.
     """
     umount = "" if traits(driver).stop_freezes else "; umount works without quorum"
     nodes, members = set(configured), set(here)
@@ -102,7 +102,7 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], dri
 
 
 def critical_nodes(votes: Votes, members: Iterable[int], configured: Iterable[int], *, two_node: bool) -> set[int]:
-    """The members whose failure would leave the others without quorum, even if a quorum device votes for them."""
+    """Return the members whose failure would leave the others without quorum, even with the quorum device's vote."""
     here = set(members)
     if two_node or len(here) < TWO:
         return set()
@@ -111,12 +111,12 @@ def critical_nodes(votes: Votes, members: Iterable[int], configured: Iterable[in
 
 
 def device_without_vote(names: Sequence[str]) -> str:
-    """That the quorum device does not vote for these nodes."""
+    """Return the warning that the quorum device does not vote for these nodes."""
     return f"the quorum device gives no vote to {', '.join(names)}"
 
 
 def about_cut(name: str, link: int, address: str) -> tuple[str, str, str]:
-    """The finding when the DLM's link to a member is down, why, and what to do."""
+    """Return finding, reason and remedy for when the network link that the DLM uses to a member is down."""
     return (
         f"link {link} to {name} is cut: locks and mounts that need {name} wait",
         f"the DLM talks to {address} only; corosync uses another link, so {name} stays a member and is not fenced",

@@ -13,17 +13,17 @@ from protocol.frozen import frozen
 
 @frozen
 class EngineKind:
-    """What depends on the membership layer.
+    """The properties of a membership layer.
 
     Attributes:
         membership: its MembershipPort, as "module:Class". It is imported on use, since it may not be installed.
         channel: its ChannelPort, likewise.
-        keys: the keys of [engine] whose values both classes take, before the name of the listener.
+        keys: the [engine] keys whose values are passed to both classes, before the listener's name.
         real_machines: its nodes are machines: they run systemd, reach each other over a network, and may be reset.
         in_sandbox: its nodes are controlled with `o2cb_sandbox`.
         dlm_controld: dlm_controld can run on it, so it has to be kept out.
-        start: advice for starting it. "{sandbox}" stands for the sandbox's command, "{node}" for this node.
-        revive: advice for when it hangs, likewise.
+        start: advice for starting it. "{sandbox}" is replaced by the sandbox command, "{node}" by this node.
+        revive: advice for when it hangs, with the same placeholders.
         remedies: advice for values in its configuration that the kernel cannot use.
     """
 
@@ -75,7 +75,7 @@ def engine_kind(name: str) -> EngineKind:
 
 
 def remedies_for(engine: str, driver: str) -> Remedies:
-    """The remedies in a setup. GFS2 and shared LVM can be in use only with lockspaces on real machines."""
+    """Return the remedies for a setup. GFS2 and shared LVM can be in use only with lockspaces on real machines."""
     kind = engine_kind(engine)
     if kind.real_machines and traits(driver).lockspaces:
         return kind.remedies._replace(cluster=kind.remedies.cluster + _RENAME_VOLUMES)

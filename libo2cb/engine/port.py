@@ -1,11 +1,11 @@
-"""The two ports to a cluster engine.
+"""The two interfaces to the membership layer (corosync, or the sandbox's simulation of it).
 
-*Membership* says who is configured, who is here, and whether that is a quorum; it also asks whether this node may shut
-down. *Channel* carries ordered messages between the daemons of one kind. An engine may have the first alone;
-o2cb_controld needs only that.
+MembershipPort reports the configured nodes, the current members and quorum, and passes on shutdown requests.
+ChannelPort is a CPG group: it carries ordered messages between the daemons of one kind. A membership layer may provide
+only the first, which is all that o2cb_controld needs.
 
-Both deliver events to a sink, in order within a port and in no order between the two: a node's death may reach either
-first (measured on corosync: up to 2.3 ms apart, 55 ms on a clean stop).
+Both deliver events to a sink. Events are ordered within a port but not between the two, so either may report a node
+failure first (measured on corosync: up to 2.3 ms apart, 55 ms on a clean stop).
 """
 
 from collections.abc import Callable
@@ -20,14 +20,14 @@ from protocol.identity import Ring
 
 @dataclass(frozen=True, slots=True, order=True)
 class ConfiguredNode:
-    """A node of the engine's configuration.
+    """A node in the membership layer's configuration.
 
     Attributes:
-        number: the engine's node id. May be one that o2cb cannot hold (0, or beyond 254).
+        number: its node id. May be outside o2cb's range (0, or above 254).
         name: the node's name.
-        address: its IPv4 address, or what the configuration says instead (IPv6, a host name).
-        unreached: why other nodes do not reach it at this address; empty when nothing is known against it.
-        do: what to do about that.
+        address: its IPv4 address, or whatever the configuration has instead (IPv6, a host name).
+        unreached: why other nodes cannot reach it at this address; empty if no problem is known.
+        do: the remedy for that problem.
     """
 
     number: int
@@ -39,20 +39,19 @@ class ConfiguredNode:
 
 @frozen
 class EngineUp:
-    """The engine answers. Sent first, and again after each loss.
+    """The membership layer is connected. This is the first event, and is sent again after each reconnect.
 
     Attributes:
-        cluster: name of the cluster. One that has not 1 to 16 bytes cannot be used.
+        cluster: the cluster name. It is usable only if it has 1 to 16 bytes.
         local: this node's number.
-        nodes: the configured nodes, by number.
-        two_node: the engine grants quorum to either of two nodes alone, so that only fencing decides a cut.
-        notes: what an operator should know of this configuration, a sentence each: a node's name that is not its
-            host's, a node whose address o2cb cannot hold, more nodes than the channel has room for.
-        votes: how votes are counted.
-        renumbered: the number that the configuration has for this node by now, where the running engine has another
-            one and takes this one up at its next start only; else 0.
-        detection: the seconds that the engine may need to remove a failed node, during which it delivers no message;
-            0 if that is not known.
+        nodes: the configured nodes, sorted by number.
+        two_node: either of two nodes has quorum alone, so only fencing resolves a partition.
+        notes: warnings about the configuration, one sentence each: a node name that differs from its host name, an
+            address that o2cb cannot use, more nodes than CPG has room for.
+        votes: the vote configuration.
+        renumbered: this node's newly configured number, if it takes effect only at corosync's next start; else 0.
+        detection: the seconds that corosync may need to remove a failed node, during which it delivers no messages;
+            0 if unknown.
     """
 
     cluster: str
@@ -67,9 +66,9 @@ class EngineUp:
 
 @frozen
 class EngineDown:
-    """The engine went away; the adapter tries again by itself. Nothing else comes before the next EngineUp.
+    """The connection was lost; the port reconnects by itself. No other kind of event comes before the next EngineUp.
 
-    Said again only when the reason has become another that somebody has to mend.
+    It is repeated only if the reason changes to another that an operator has to fix.
     """
 
     reason: str
@@ -77,7 +76,7 @@ class EngineDown:
 
 @frozen
 class Configured:
-    """The configuration was read anew: all configured nodes, by number, and the rest as in EngineUp."""
+    """The configuration was reloaded. The fields are as in EngineUp."""
 
     nodes: tuple[ConfiguredNode, ...]
     two_node: bool = False
@@ -89,17 +88,17 @@ class Configured:
 
 @frozen
 class Members:
-    """The membership of the engine, with its quorum.
+    """The current membership and quorum.
 
-    A node that restarts faster than the token comes as ONE event with unchanged members and the node in both joined
-    and left: use the lists, never the difference of two member sets.
+    A node that restarts within the token timeout produces ONE event, with unchanged members and the node in both
+    `joined` and `left`. Use those lists, never the difference of two member sets.
 
     Attributes:
-        ring: the ring this is said of.
+        ring: the ring that the event describes.
         quorate: whether this ring has quorum.
         members: numbers of the members, ascending.
-        joined: who is here and was not, or was another life, before.
-        left: who was here before and has gone.
+        joined: the members that are new, or have restarted.
+        left: the previous members that have left.
     """
 
     ring: Ring
@@ -111,10 +110,10 @@ class Members:
 
 @frozen
 class ShutdownAsked:
-    """The engine asks whether this node may shut down. Silence is a veto after five seconds.
+    """The membership layer asks whether it may shut down. No answer within five seconds counts as a veto.
 
     Attributes:
-        question: names the question in the answer.
+        question: the id to pass to `answer_shutdown`.
     """
 
     question: int
@@ -124,25 +123,25 @@ MembershipEvent = EngineUp | EngineDown | Configured | Members | ShutdownAsked
 
 
 class MembershipPort(Protocol):
-    """Who is configured, who is here, and whether that is a quorum."""
+    """Reports the configured nodes, the current members and quorum."""
 
     async def start(self, sink: Callable[[MembershipEvent], None]) -> None:
-        """Begin to deliver events to sink, from the running loop.
+        """Start delivering events to `sink` on the running loop.
 
-        Returns at once; connects and reconnects by itself.
+        Returns immediately; connects and reconnects in the background.
         """
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
         """Answer a ShutdownAsked. A late answer does nothing."""
 
     def evict(self, node: int, reason: str) -> None:
-        """Have the engine evict a node (corosync_cfg_kill_node). `put_out` is its name in older releases.
+        """Evict a node from the cluster (corosync_cfg_kill_node). Best effort; never blocks.
 
-        Never counts as fencing: the node may still write. Best effort, never blocks; whether it went shows in Members.
+        This never counts as fencing: the node may still write. A Members event shows whether it left.
         """
 
     def put_out(self, node: int, reason: str) -> None:
-        """Do as `evict`: its name in older releases."""
+        """The name of `evict` in older releases."""
 
     async def close(self) -> None:
         """Stop; nothing more is delivered."""
@@ -150,12 +149,12 @@ class MembershipPort(Protocol):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Cut:
-    """A node that the engine reaches over other links only, and not at its address in ConfiguredNode.
+    """A node that corosync reaches only over other links, not at its address in ConfiguredNode.
 
     Attributes:
         node: its number.
-        link: number of the engine's link that is down.
-        address: the node's on that link.
+        link: the number of the corosync link that is down.
+        address: the node's address on that link.
     """
 
     node: int
@@ -165,14 +164,14 @@ class Cut:
 
 @runtime_checkable
 class CutsPort(Protocol):
-    """The membership of an engine that can have several network links to a node."""
+    """Link monitoring, for a membership layer that can have several network links to a node."""
 
     def watch_cuts(self, sink: Callable[[frozenset[Cut]], None]) -> None:
-        """Have sink told all present cuts after each look, from the running loop. To be called before `start`."""
+        """Pass all links that are down to `sink` after each poll, on the running loop. Call it before `start`."""
 
 
 class Reason(StrEnum):
-    """Why the channel's membership changed."""
+    """Why the CPG group's membership changed."""
 
     JOIN = "JOIN"
     LEAVE = "LEAVE"
@@ -183,7 +182,7 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class ChannelMember:
-    """A process on the channel: node number and pid, as the engine names it."""
+    """A process in the CPG group: its node number and pid."""
 
     node: int
     pid: int
@@ -191,12 +190,13 @@ class ChannelMember:
 
 @frozen
 class ChannelMembers:
-    """The channel's membership changed.
+    """The CPG group's membership changed.
 
     Attributes:
-        members: all members now, sorted.
-        joined: the new ones with JOIN or NODEUP (a healed partition or pause: the same pid, and both sides went on).
-        left: the gone ones with LEAVE, NODEDOWN or PROCDOWN. A clean stop of the engine is PROCDOWN as well.
+        members: all current members, sorted.
+        joined: new members, with JOIN or NODEUP. NODEUP follows a healed partition or a pause: the pid is the same,
+            and both sides kept running.
+        left: departed members, with LEAVE, NODEDOWN or PROCDOWN. A clean stop of corosync is also PROCDOWN.
     """
 
     members: tuple[ChannelMember, ...]
@@ -206,10 +206,10 @@ class ChannelMembers:
 
 @frozen
 class ChannelRing:
-    """The ring under the channel, and its nodes.
+    """The ring that carries the CPG group, and its nodes.
 
-    Comes once after a join, before or after the own join in ChannelMembers. On a failure it follows the ChannelMembers
-    with NODEDOWN: in between the ring is unknown.
+    It comes once after a join, either before or after the ChannelMembers for that join. After a failure it follows the
+    ChannelMembers with NODEDOWN; in between, the ring is unknown.
     """
 
     ring: Ring
@@ -218,7 +218,7 @@ class ChannelRing:
 
 @frozen
 class Delivered:
-    """A message in the channel's one order. The sender gets its own as well."""
+    """A message, delivered in the group's total order. The sender receives its own messages too."""
 
     sender: ChannelMember
     payload: bytes
@@ -226,7 +226,7 @@ class Delivered:
 
 @frozen
 class ChannelDown:
-    """The channel is lost with the engine; the adapter joins again by itself. Said again as EngineDown is."""
+    """The connection to the CPG group was lost; the port rejoins by itself. Repeated under the rule of EngineDown."""
 
     reason: str
 
@@ -235,17 +235,17 @@ ChannelEvent = ChannelMembers | ChannelRing | Delivered | ChannelDown
 
 
 class ChannelPort(Protocol):
-    """One ordered channel between the daemons of one kind on all nodes."""
+    """A CPG group: totally ordered multicast between the daemons of one kind on all nodes."""
 
     async def start(self, sink: Callable[[ChannelEvent], None]) -> None:
-        """Join, and begin to deliver events to sink, from the running loop. Returns at once; rejoins by itself."""
+        """Join, and start delivering events to `sink` on the running loop. Returns immediately; rejoins by itself."""
 
     def send(self, payload: bytes) -> None:
-        """Multicast. Never blocks; what is sent while the channel is down is lost, as is what its death overtakes.
+        """Multicast a message. Never blocks. It is lost if the connection is down, or fails before it goes out.
 
         Raises:
             ValueError: payload is larger than 64 KiB.
         """
 
     async def close(self) -> None:
-        """Leave the channel, after all that was sent has gone out, and stop."""
+        """Flush queued messages, leave the group, and stop."""

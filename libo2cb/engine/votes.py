@@ -1,4 +1,4 @@
-"""How an engine counts votes. Pure."""
+"""Vote counting and quorum calculation. It does no I/O."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -8,16 +8,15 @@ from protocol.frozen import frozen
 
 @frozen
 class Votes:
-    """Votes and quorum of a cluster. The default is the engine's: one vote a node, and more than half of all.
+    """A cluster's vote configuration. The default is corosync's: one vote per node, and quorum is a majority.
 
     Attributes:
-        uneven: number and votes of each node that has another count than one.
-        device: votes of a quorum device, which is no node; 0 without one.
-        expected: the total that the configuration names; 0 where it names none. The sum of all votes counts where it is
-            more.
-        breaker: number of the node whose side has quorum in a tie; 0 where a tie has none.
-        shrinking: the total follows those who are here (last_man_standing).
-        together: there is no quorum before all nodes have been here at once (wait_for_all).
+        uneven: (number, votes) of each node that does not have exactly one vote.
+        device: the quorum device's votes; 0 without one.
+        expected: the configured expected_votes, or 0 if unset. The sum of all votes is used if it is higher.
+        breaker: the number of the node whose side has quorum in a tie; 0 without a tie breaker.
+        shrinking: the total follows the current members (last_man_standing).
+        together: there is no quorum until all nodes have been members at once (wait_for_all).
     """
 
     uneven: tuple[tuple[int, int], ...] = ()
@@ -28,12 +27,12 @@ class Votes:
     together: bool = False
 
     def of(self, nodes: Iterable[int]) -> int:
-        """The votes that these nodes have together."""
+        """Return the total votes of these nodes."""
         uneven = dict(self.uneven)
         return sum(uneven.get(number, 1) for number in nodes)
 
     def suffice(self, here: Iterable[int], configured: Iterable[int], *, with_device: bool = False) -> bool:
-        """Whether these of the configured nodes have quorum: by themselves, or if the device votes for them."""
+        """Return whether the nodes in `here` have quorum, counting the quorum device's votes if `with_device`."""
         side = set(here)
         total = self.of(configured) + self.device
         if not self.shrinking:
@@ -43,4 +42,4 @@ class Votes:
 
 
 ONE_EACH: Final = Votes()
-"""One vote a node, and nothing else."""
+"""One vote per node, and no other options."""

@@ -1,22 +1,24 @@
-"""Corosync 3 as a cluster engine: both ports, over corosync's own C libraries.
+"""MembershipPort and ChannelPort on corosync 3, through its C client libraries.
 
-    build.py       what is declared of the libraries; writes _declared.py, which is all that is needed at run time
-    libraries.py   loads them; calls and their error codes
-    errors.py      the error codes, and what to do
-    said.py        what the callbacks say, as plain values
-    handles.py     one class for each kind of connection: cpg, quorum, cmap, cfg
-    answer.py      answers the question for a shutdown, from a process of its own
-    process.py     whether corosync still lives, where its connections do not show it
-    worker.py      the thread on which everything is called that may block
-    nodelist.py    the configured nodes, from cmap's keys (pure)
-    names.py       what each is called (pure)
-    addresses.py   at which address the others reach it (pure); resolver.py: those of host names
-    votes.py       how votes are counted, and a node's number at its next start (pure)
-    assembler.py   one Members event from corosync's two callbacks (pure)
-    session.py     connects, and again whenever corosync went away
-    cuts.py        members that are reached, but not over the link that the DLM uses
-    quorum_device.py  for which members the quorum device votes
-    membership.py  MembershipPort           channel.py   ChannelPort
+    build.py          C declarations of the libraries; generates _declared.py, which replaces it at run time
+    libraries.py      loads and calls the libraries
+    errors.py         error codes and remedies
+    said.py           callback arguments as plain values
+    handles.py        one class per kind of connection: cpg, quorum, cmap, cfg
+    answer.py         answers a shutdown request from a separate process
+    process.py        detects corosync's exit when its connections do not show it
+    worker.py         the thread for calls that may block
+    nodelist.py       the configured nodes, from cmap keys (no I/O)
+    names.py          node names (no I/O)
+    addresses.py      node addresses (no I/O)
+    resolver.py       host name resolution
+    votes.py          the vote configuration, and a node's number at its next start (no I/O)
+    assembler.py      combines the two quorum callbacks into one Members event (no I/O)
+    session.py        connects, and reconnects whenever corosync goes away
+    cuts.py           members that are reachable, but not over the link that the DLM uses
+    quorum_device.py  which members the quorum device votes for
+    membership.py     MembershipPort
+    channel.py        ChannelPort
 
-What each call and callback really does: docs/corosync.md.
+docs/corosync.md describes how each call and callback actually behaves.
 """

@@ -1,15 +1,15 @@
-"""At which IPv4 address a node stands, so that the kernels of the others reach it there. Pure.
+"""Chooses the IPv4 address at which the other nodes' kernels reach each node. It does no I/O.
 
-What is known of a node, in the order in which it is taken:
+The sources, in order of preference:
 
-1. *written*: the IPv4 addresses in its entry of the nodelist, by link. All nodes read the same.
-2. *used*: those that corosync itself uses for it. It asked the resolver once, at its start, and meets the others there.
-3. *resolved*: those that its host names have now; corosync may speak IPv6, of which the kernel's tree holds nothing.
+1. *written*: the IPv4 addresses in its nodelist entry, in link order. They are the same on all nodes.
+2. *used*: the addresses that corosync itself uses for it, which it resolved once, at startup.
+3. *resolved*: the current addresses of its host names. corosync may use IPv6, which the kernel's tree cannot hold.
 
-A loopback address is passed over, unless all nodes are on one machine:
+Loopback addresses are skipped, unless all nodes are on one machine:
 
-    Debian's installer writes A's own name at 127.0.1.1 into A's /etc/hosts. B knows A at 10.0.0.1, and corosync speaks
-    IPv6. Were A to stand at 127.0.1.1 in its own kernel, that would listen there, and B's mount would wait in vain.
+    Debian's installer maps A's own name to 127.0.1.1 in A's /etc/hosts. B knows A as 10.0.0.1, and corosync uses
+    IPv6. If A's own node entry had 127.0.1.1, its kernel would listen there, and B's mount would wait in vain.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -20,16 +20,16 @@ from typing import Final, TypeAlias
 from protocol.frozen import frozen
 
 Names: TypeAlias = Mapping[str, str | Sequence[str]]
-"""IPv4 addresses of host names: one of each, or several."""
+"""Maps each host name to one or several IPv4 addresses."""
 _HOSTS: Final = "/etc/hosts"
 
 
 @frozen
 class Entry:
-    """A node of the nodelist.
+    """An entry of the nodelist.
 
     Attributes:
-        position: in the list. It says nothing else.
+        position: its index in the list, which has no other meaning.
         number: its nodeid; 0 without one.
         name: its name; empty without one.
         addresses: ring0_addr and so on, in this order.
@@ -48,12 +48,12 @@ class Entry:
 
 @frozen
 class Whereabouts:
-    """Where a node stands.
+    """The address chosen for a node.
 
     Attributes:
-        address: an IPv4 address; or, where there is none, what the nodelist says instead.
-        why: why other nodes do not reach it there; empty when nothing is known against it.
-        do: what to do about that.
+        address: an IPv4 address or, if there is none, whatever the nodelist has instead.
+        why: why other nodes cannot reach it there; empty if no problem is known.
+        do: the remedy for that problem.
     """
 
     address: str
@@ -63,7 +63,7 @@ class Whereabouts:
 
 @frozen
 class _Known:
-    """The IPv4 addresses that a node may have: those in the nodelist, and those that were asked for."""
+    """A node's candidate IPv4 addresses: those in the nodelist, and those from corosync or the resolver."""
 
     written: tuple[str, ...]
     asked: tuple[str, ...]
@@ -82,36 +82,36 @@ def _parsed(address: str) -> IPv4Address | IPv6Address | None:
 
 
 def is_ipv4(address: str) -> bool:
-    """Whether this is an IPv4 address."""
+    """Return whether this is an IPv4 address."""
     return isinstance(_parsed(address), IPv4Address)
 
 
 def is_host_name(address: str) -> bool:
-    """Whether this is something to ask a resolver for: no address of either kind."""
+    """Return whether this is a host name rather than an IPv4 or IPv6 address."""
     return bool(address) and ":" not in address and _parsed(address) is None
 
 
 def is_loopback(address: str) -> bool:
-    """Whether this is an address at which a machine reaches itself only."""
+    """Return whether this is a loopback address."""
     found = _parsed(address)
     return found is not None and found.is_loopback
 
 
 def is_outside(address: str) -> bool:
-    """Whether this is an IPv4 address at which another machine can be."""
+    """Return whether this is an IPv4 address that another machine can have."""
     found = _parsed(address)
     return isinstance(found, IPv4Address) and not found.is_loopback and not _is_nobodys(found)
 
 
 def _is_nobodys(address: IPv4Address) -> bool:
-    """0.0.0.0, a group's, 255.255.255.255 and its like."""
+    """Return whether no host can have this address: 0.0.0.0, multicast, or reserved like 255.255.255.255."""
     return address.is_unspecified or address.is_multicast or address.is_reserved
 
 
 def _known(entry: Entry, used: Sequence[str], resolved: Names) -> _Known:
     several = (resolved.get(name, ()) for name in entry.addresses)
     names = [a for found in several for a in ((found,) if isinstance(found, str) else found)]
-    names.sort(key=lambda a: (found := _parsed(a)) is not None and found.is_link_local)  # where nothing else is left
+    names.sort(key=lambda a: (found := _parsed(a)) is not None and found.is_link_local)  # link-local as a last resort
     usable = (
         tuple(dict.fromkeys(a for a in some if is_outside(a) or (is_ipv4(a) and is_loopback(a))))
         for some in (entry.addresses, (*used, *names))
@@ -126,14 +126,14 @@ def places(
     resolved: Names,
     has: Callable[[str], bool],
 ) -> dict[int, Whereabouts]:
-    """Where the nodes stand, by number.
+    """Return each node's address, keyed by node number.
 
     Args:
-        entries: the nodelist, each number once.
+        entries: the nodelist, without duplicate numbers.
         local: this node's number.
-        used: by number, the addresses that corosync itself uses.
-        resolved: what host names stand for.
-        has: whether this machine has an address.
+        used: the addresses that corosync itself uses, by node number.
+        resolved: the addresses of host names.
+        has: tests whether this machine has an address.
     """
     known = {e.number: _known(e, used.get(e.number, ()), resolved) for e in entries}
     elsewhere = {number for number, it in known.items() if not it.all or not all(map(is_loopback, it.all))}
@@ -150,7 +150,7 @@ def places(
 
 
 def _own(entry: Entry, known: _Known, used: Sequence[str], has: Callable[[str], bool]) -> Whereabouts:
-    """Where this node itself stands: its kernel listens there, so this machine has to have the address."""
+    """Choose the local node's address. The kernel listens on it, so this machine must have it."""
     written, asked = (list(filter(is_outside, some)) for some in (known.written, known.asked))
     address = next(iter((*written, *filter(has, asked), *asked)), "")
     file = "corosync.conf" if written or not entry.host else _HOSTS
@@ -172,7 +172,7 @@ def _own(entry: Entry, known: _Known, used: Sequence[str], has: Callable[[str], 
 
 
 def _apart(found: dict[int, Whereabouts]) -> dict[int, Whereabouts]:
-    """With a word on each node that is where another is: the kernel's tree takes one of them."""
+    """Flag each node whose address duplicates another's, since the kernel's tree accepts only one of them."""
     at: dict[str, int] = {}
     for number, place in sorted(found.items()):
         first = at.setdefault(place.address, number)

@@ -1,11 +1,11 @@
-"""Answers corosync's question whether it may shut down, from a process of its own.
+"""Answers corosync's shutdown request from a separate process.
 
-corosync_cfg_replyto_shutdown keeps the connection it is called on for as long as its process lives, whatever closes it
-later (3.1.7, measured): a descriptor, 3 MB of shared memory, and, while corosync lives, a listener that says no to all
-later questions by its silence. What a process has kept goes with the process. corosync counts the answers, and does not
-ask which connection one comes from.
+corosync_cfg_replyto_shutdown leaks the connection that it is called on until the process exits, even if it is closed
+(measured on 3.1.7). That leaks a descriptor, 3 MB of shared memory and, while corosync runs, a listener whose silence
+vetoes every later request. A short-lived process releases all of it on exit. This works because corosync counts the
+answers without checking which connection they come from.
 
-This file is also the program of that process: `python answer.py LIBRARY 1`.
+This file is also the program that the process runs: `python answer.py LIBRARY 1`.
 """
 
 import ctypes
@@ -15,18 +15,18 @@ from typing import Final
 
 OK: Final = 1
 ANSWER_TIME: Final = 5.0
-"""Seconds until the process is ended: corosync waits no longer, and may have another question then."""
+"""Seconds until the process is killed. corosync waits no longer, and a later answer might apply to a new request."""
 
 
 def answer(library: str, *, allow: bool) -> bool:
-    """Answer the question that is open; without one it does nothing. Blocks.
+    """Answer the pending shutdown request, if there is one. Blocks.
 
     Args:
-        library: the file of corosync's cfg library.
-        allow: whether it may shut down.
+        library: the file name of corosync's cfg library.
+        allow: whether corosync may shut down.
 
     Returns:
-        False when no such process can run here.
+        False if the helper process could not be started, or failed.
     """
     command = (sys.executable, "-I", "-S", __file__, library, str(int(allow)))
     try:
@@ -41,7 +41,7 @@ def answer(library: str, *, allow: bool) -> bool:
 
 
 def main(library: str, reply: str) -> int:
-    """Connect and answer; 0 when corosync has the answer."""
+    """Connect and answer; return 0 if corosync received the answer."""
     cfg, handle = ctypes.CDLL(library), ctypes.c_uint64()
     error = cfg.corosync_cfg_initialize(ctypes.byref(handle), None)
     if error == OK:

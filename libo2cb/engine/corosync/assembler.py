@@ -1,13 +1,13 @@
-"""One Members event from the two callbacks of corosync's quorum service. Pure.
+"""Combines the two callbacks of corosync's quorum service into one Members event. It does no I/O.
 
-For each new ring the service says first the *nodelist*: the ring, its members, and who is new and gone since the ring
-before; then whether that ring has *quorum*. Between the two the quorum of the new ring is not known, so nothing is
-told. The second is said again, alone, when the quorum of a standing ring changes; and, as a copy of the last, whenever
-votes are counted anew.
+For each new ring the service first sends the *nodelist*: the ring, its members, and the nodes that joined and left
+since the previous ring. It then sends whether that ring has *quorum*. No event is emitted in between, because the new
+ring's quorum is unknown. The quorum callback also comes alone: when the current ring's quorum changes, and as a
+duplicate whenever votes are recounted.
 
-A ring may be overtaken: A sees B go (nodelist), and before the quorum of that ring is counted B is back in another one
-(nodelist, quorum). A must still hear that B went, or it would take B's new life for the old. So what is new and gone
-adds up until it is told.
+A ring can be superseded: A sees B leave (nodelist), and before that ring's quorum is known, B is back in another ring
+(nodelist, quorum). A must still learn that B left, or it would mistake B's new boot for the old one. So joins and
+leaves accumulate until an event is emitted.
 """
 
 from dataclasses import dataclass, field
@@ -18,13 +18,13 @@ from libo2cb.engine.port import Members
 
 @dataclass(slots=True)
 class QuorumNews:
-    """What was heard of the quorum service since the connection was made.
+    """The quorum callbacks received since the connection was made.
 
     Attributes:
-        told: the last event that was handed out.
-        ring: the newest nodelist.
-        quorum: the newest word on quorum.
-        gone: who of the told members has gone, at least once, since.
+        told: the last event emitted.
+        ring: the latest nodelist callback.
+        quorum: the latest quorum callback.
+        gone: the members of `told` that have left at least once since.
     """
 
     told: Members | None = None
@@ -33,11 +33,11 @@ class QuorumNews:
     gone: set[int] = field(default_factory=set)
 
     def hear(self, said: NodeList | Quorate) -> Members | None:
-        """Take one callback; the event that is now due, if any."""
+        """Process one callback, and return the resulting event, if any."""
         match said:
             case NodeList():
                 before = set() if self.told is None else set(self.told.members)
-                # A node that is new has gone before if it was here: also where only one of the two lists says so.
+                # A previous member that joins must have left first, even if only one of the two lists shows it.
                 self.gone |= before & ({*said.left, *said.joined} | (before - set(said.members)))
                 self.ring = said
             case Quorate():
@@ -65,7 +65,7 @@ class QuorumNews:
 
     @staticmethod
     def _same(told: Members) -> Members:
-        """What would be said again, if nothing has happened."""
+        """Return the event that would follow `told` if nothing had changed."""
         return Members(told.ring, told.quorate, told.members, (), ())
 
 

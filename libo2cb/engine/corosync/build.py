@@ -1,8 +1,8 @@
-"""What is declared of corosync's libraries: `python -m libo2cb.engine.corosync.build` writes _declared.py.
+"""C declarations of corosync's libraries. `python -m libo2cb.engine.corosync.build` generates _declared.py from them.
 
-The result is plain Python that cffi's runtime understands: neither a compiler nor a C parser is needed where it runs.
-Layouts and signatures are those of corosync 3 (libcpg 4, libquorum 5, libcmap 4, libcfg 7). Enums are declared as
-int, which they are in that ABI.
+The result is plain Python for cffi's runtime, so no compiler or C parser is needed at run time. Layouts and signatures
+are those of corosync 3 (libcpg 4, libquorum 5, libcmap 4, libcfg 7). Enums are declared as int, which they are in that
+ABI.
 """
 
 import tempfile
@@ -98,7 +98,7 @@ cs_error_t corosync_cfg_node_status_get(corosync_cfg_handle_t, unsigned int, int
 
 
 def generate() -> str:
-    """The text of _declared.py."""
+    """Return the text of _declared.py."""
     ffi = FFI()
     ffi.set_source(MODULE, None)
     ffi.cdef(DECLARATIONS)

@@ -1,4 +1,4 @@
-"""ChannelPort on corosync: one group of CPG."""
+"""ChannelPort on corosync: one CPG group."""
 
 import asyncio
 from collections import deque
@@ -24,11 +24,11 @@ from libo2cb.engine.port import (
 
 MAX_PAYLOAD: Final = 64 * 1024
 MAX_UNSENT: Final = 32 * 1024 * 1024
-"""Bytes that may wait for a corosync that takes nothing; beyond them the connection is given up."""
+"""Bytes that may be queued while corosync accepts nothing; beyond this the connection is dropped."""
 FIRST_PAUSE: Final = 0.001
 LONGEST_PAUSE: Final = 0.05
 BURST: Final = 64
-"""Messages that go out at once; then others have the loop."""
+"""Messages to send before yielding to the event loop."""
 GROUP_BYTES: Final = 128
 
 _REASONS: Final = {
@@ -41,11 +41,11 @@ _REASONS: Final = {
 
 
 class CorosyncChannel:
-    """ChannelPort of this node's corosync.
+    """ChannelPort on the local corosync.
 
     Args:
-        group: the group's name, up to 128 bytes: that of the daemons that talk to each other.
-        enter: called first on the port's thread: a lab enters the namespaces of a node there.
+        group: the CPG group's name, up to 128 bytes, shared by the daemons that talk to each other.
+        enter: called first on the port's thread; tests use it to enter a node's namespaces.
 
     Raises:
         LibraryMissing: a client library of corosync is not installed.
@@ -64,11 +64,11 @@ class CorosyncChannel:
         )
 
     async def start(self, sink: Callable[[ChannelEvent], None]) -> None:
-        """Join, and begin to deliver events to sink, from the running loop."""
+        """Join, and start delivering events to `sink` on the running loop."""
         await self._session.start(sink)
 
     def send(self, payload: bytes) -> None:
-        """Multicast. Never blocks; what is sent while the channel is down is lost.
+        """Multicast a message. Never blocks. It is lost if the connection is down.
 
         Raises:
             ValueError: payload is larger than 64 KiB.
@@ -79,10 +79,10 @@ class CorosyncChannel:
             self._link.send(payload)
 
     async def close(self) -> None:
-        """Leave, after all that was sent has gone out, and stop.
+        """Flush queued messages, leave the group, and stop.
 
-        A corosync that hangs is waited for twice session.CLOSE_TIME. Then the leave is left to the worker thread, and
-        comes when corosync goes on; what had not gone out is lost.
+        If corosync hangs, this returns after twice session.CLOSE_TIME. Unsent messages are then lost, and the worker
+        thread leaves the group when corosync resumes.
         """
         await self._session.close(leave=True)
 
@@ -92,7 +92,7 @@ class CorosyncChannel:
 
 
 class _ChannelLink(Connection):
-    """One membership of the group, on a handle of its own: none is ever joined twice."""
+    """One membership of the group. Each has its own handle, so that no handle ever joins twice."""
 
     _cpg: Cpg
 
@@ -109,7 +109,7 @@ class _ChannelLink(Connection):
         self._empty = asyncio.Event()
         self._empty.set()
 
-    # on the worker
+    # On the worker thread.
 
     def open(self) -> None:
         """Connect and join."""
@@ -124,7 +124,7 @@ class _ChannelLink(Connection):
         self._cpg.join(self._group)
 
     def close(self, *, leave: bool) -> None:
-        """Leave, where that is meant, and close. A close without a leave is a dead process for the others."""
+        """Leave the group if requested, and close. Without a leave, the other members see a failed process."""
         if self._end is not None:
             self._end.finalize()
             self._end = None
@@ -139,18 +139,18 @@ class _ChannelLink(Connection):
         finally:
             self._cpg.finalize()
 
-    # on the loop
+    # On the event loop.
 
     def handles(self) -> tuple[tuple[Source, Hear], ...]:
-        """The one handle, and what may have to stand beside it."""
+        """Return the CPG handle, and the watch on corosync's process if one is needed."""
         return ((self._cpg, self._hear), *(((self._end, self._hear),) if self._end is not None else ()))
 
     def attached(self) -> None:
-        """From now on messages go out."""
+        """Start accepting messages to send."""
         self._attached = True
 
     def detached(self) -> None:
-        """What has not gone out is lost."""
+        """Discard unsent messages."""
         self._attached = False
         self._unsent.clear()
         self._size = 0
@@ -160,7 +160,7 @@ class _ChannelLink(Connection):
             self._timer = None
 
     async def drained(self, patience: float) -> None:
-        """Wait until nothing waits to go out, or corosync takes nothing for so long."""
+        """Wait until the send queue is empty, or has made no progress for `patience` seconds."""
         while self._unsent:
             before = len(self._unsent)
             try:
@@ -171,7 +171,7 @@ class _ChannelLink(Connection):
                     return
 
     def send(self, payload: bytes) -> None:
-        """Send now, or in its turn."""
+        """Send a message now, or queue it behind earlier ones."""
         if not self._attached:
             return
         self._unsent.append(payload)
@@ -220,5 +220,5 @@ class _ChannelLink(Connection):
 def _changes(
     changes: tuple[tuple[ChannelMember, int], ...], otherwise: Reason
 ) -> tuple[tuple[ChannelMember, Reason], ...]:
-    """With the reasons' names; one that this version does not know is the one that claims least."""
+    """Map reason codes to Reason. An unknown code becomes `otherwise`, the reason that implies least."""
     return tuple(sorted((member, _REASONS.get(reason, otherwise)) for member, reason in changes))

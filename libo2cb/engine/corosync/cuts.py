@@ -1,7 +1,7 @@
-"""Finds the members that corosync reaches, but not at the address that the kernel has for them.
+"""Finds the members that corosync can reach, but not at the address that the kernel has for them.
 
-A and B have two links, and the cable of the first is pulled. corosync goes on over the second, and tells nobody. The
-DLM has one address for B, so every lock that needs B waits, in a cluster that looks healthy.
+A and B have two links, and the cable of the first is pulled. corosync silently continues over the second. The DLM has
+only one address for B, so every lock that needs B waits, in a cluster that looks healthy.
 """
 
 import asyncio
@@ -12,16 +12,16 @@ from libo2cb.engine.corosync.handles import Cfg
 from libo2cb.engine.port import ConfiguredNode, Cut
 
 LOOK: Final = 1.0
-"""Seconds between two looks."""
+"""Seconds between two polls."""
 CONFIRM: Final = 0.5
-"""Seconds until a new cut is looked at again: the links of a node that dies, or starts, do not change at once."""
+"""Seconds until a link that went down is rechecked: the links of a node that fails or starts do not change together."""
 
 
 def find(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> frozenset[Cut]:
-    """Ask corosync. Blocks.
+    """Ask corosync for the peers whose DLM link is down while another link is up. Blocks.
 
     Raises:
-        CorosyncError: it does not say.
+        CorosyncError: the query failed.
     """
     found: set[Cut] = set()
     for peer in peers:
@@ -32,7 +32,7 @@ def find(cfg: Cfg, peers: Iterable[ConfiguredNode]) -> frozenset[Cut]:
 
 
 async def watch(look: Callable[[], "asyncio.Future[frozenset[Cut]]"], tell: Callable[[frozenset[Cut]], None]) -> None:
-    """Tell the cuts that two looks in a row have found, until cancelled; then that none is known."""
+    """Report the links that were down in two consecutive polls. When cancelled, report an empty set."""
     before: frozenset[Cut] = frozenset()
     try:
         while True:

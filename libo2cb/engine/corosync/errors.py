@@ -1,4 +1,4 @@
-"""The errors of corosync's libraries: the code, its meaning, and what to do."""
+"""Errors of corosync's libraries: codes, meanings and remedies."""
 
 import errno as errnos
 import os
@@ -14,11 +14,11 @@ INVALID_PARAM: Final = 7
 NOT_EXIST: Final = 12
 NO_SPACE: Final = 15
 NO_SECTIONS: Final = 27
-"""An iteration over cmap has come to its end."""
+"""The end of an iteration over cmap."""
 AWAY: Final = frozenset({LIBRARY, 4, TRY_AGAIN})
-"""What connecting says while corosync does not run, or is still starting."""
+"""The codes from connecting while corosync is not running or is still starting."""
 ENDED: Final = frozenset({LIBRARY, 9})
-"""What a call on an open connection says when corosync has ended. With any other code it lives."""
+"""The codes from a call on an open connection after corosync has exited. Any other code means that it is alive."""
 
 
 class _Meaning(NamedTuple):
@@ -81,14 +81,14 @@ class CorosyncError(O2cbError):
 
     @property
     def away(self) -> bool:
-        """Whether corosync does not run, has just ended, or is still starting: nothing else is amiss."""
+        """Whether the only problem is that corosync is not running, has just exited, or is still starting."""
         return self.error in AWAY | ENDED
 
 
 _NOBODY: Final = frozenset(
     {0, errnos.ECONNREFUSED, errnos.ENOENT, errnos.ENOTCONN, errnos.EPIPE, errnos.ECONNRESET, errnos.ESHUTDOWN}
 )
-"""The errno with which CS_ERR_LIBRARY means that nobody listens."""
+"""The errnos with which CS_ERR_LIBRARY means that corosync is not listening."""
 _CONNECTING: Final[dict[int, _Meaning]] = {
     12: _Meaning(
         "CS_ERR_NOT_EXIST",
@@ -100,25 +100,25 @@ _CONNECTING: Final[dict[int, _Meaning]] = {
 
 
 class NotConnected(CorosyncError):
-    """A connection to corosync could not be made.
+    """Connecting to corosync failed.
 
-    CS_ERR_LIBRARY alone says little: the libraries have it for each errno that they do not know, among them those of a
-    process or a corosync without descriptors.
+    CS_ERR_LIBRARY alone is ambiguous: the libraries return it for every errno that they do not know, including when
+    this process or corosync is out of descriptors.
 
     Args:
         call: the function: "cmap_initialize".
         error: the code that it returned.
-        errno: what the system said.
+        errno: the errno after the call.
 
     Attributes:
-        errno: the same.
+        errno: the errno after the call.
     """
 
     def __init__(self, call: str, error: int, errno: int) -> None:
         super().__init__(call, error)
         self.args = (call, error, errno)
         self.errno = errno
-        if error == LIBRARY and errno == errnos.EMFILE:  # not ours: see `connect`
+        if error == LIBRARY and errno == errnos.EMFILE:  # corosync's limit, not ours: see `connect`
             self.why = "corosync has no descriptor left for another connection"
             self.do = "let it open more files: LimitNOFILE= in corosync.service"
         elif error == LIBRARY and errno not in _NOBODY:
@@ -128,7 +128,7 @@ class NotConnected(CorosyncError):
 
     @property
     def away(self) -> bool:
-        """The same; the other errnos of CS_ERR_LIBRARY are something else."""
+        """As in CorosyncError, but CS_ERR_LIBRARY counts only if the errno means that corosync is not listening."""
         return super().away and (self.error != LIBRARY or self.errno in _NOBODY)
 
 
@@ -136,9 +136,9 @@ class LibraryMissing(O2cbError):
     """One of corosync's client libraries cannot be loaded.
 
     Args:
-        library: its file: "libcpg.so.4".
-        package: the Debian package that has it.
-        why: what the loader said.
+        library: its file name: "libcpg.so.4".
+        package: the Debian package that provides it.
+        why: the loader's error message.
     """
 
     def __init__(self, library: str, package: str, why: str) -> None:
@@ -149,11 +149,11 @@ class LibraryMissing(O2cbError):
 
 
 class LibraryTooOld(O2cbError):
-    """One of corosync's client libraries is of a version before 3.1: it has the same file name.
+    """One of corosync's client libraries predates 3.1; such versions have the same file name.
 
     Args:
-        library: its file: "libquorum.so.5".
-        function: what it does not have: "quorum_model_initialize".
+        library: its file name: "libquorum.so.5".
+        function: the missing function: "quorum_model_initialize".
     """
 
     def __init__(self, library: str, function: str) -> None:
@@ -164,7 +164,7 @@ class LibraryTooOld(O2cbError):
 
 
 class NoQuorumProvider(O2cbError):
-    """Corosync runs without a quorum provider: it takes every ring for a quorum and tells of no membership."""
+    """Corosync has no quorum provider, so it treats every ring as quorate and reports no membership."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -177,11 +177,11 @@ class NoQuorumProvider(O2cbError):
 
 
 class NoSeat(O2cbError):
-    """More nodes are configured than the channel can bear.
+    """More nodes are configured than libcpg supports.
 
     Args:
         node: this node's number.
-        seats: how many nodes a ring under the channel may have.
+        seats: the largest ring that libcpg supports.
     """
 
     def __init__(self, node: int, seats: int) -> None:

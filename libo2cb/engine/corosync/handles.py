@@ -1,11 +1,11 @@
-"""Connections to corosync: one class for each library, typed.
+"""Typed connections to corosync, one class per library.
 
-A library calls back from within its dispatch function. What it says is only taken down there, as a plain value; take()
-hands it out when the library has returned. So whoever hears of an event may do anything, also close the connection,
-and an exception is raised where somebody can catch it.
+A library runs its callbacks inside its dispatch function. Our callbacks only queue a plain value, which take() yields
+after the library has returned. So an event handler may do anything, even close the connection, and exceptions are
+raised where they can be caught.
 
-A connection is used by one thread at a time. dispatch (here: take) and mcast never wait for corosync; everything else
-does, without limit while corosync hangs.
+Only one thread at a time may use a connection. take() and mcast() never wait for corosync. Everything else does, and
+blocks indefinitely while corosync hangs.
 """
 
 import select
@@ -45,14 +45,14 @@ CMAP_TRACK_ALL: Final = 4 | 1 | 2 | 8  # added, deleted, modified; below a prefi
 CMAP_STRING: Final = 11
 KEY_BYTES: Final = 256
 VALUE_BYTES: Final = 16 * 1024
-"""Of a value of cmap; corosync takes none that is longer."""
+"""Maximum size of a cmap value; corosync accepts none larger."""
 LINKS: Final = 8
-"""Links that a node of corosync has at most (INTERFACE_MAX)."""
+"""Maximum number of links per corosync node (INTERFACE_MAX)."""
 REASON_BYTES: Final = 255
-"""Of the reason for which a node is evicted: of more, corosync takes nothing (CS_ERR_NAME_TOO_LONG)."""
+"""Maximum size of the reason for an eviction; corosync rejects a longer one with CS_ERR_NAME_TOO_LONG."""
 
 _FORMATS: Final = {1: "b", 2: "B", 3: "h", 4: "H", 5: "i", 6: "I", 7: "q", 8: "Q", 9: "f", 10: "d"}
-"""cmap's types of numbers, as struct has them."""
+"""The struct format for each of cmap's numeric types."""
 
 
 E = TypeVar("E")
@@ -68,7 +68,7 @@ class Handle(Generic[E]):
     LIBRARY: ClassVar[str]
     PREFIX: ClassVar[str]
     OPEN: ClassVar[dict[int, Any]]
-    """The open connections of this library, by handle: whom a callback is for."""
+    """This library's open connections by handle, so that a callback can find its connection."""
 
     def __init__(self, number: int) -> None:
         self._number = number
@@ -86,13 +86,13 @@ class Handle(Generic[E]):
         self.finalize()
 
     def fileno(self) -> int:
-        """The descriptor that is readable while take() has something to say, or the connection is lost."""
+        """Return a descriptor that is readable while take() has events, or once the connection is lost."""
         fd = FFI.new("int *")
         call(self._library, f"{self.PREFIX}_fd_get", self._number, fd)
         return int(fd[0])
 
     def take(self, limit: int) -> Iterator[E]:
-        """What corosync has said, up to that many events; never waits.
+        """Yield up to `limit` pending events. Never blocks.
 
         Raises:
             CorosyncError: the connection is lost.
@@ -100,7 +100,7 @@ class Handle(Generic[E]):
         dispatch = getattr(self._library, f"{self.PREFIX}_dispatch")
         for _ in range(limit):
             if self._number not in self.OPEN:
-                return  # whoever heard the event before has closed the connection
+                return  # the handler of the previous event closed the connection
             error = dispatch(self._number, DISPATCH_ONE_NONBLOCKING)
             if self._failed is not None:
                 failed, self._failed = self._failed, None
@@ -113,21 +113,21 @@ class Handle(Generic[E]):
                 raise CorosyncError(f"{self.PREFIX}_dispatch", error)
 
     def finalize(self) -> None:
-        """Close the connection; a second time does nothing. May block while corosync hangs."""
+        """Close the connection; idempotent. May block while corosync hangs."""
         if self.OPEN.pop(self._number, None) is not None:
-            getattr(self._library, f"{self.PREFIX}_finalize")(self._number)  # also when it fails, all is released
+            getattr(self._library, f"{self.PREFIX}_finalize")(self._number)  # releases everything even if it fails
 
     def say(self, event: E) -> None:
-        """Take an event down (called by the callbacks)."""
+        """Queue an event; called by the callbacks."""
         self._said.append(event)
 
     def fail(self, error: BaseException) -> None:
-        """A callback failed; take() raises it."""
+        """Record a callback's exception for take() to raise."""
         self._failed = error
 
 
 class Cpg(Handle[Message | Confchg | TotemConfchg]):
-    """A connection to the group service. It joins one group, once; to leave is to close it."""
+    """A CPG connection. It joins one group, once, and must be closed after leaving."""
 
     LIBRARY = "cpg"
     PREFIX = "cpg"
@@ -140,14 +140,14 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
 
     @classmethod
     def open(cls) -> Self:
-        """Connect. Raises NotConnected, and OSError without descriptors for it."""
+        """Connect. Raises NotConnected, or OSError if this process is out of descriptors."""
         number = FFI.new("cpg_handle_t *")
         model = FFI.new("cpg_model_v1_data_t *", (MODEL_V1, _deliver, _confchg, _totem, DELIVER_INITIAL_TOTEM_CONF))
         connect(libraries().cpg, "cpg_model_initialize", number, MODEL_V1, model, FFI.NULL)
         return cls(number[0])
 
     def local(self) -> int:
-        """This node's number."""
+        """Return this node's number."""
         node = FFI.new("unsigned int *")
         insist(self._library, "cpg_local_get", self._number, node)
         return int(node[0])
@@ -157,21 +157,21 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
         insist(self._library, "cpg_join", self._number, _group(group))
 
     def leave(self, group: bytes) -> None:
-        """Leave the group. The connection is of no more use then, and is to be closed."""
+        """Leave the group. The connection cannot be reused and must be closed."""
         insist(self._library, "cpg_leave", self._number, _group(group))
 
     def members(self, group: bytes) -> tuple[ChannelMember, ...]:
-        """Who is in a group, which need not be this connection's. Raises CorosyncError."""
+        """Return the members of any group, joined or not. Raises CorosyncError."""
         found, count = FFI.new("struct cpg_address[]", GROUP_MEMBERS), FFI.new("int *", GROUP_MEMBERS)
         insist(self._library, "cpg_membership_get", self._number, _group(group), found, count)
         return _members(found, count[0])
 
     def mcast(self, payload: bytes) -> bool:
-        """Send a message to the group; False: not now. Never waits.
+        """Send a message to the group; return False if it must be retried later. Never blocks.
 
-        The message goes into shared memory, and with it one byte into the connection's socket, to wake corosync up. A
-        hung corosync reads none of them: some hundreds of small messages fill the socket before they fill the memory,
-        and then the library waits without limit (measured). So nothing is sent unless the socket has ample room.
+        The message goes into shared memory, and one byte goes into the connection's socket to wake corosync. A hung
+        corosync reads neither. A few hundred small messages fill the socket before the memory, and the library then
+        blocks indefinitely (measured). So nothing is sent unless the socket has ample room.
 
         Raises:
             CorosyncError: the connection is lost.
@@ -187,7 +187,7 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
 
 
 def group_members(group: bytes) -> tuple[ChannelMember, ...]:
-    """Who is in a group, over a connection of its own. The members notice nothing."""
+    """Return the members of a group, using a temporary connection. The members do not notice."""
     with Cpg.open() as cpg:
         return cpg.members(group)
 
@@ -205,19 +205,19 @@ class Quorum(Handle[NodeList | Quorate]):
 
     @classmethod
     def open(cls) -> Self:
-        """Connect, as Cpg does. `provided` says whether a quorum provider is configured."""
+        """Connect, like Cpg.open. `provided` shows whether a quorum provider is configured."""
         number, kind = FFI.new("quorum_handle_t *"), FFI.new("uint32_t *")
         model = FFI.new("quorum_model_v1_data_t *", (MODEL_V1, _quorum, _nodelist))
         connect(libraries().quorum, "quorum_model_initialize", number, MODEL_V1, model, kind, FFI.NULL)
         return cls(number[0], provided=kind[0] != QUORUM_FREE)
 
     def track(self) -> None:
-        """Ask to be told: the present ring at once, then each change."""
+        """Subscribe to the current ring, which is reported immediately, and to every change."""
         insist(self._library, "quorum_trackstart", self._number, TRACK_CURRENT | TRACK_CHANGES)
 
 
 class Cmap(Handle[KeyChanged]):
-    """A connection to corosync's keys and values."""
+    """A connection to cmap, corosync's key-value store."""
 
     LIBRARY = "cmap"
     PREFIX = "cmap"
@@ -225,24 +225,24 @@ class Cmap(Handle[KeyChanged]):
 
     @classmethod
     def open(cls) -> Self:
-        """Connect. Raises NotConnected, and OSError without descriptors for it."""
+        """Connect. Raises NotConnected, or OSError if this process is out of descriptors."""
         number = FFI.new("cmap_handle_t *")
         connect(libraries().cmap, "cmap_initialize", number)
         return cls(number[0])
 
     def track(self, prefix: str) -> None:
-        """Ask to be told of each change of a key that begins so."""
+        """Subscribe to changes of the keys with this prefix."""
         track = FFI.new("cmap_track_handle_t *")
         arguments = (prefix.encode(), CMAP_TRACK_ALL, _key_changed, FFI.NULL, track)
         insist(self._library, "cmap_track_add", self._number, *arguments)
 
     def read(self, prefix: str) -> dict[str, Value]:
-        """All keys that begin so, with their values; not at one instant.
+        """Return all keys with this prefix, and their values. This is not an atomic snapshot.
 
-        A key that goes meanwhile is left out; who tracks it hears of that.
+        A key that is deleted meanwhile is skipped; `track` reports the deletion.
 
         Raises:
-            CorosyncError: the list did not come to its end: half a list is none.
+            CorosyncError: the iteration failed; a partial result is never returned.
         """
         library, number = self._library, self._number
         iterator, key = FFI.new("cmap_iter_handle_t *"), FFI.new("char[]", KEY_BYTES)
@@ -251,7 +251,7 @@ class Cmap(Handle[KeyChanged]):
         insist(library, "cmap_iter_init", number, prefix.encode(), iterator)
         try:
             while (error := outcome(library, "cmap_iter_next", number, iterator[0], key, size, kind)) == OK:
-                value = self._get(key, max(size[0], 1))  # for no room at all corosync gives the length alone
+                value = self._get(key, max(size[0], 1))  # with size 0 corosync returns only the length
                 if value is not None:
                     found[_text(FFI.string(key))] = value
             if error != NO_SECTIONS:
@@ -261,10 +261,10 @@ class Cmap(Handle[KeyChanged]):
         return found
 
     def _get(self, key: Any, room: int) -> Value | None:
-        """A key's value; None when it has gone. One that has outgrown its room is asked for again.
+        """Return a key's value, or None if it was deleted. Retries with a larger buffer if the value has grown.
 
-        Corosync calls too small a room an invalid parameter. A reads that n2's name has three bytes; by a reload
-        another node has n2's place in the list, with a longer name; and A asks for three bytes of that.
+        Corosync reports too small a buffer as an invalid parameter. For example, A learns that n2's name has three
+        bytes. A reload then puts a node with a longer name in n2's position, and A asks for three bytes of that.
         """
         size, kind = FFI.new("size_t *", room), FFI.new("int *")
         buffer = FFI.new("char[]", room)
@@ -279,7 +279,7 @@ class Cmap(Handle[KeyChanged]):
 
 
 class Cfg(Handle[Shutdown]):
-    """A connection to the service that stops corosync, here or on another node."""
+    """A connection to the cfg service, which can stop corosync on this or another node."""
 
     LIBRARY = "cfg"
     PREFIX = "corosync_cfg"
@@ -287,42 +287,42 @@ class Cfg(Handle[Shutdown]):
 
     @classmethod
     def open(cls) -> Self:
-        """Connect. Raises NotConnected, and OSError without descriptors for it."""
+        """Connect. Raises NotConnected, or OSError if this process is out of descriptors."""
         number, callbacks = FFI.new("corosync_cfg_handle_t *"), FFI.new("corosync_cfg_callbacks_t *", (_shutdown,))
         connect(libraries().cfg, "corosync_cfg_initialize", number, callbacks)
         return cls(number[0])
 
     def local(self) -> int:
-        """This node's number."""
+        """Return this node's number."""
         node = FFI.new("unsigned int *")
         insist(self._library, "corosync_cfg_local_get", self._number, node)
         return int(node[0])
 
     def track(self) -> None:
-        """Ask to be asked before corosync shuts down."""
+        """Subscribe to corosync's shutdown requests."""
         insist(self._library, "corosync_cfg_trackstart", self._number, 0)
 
     def reply(self, *, allow: bool) -> None:
-        """Answer the question that is open; without one, or too late, it does nothing."""
+        """Answer the pending shutdown request. Does nothing if there is none, or it is too late."""
         insist(self._library, "corosync_cfg_replyto_shutdown", self._number, int(allow))
 
     def kill_node(self, node: int, reason: str) -> None:
-        """Ask the corosync of a node to end; returns before it does.
+        """Ask corosync on a node to exit; returns before it does.
 
         Args:
             node: its number.
-            reason: for corosync's log there; what is beyond REASON_BYTES is cut off.
+            reason: for corosync's log on that node; truncated to REASON_BYTES.
 
         Raises:
-            CorosyncError: CS_ERR_NOT_EXIST: the node is not in this ring.
+            CorosyncError: CS_ERR_NOT_EXIST if the node is not in this ring.
         """
         insist(self._library, "corosync_cfg_kill_node", self._number, node, _bytes(reason)[:REASON_BYTES])
 
     def addresses(self, node: int) -> tuple[str, ...]:
-        """The addresses that corosync itself uses for a node, in the order of its links; none of a node unknown to it.
+        """Return the addresses that corosync itself uses for a node, in link order; empty for an unknown node.
 
         Raises:
-            CorosyncError: it does not say.
+            CorosyncError: the query failed.
         """
         count, found = FFI.new("int *"), FFI.new("corosync_cfg_node_address_t[]", LINKS)
         error = outcome(self._library, "corosync_cfg_get_node_addrs", self._number, node, LINKS, count, found)
@@ -333,14 +333,14 @@ class Cfg(Handle[Shutdown]):
         return tuple(filter(None, map(_address, found[0 : min(count[0], LINKS)])))
 
     def links(self, node: int) -> tuple[tuple[int, str, bool], ...]:
-        """Each link to a node: its number, the node's address, and whether it is up. Raises CorosyncError."""
+        """Return (link number, address, is up) for each link to a node. Raises CorosyncError."""
         status = FFI.new("struct cfg_node_status *")
         insist(self._library, "corosync_cfg_node_status_get", self._number, node, MODEL_V1, status)
         return tuple((n, _text(FFI.string(x.to)), bool(x.connected)) for n, x in enumerate(status.links) if x.enabled)
 
 
 def _address(said: Any) -> str:
-    """The text of a socket address; empty when it is of neither kind."""
+    """Format a socket address; return "" if it is neither IPv4 nor IPv6."""
     raw = bytes(FFI.buffer(said.address))
     family = int.from_bytes(raw[:2], sys.byteorder)
     if family == socket.AF_INET:
@@ -383,7 +383,10 @@ def _changes(array: Any, size: int) -> tuple[tuple[ChannelMember, int], ...]:
 
 
 def _callback(kind: str, opened: dict[int, Any]) -> Callable[[Callable[..., object]], Any]:
-    """Makes a C callback of what turns its arguments, after the handle, into an event. No exception is lost in C."""
+    """Return a decorator that makes a C callback from a function of the arguments after the handle.
+
+    The function's result is queued as an event. An exception is saved for take(), so that it is not lost in C.
+    """
 
     def make(read: Callable[..., object]) -> Any:
         def called(number: int, *arguments: Any) -> None:

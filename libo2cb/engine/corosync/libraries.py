@@ -14,10 +14,10 @@ FFI: Final[Any] = _ffi
 FIRST_PAUSE: Final = 0.002
 LONGEST_PAUSE: Final = 0.1
 RETRY_TIME: Final = 5.0
-"""Seconds for which a call is made again that says CS_ERR_TRY_AGAIN."""
+"""Seconds for which a call that returns CS_ERR_TRY_AGAIN is retried."""
 
 CONNECTION_DESCRIPTORS: Final = 8
-"""More than a library holds at once while it makes a connection."""
+"""An upper bound on the descriptors that a library needs while connecting."""
 
 _FILES: Final = {
     "cpg": ("libcpg.so.4", "libcpg4"),
@@ -26,7 +26,7 @@ _FILES: Final = {
     "cfg": ("libcfg.so.7", "libcfg7"),
 }
 _PREFIXES: Final = {"cpg": "cpg_", "quorum": "quorum_", "cmap": "cmap_", "cfg": "corosync_cfg_"}
-"""What the names of a library's functions begin with: all that is declared is declared of each."""
+"""Each library's function prefix. It is needed because cffi lists every declared function for every library."""
 
 
 class Libraries(NamedTuple):
@@ -40,22 +40,22 @@ class Libraries(NamedTuple):
 
 @cache
 def libraries() -> Libraries:
-    """The libraries, loaded at the first call.
+    """Return the libraries, loading them on the first call.
 
     Raises:
-        LibraryMissing: one cannot be loaded; the Debian package is named.
-        LibraryTooOld: one does not have all functions that are declared of it.
+        LibraryMissing: one cannot be loaded; the error names the Debian package.
+        LibraryTooOld: one lacks a declared function.
     """
     return Libraries(**{name: _load(name, *file) for name, file in _FILES.items()})
 
 
 def file_of(name: str) -> str:
-    """The file of one of the libraries."""
+    """Return a library's file name."""
     return _FILES[name][0]
 
 
 def _load(name: str, library: str, package: str) -> Any:
-    """One library with all its functions: they are looked up now, since a call is too late to find out."""
+    """Load a library and resolve all its functions, so that a missing one is found now and not at its first call."""
     try:
         found = FFI.dlopen(library)
     except OSError as error:
@@ -80,7 +80,7 @@ def call(library: Any, function: str, *arguments: Any) -> None:
 
 
 def insist(library: Any, function: str, *arguments: Any) -> None:
-    """Call a function, and again while it says CS_ERR_TRY_AGAIN. Blocks: not for the loop.
+    """Call a function, retrying on CS_ERR_TRY_AGAIN. Blocks, so do not call it on the event loop.
 
     Raises:
         CorosyncError: it returned another error, or CS_ERR_TRY_AGAIN for RETRY_TIME.
@@ -90,9 +90,9 @@ def insist(library: Any, function: str, *arguments: Any) -> None:
 
 
 def outcome(library: Any, function: str, *arguments: Any) -> int:
-    """What a function returns: it is called again, with growing pauses, while that is CS_ERR_TRY_AGAIN. Blocks.
+    """Call a function and return its code, retrying with backoff on CS_ERR_TRY_AGAIN. Blocks.
 
-    CS_ERR_TRY_AGAIN itself is returned when it was said for RETRY_TIME.
+    Returns CS_ERR_TRY_AGAIN if that persists for RETRY_TIME.
     """
     return _patiently(lambda: int(getattr(library, function)(*arguments)))
 
@@ -108,20 +108,20 @@ def _patiently(call: Callable[[], int]) -> int:
 
 
 def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
-    """Make a connection: call `PREFIX_initialize` or its like, as `insist` does. Blocks.
+    """Connect by calling `PREFIX_initialize` or its equivalent, with retries as in `insist`. Blocks.
 
-    What a failed call has left open is closed. quorum_model_initialize leaves its connection where corosync refuses the
-    question that it puts over it: A runs a newer library than its corosync, asks once a second, and fills /dev/shm.
+    Whatever a failed call leaves open is closed. quorum_model_initialize leaks its connection if corosync rejects its
+    first request: A runs a library newer than its corosync, retries once a second, and would fill /dev/shm.
 
     Args:
         library: the library.
-        function: its function.
-        number: where it puts the handle.
-        arguments: all others.
+        function: its initialize function.
+        number: where the function stores the handle.
+        arguments: the remaining arguments.
 
     Raises:
-        NotConnected: there is no connection.
-        OSError: this process has no descriptors for one.
+        NotConnected: connecting failed.
+        OSError: this process is out of descriptors.
     """
     finalize = getattr(library, f"{function.removesuffix('_initialize').removesuffix('_model')}_finalize")
     errno = 0
@@ -131,7 +131,7 @@ def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
         _need_descriptors()
         error, errno = int(getattr(library, function)(number, *arguments)), FFI.errno
         if error != OK:
-            finalize(number[0])  # a handle that is closed already only says so
+            finalize(number[0])  # on a closed handle this only returns an error
         return error
 
     if (error := _patiently(attempt)) != OK:
@@ -139,10 +139,11 @@ def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
 
 
 def _need_descriptors() -> None:
-    """Raise OSError unless there are enough for a connection.
+    """Raise OSError unless enough descriptors are free for a connection.
 
-    A library that gets none for its socket closes descriptor 0 instead, whosever that is (libqb 2.0.6, measured). The
-    next file that a daemon opens is number 0, and the next attempt closes it: a client's connection, or the log.
+    A library that gets no descriptor for its socket closes descriptor 0 instead, whoever owns it (measured on libqb
+    2.0.6). The daemon's next file then gets number 0, and the next attempt closes that: a client's connection, or the
+    log.
     """
     with ExitStack() as held:
         for _ in range(CONNECTION_DESCRIPTORS):

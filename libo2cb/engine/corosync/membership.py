@@ -1,4 +1,4 @@
-"""MembershipPort on corosync: quorum says who is here, cmap who is configured, cfg asks whether we may stop."""
+"""MembershipPort on corosync: members from quorum, the configuration from cmap, and shutdown requests from cfg."""
 
 import asyncio
 import os
@@ -24,19 +24,18 @@ H = TypeVar("H", Quorum, Cmap, Cfg)
 T = TypeVar("T")
 
 MANY: Final = 100_000
-"""More changes of keys than one reload makes."""
+"""More key changes than one reload can cause."""
 ASK_AGAIN: Final = 10.0
-"""Seconds after which a host name is asked for again that nobody knew: a name server may start after this daemon. The
-same for a configuration that corosync did not tell."""
+"""Seconds before retrying an unresolved host name or a failed cmap read. A name server may start after this daemon."""
 _UNREAD: Final = "corosync does not tell its configuration, so what it told before still holds here"
 
 
 class CorosyncMembership:
-    """MembershipPort of this node's corosync.
+    """MembershipPort on the local corosync.
 
     Args:
-        listener: name of this daemon, for its thread.
-        enter: called first on each thread of the port: a lab enters the namespaces of a node there.
+        listener: the name of this daemon, used to name the port's thread.
+        enter: called first on each of the port's threads; tests use it to enter a node's namespaces.
 
     Raises:
         LibraryMissing: a client library of corosync is not installed.
@@ -53,15 +52,15 @@ class CorosyncMembership:
         )
 
     async def start(self, sink: Callable[[MembershipEvent], None]) -> None:
-        """Begin to deliver events to sink, from the running loop."""
+        """Start delivering events to `sink` on the running loop."""
         await self._session.start(sink)
 
     def watch_cuts(self, sink: Callable[[frozenset[Cut]], None]) -> None:
-        """Have sink told all present cuts after each look. With one link nothing is looked at."""
+        """Pass all links that are down to `sink` after each poll. With a single link nothing is polled."""
         self._of_cuts = sink
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
-        """Answer a ShutdownAsked. A late answer does nothing. corosync has no word for the reason."""
+        """Answer a ShutdownAsked. A late answer does nothing. corosync has no way to pass on the reason."""
         del reason
         if self._link is not None:
             self._link.answer(question, allow=allow)
@@ -74,7 +73,7 @@ class CorosyncMembership:
     put_out = evict  # the name in older releases
 
     async def close(self) -> None:
-        """Stop; nothing more is delivered. Ends within session.CLOSE_TIME, also when corosync hangs."""
+        """Stop delivering events. Returns within session.CLOSE_TIME, even if corosync hangs."""
         await self._session.close(leave=False)
 
     def _make_link(self) -> "_MembershipLink":
@@ -84,7 +83,7 @@ class CorosyncMembership:
 
 
 class _MembershipLink(Connection):
-    """The connections of one life of corosync. cmap and cfg are the worker's while it makes a call on them."""
+    """The connections to one run of corosync. The loop does not touch cmap or cfg while the worker is using them."""
 
     _cfg: Cfg
     _cmap: Cmap
@@ -105,10 +104,10 @@ class _MembershipLink(Connection):
         self._watch: asyncio.Task[None] | None = None
         self.of_cuts: Callable[[frozenset[Cut]], None] | None = None
 
-    # on the worker
+    # On the worker thread.
 
     def open(self) -> None:
-        """Connect to all three services. The keys are tracked before they are read: no change is missed."""
+        """Connect to all three services. Keys are tracked before they are read, so that no change is missed."""
         self._cfg = self._opening(Cfg.open())
         if not shows_the_end(self._cfg.fileno()):
             self._opened.append(ProcessEnd())
@@ -121,12 +120,12 @@ class _MembershipLink(Connection):
         if not self._quorum.provided:
             raise NoQuorumProvider
         self._configuration = self._read()
-        while list(self._cmap.take(MANY)):  # it was read anew meanwhile: see _have_read
+        while list(self._cmap.take(MANY)):  # a reload happened meanwhile: see _have_read
             self._configuration = self._read()
         self._quorum.track()
 
     def close(self, *, leave: bool) -> None:
-        """Close what is open."""
+        """Close all open handles."""
         del leave
         while self._opened:
             self._opened.pop().finalize()
@@ -142,14 +141,14 @@ class _MembershipLink(Connection):
         return nodelist.read(keys, self._local, os.uname().nodename, resolved, used=used, has=has_address)
 
     def _reply(self, *, allow: bool) -> None:
-        """Answer; over a connection of our own only where no other process can: it would be kept for good."""
+        """Answer a shutdown request. Our own connection is the fallback, because replying leaks it (see answer.py)."""
         if not answer(file_of("cfg"), allow=allow):
             self._cfg.reply(allow=allow)
 
-    # on the loop
+    # On the event loop.
 
     def handles(self) -> tuple[tuple[Source, Hear], ...]:
-        """All that is open."""
+        """Return all open handles with their handlers."""
         hear: dict[Source, Hear] = {
             self._quorum: self._hear_quorum,
             self._cmap: self._hear_key,
@@ -158,7 +157,7 @@ class _MembershipLink(Connection):
         return tuple((source, hear.get(source, _nobody)) for source in self._opened)
 
     def attached(self) -> None:
-        """Say who we are."""
+        """Emit EngineUp, and start the link watch and the retry timer."""
         self._attached = True
         now = self._configuration
         self._session.tell(EngineUp(now.cluster, self._local, *now.told))
@@ -166,23 +165,23 @@ class _MembershipLink(Connection):
         self._ask_again()
 
     def detached(self) -> None:
-        """Nothing is asked or answered any more."""
+        """Drop the pending shutdown request, and stop the link watch and the retry timer."""
         self._attached = False
         self._question = None
         self._ask_later(None)
         self._watch_cuts()
 
     async def drained(self, patience: float) -> None:
-        """Nothing is sent here."""
+        """Return immediately: this port sends no messages."""
 
     def answer(self, question: int, *, allow: bool) -> None:
-        """Answer the open question."""
+        """Answer the pending shutdown request."""
         if question == self._question:
             self._question = None
             self._call_cfg(lambda: self._reply(allow=allow))
 
     def evict(self, node: int, reason: str) -> None:
-        """Ask for a node's end."""
+        """Ask corosync to evict a node."""
         if self._attached:
             self._call_cfg(lambda: self._cfg.kill_node(node, reason))
 
@@ -195,16 +194,16 @@ class _MembershipLink(Connection):
             self._question = next(self._questions)
             self._session.tell(ShutdownAsked(self._question))
         else:
-            # corosync stops whatever is said, but waits five seconds for those who say nothing.
+            # corosync stops whatever the answer is, but waits five seconds for clients that do not answer.
             self._call_cfg(lambda: self._reply(allow=True))
             self.farewell = "corosync was told to stop in any case (corosync-cfgtool -H --force), which asks nobody"
 
     def _hear_key(self, _: KeyChanged) -> None:
-        """A reload tells of dozens of keys: they are read once, and again if more has changed while they were read."""
+        """Reread the configuration. A reload changes dozens of keys: read once, and again only if more changed."""
         self._read_anew()
 
     def _reread(self) -> None:
-        """Read the configuration. Until that is done cmap and cfg are paused, and nothing else begins to read."""
+        """Read the configuration. cmap and cfg stay paused until it is done, so no second read can start."""
         self._ask_later(None)
         try:
             for _ in self._cmap.take(MANY):
@@ -219,7 +218,8 @@ class _MembershipLink(Connection):
         if not self._attached:
             return
         try:
-            # corosync reads a file anew between two of our questions: then we have half of each, and a notice is here.
+            # If corosync reloaded between two of our queries, the result mixes old and new, and a notification is
+            # pending.
             if any(True for _ in self._cmap.take(1)):
                 self._reread()
                 return
@@ -227,7 +227,7 @@ class _MembershipLink(Connection):
         except CorosyncError as error:
             self._session.lose(f"{self.farewell}: {error.head()}")
             return
-        except Exception as error:  # noqa: BLE001 (handed on)
+        except Exception as error:  # noqa: BLE001 (passed on)
             self._session.fail(error)
             return
         self._session.resume(self._cmap)
@@ -240,9 +240,10 @@ class _MembershipLink(Connection):
         self._ask_again()
 
     def _as_before(self, error: CorosyncError) -> Configuration:
-        """What to go by after a reading that failed; raises the error if corosync has ended.
+        """Return the previous configuration with a warning, after a failed read. Reraises if corosync has exited.
 
-        A corosync that is short of memory, or busy for long, still knows who is here: no group has to stop for that.
+        A corosync that is short of memory, or busy for a long time, still knows the membership, so no mount group needs
+        to stop.
         """
         if error.error in ENDED:
             raise error
@@ -250,7 +251,7 @@ class _MembershipLink(Connection):
         return replace(self._configuration, notes=(*notes, f"{_UNREAD}: {error.sentence()}"))
 
     def _ask_again(self) -> None:
-        """Read again after a while, as long as something is not known."""
+        """Schedule another read while a host name is unresolved or the last read has failed."""
         incomplete = self._configuration.unresolved or self._unread
         self._ask_later(ASK_AGAIN if incomplete and self._attached else None)
 
@@ -266,7 +267,7 @@ class _MembershipLink(Connection):
         self._reread()
 
     def _watch_cuts(self) -> None:
-        """Begin or end the watch: a reload can add a link, or take one away."""
+        """Start or stop the link watch; a reload can add or remove a link."""
         wanted = self._attached and self._configuration.redundant
         if wanted and self._watch is None and self.of_cuts is not None:
             self._watch = asyncio.create_task(cuts.watch(self._look_for_cuts, self.of_cuts), name="cuts")
@@ -286,10 +287,10 @@ class _MembershipLink(Connection):
 
     def _have_called(self, call: "asyncio.Future[T]") -> None:
         if not call.cancelled():
-            call.exception()  # best effort: that corosync is away shows on the descriptor
+            call.exception()  # best effort: the descriptor shows if corosync is gone
         if self._attached:
             self._session.resume(self._cfg)
 
 
 def _nobody(_: object) -> None:
-    """What says nothing is heard by nobody."""
+    """Do nothing: the handler for a source that has no events."""

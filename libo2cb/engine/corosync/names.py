@@ -1,15 +1,15 @@
-"""What each node is called. Pure.
+"""Chooses each node's name. It does no I/O.
 
-By `name:` of its entry in the nodelist; without it, by the host name in its ring0_addr and so on; else by its address.
-If two nodes would get the same name, both go by their addresses.
+The name is `name:` in its nodelist entry, else the first host name in ring0_addr and so on, else its address. If two
+nodes would get the same name, both are named by their addresses.
 
 The name comes from the nodelist alone, so it is the same on every machine. If a node called itself by its own host
 name, two nodes could each read fencing.survivor as naming the other, or itself.
 
-No name is ever made up, for somebody acts on it:
+A host name is never invented, because fencing acts on it:
 
-    A has nodeid 3 and the host name node22; the machine with the host name node3 is well. Were A called node3 after its
-    nodeid, the fence command would switch off node3 when A is lost, and A would write on.
+    A has nodeid 3 and the host name node22; the machine with the host name node3 is healthy. If A were named node3
+    after its nodeid, the fence command would power off node3 when A fails, and A would keep writing.
 """
 
 from collections import Counter
@@ -21,13 +21,13 @@ from libo2cb.engine.corosync.addresses import Entry, Whereabouts, is_host_name
 def call(
     entries: Sequence[Entry], local: int, host: str, found: Mapping[int, Whereabouts]
 ) -> tuple[dict[int, str], tuple[str, ...]]:
-    """The nodes' names by number, no two alike, and what an operator should know of them.
+    """Return unique node names by number, and warnings about them.
 
     Args:
-        entries: the nodelist, each number once.
+        entries: the nodelist, without duplicate numbers.
         local: this node's number.
         host: this node's host name.
-        found: where the nodes stand, by number.
+        found: the nodes' addresses, by number.
     """
     wished = {e.number: e.name or e.host for e in entries}
     addresses = {e.number: _address(e, found[e.number]) for e in entries}
@@ -44,13 +44,13 @@ def call(
 
 
 def _address(entry: Entry, place: Whereabouts) -> str:
-    """What nobody else is called: a node's address."""
+    """Return a node's fallback name: its address, or "nodeid N" if it has none."""
     known = (a for a in (place.address, *entry.addresses) if a and not is_host_name(a))
     return next(known, f"nodeid {entry.number}")
 
 
 def _twice(names: Mapping[int, str]) -> dict[str, int]:
-    """The names that several nodes have, and how many. Host names do not go by capitals, nor do power switches."""
+    """Return the duplicate names with their counts. Case is ignored, as it is by host names and power switches."""
     return {name: count for name, count in Counter(n.casefold() for n in names.values()).items() if count > 1}
 
 
@@ -73,6 +73,6 @@ def _notes(entry: Entry, name: str, local: int, host: str) -> Iterator[str]:
 
 
 def _alike(name: str, host: str) -> bool:
-    """Whether a node's name is its host's: whole, or up to the first dot of one of them."""
+    """Return whether a node name matches a host name, in full or up to the first dot of one of them."""
     name, host = name.casefold(), host.casefold()
     return name == host or name == host.split(".", 1)[0] or name.split(".", 1)[0] == host

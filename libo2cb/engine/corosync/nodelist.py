@@ -1,9 +1,9 @@
-"""The configured nodes, from the keys of corosync's cmap. Pure.
+"""Builds the list of configured nodes from corosync's cmap keys. It does no I/O.
 
-corosync keeps its nodelist as `nodelist.node.POSITION.{nodeid,name,ring0_addr,ring1_addr,...}`. The position says
-nothing: it shifts when a node above is taken out.
+corosync stores its nodelist as `nodelist.node.POSITION.{nodeid,name,ring0_addr,ring1_addr,...}`. The position has no
+meaning: it shifts when an earlier node is removed.
 
-What a node is called says names.py, and at which address it stands addresses.py.
+names.py chooses each node's name, and addresses.py its address.
 """
 
 import re
@@ -19,30 +19,30 @@ from libo2cb.engine.votes import ONE_EACH, Votes
 from protocol.frozen import frozen
 
 _TIMEOUTS: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
-"""In milliseconds, as corosync uses them: the token grows with the number of nodes."""
+"""The effective values in milliseconds; the token timeout grows with the number of nodes."""
 _DEVICE_SYNC_TIMEOUT: Final = 30_000
 """The default of quorum.device.sync_timeout: how long a new ring may wait for the quorum device's vote."""
 PREFIXES: Final = ("nodelist.", "totem.cluster_name", votes.PREFIX, "runtime.votequorum.two_node", *_TIMEOUTS)
-"""What is read of cmap."""
+"""The cmap prefixes that are read."""
 TRACKED: Final = ("config.", "nodelist.", "runtime.votequorum.two_node")
-"""What changes when the configuration was read anew."""
+"""The cmap prefixes that change on a reload."""
 SEATS: Final = 128
-"""Nodes of a ring for which corosync's group library has room (CPG_MEMBERS_MAX)."""
+"""The largest ring that libcpg supports (CPG_MEMBERS_MAX)."""
 TWO: Final = 2
 _KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|name|ring(\d+)_addr)")
 
 
 @frozen
 class Configuration:
-    """What cmap says of the cluster.
+    """The cluster configuration according to cmap.
 
     Attributes:
-        cluster: its name; empty if it has none.
-        nodes: the configured nodes, by number.
-        two_node: corosync grants quorum to either of two nodes alone.
-        notes: what an operator should know, a sentence each.
-        unresolved: host names that stand in the way of a node's address. They are worth asking for again.
-        votes: how they are counted.
+        cluster: the cluster name; empty if it has none.
+        nodes: the configured nodes, sorted by number.
+        two_node: either of two nodes has quorum alone.
+        notes: warnings for the operator, one sentence each.
+        unresolved: host names or addresses that gave no usable address, and are worth retrying.
+        votes: the vote configuration.
         renumbered: see EngineUp.
         redundant: there is more than one link.
         detection: see EngineUp.
@@ -60,16 +60,16 @@ class Configuration:
 
     @property
     def told(self) -> tuple[tuple[ConfiguredNode, ...], bool, tuple[str, ...], Votes, int, float]:
-        """What EngineUp and Configured carry of it, in their order."""
+        """The fields that EngineUp and Configured share, in their order."""
         return self.nodes, self.two_node, self.notes, self.votes, self.renumbered, self.detection
 
 
 def host_names(keys: Mapping[str, Value], used: Mapping[int, Sequence[str]] | None = None) -> frozenset[str]:
-    """The host names that have to be asked for: those of nodes without an IPv4 address in the nodelist.
+    """Return the host names to resolve: those of nodes without a usable IPv4 address in the nodelist.
 
     Args:
         keys: keys and values of cmap.
-        used: by number, the addresses that corosync itself uses: where others reach a node there, nothing is asked.
+        used: the addresses that corosync itself uses, by node number. A node with a usable one is skipped.
     """
     known = used or {}
     entries = (e for e in _by_host_name(keys) if not any(map(is_outside, known.get(e.number, ()))))
@@ -77,7 +77,7 @@ def host_names(keys: Mapping[str, Value], used: Mapping[int, Sequence[str]] | No
 
 
 def by_host_name(keys: Mapping[str, Value]) -> tuple[int, ...]:
-    """The numbers of the nodes that the nodelist knows by host names, and by no IPv4 address."""
+    """Return the numbers of the nodes that have a host name but no usable IPv4 address in the nodelist."""
     return tuple(e.number for e in _by_host_name(keys) if e.host and e.number > 0)
 
 
@@ -94,15 +94,15 @@ def read(
     used: Mapping[int, Sequence[str]] | None = None,
     has: Callable[[str], bool] = lambda _: True,
 ) -> Configuration:
-    """The configuration that is in these keys.
+    """Build the configuration from cmap keys.
 
     Args:
         keys: keys and values of cmap.
         local: this node's number.
         host: this node's host name.
         resolved: IPv4 addresses of host names.
-        used: by number, the addresses that corosync itself uses.
-        has: whether this machine has an address.
+        used: the addresses that corosync itself uses, by node number.
+        has: tests whether this machine has an address.
     """
     entries: dict[int, Entry] = {}
     notes = [
@@ -150,18 +150,17 @@ def _detection(keys: Mapping[str, Value]) -> float:
 
 
 def seated(keys: Mapping[str, Value], local: int) -> bool:
-    """Whether a process of this node may join a group.
+    """Return whether a process on this node can safely join a CPG group.
 
-    The library tells a group's members of each new ring, and copies the ring's nodes into SEATS places, also those on
-    which nobody is in the group. The one that is too many would be written over other memory of our process. So nobody
-    joins where more nodes are configured than fit.
+    For each new ring, libcpg copies all of the ring's nodes, in the group or not, into an array of SEATS entries. One
+    node more would overwrite other memory of our process. So no process joins if more nodes are configured than fit.
     """
     entries = _entries(keys)
     return len(entries) + all(e.number != local for e in entries) <= SEATS
 
 
 def _entries(keys: Mapping[str, Value]) -> list[Entry]:
-    """The nodelist's entries, by position. One without a usable nodeid has number 0, which nobody can hold."""
+    """Return the nodelist's entries by position. One without a usable nodeid gets the invalid number 0."""
     found: dict[int, dict[str, Value]] = {}
     for key, value in keys.items():
         if (match := _KEY.fullmatch(key)) is not None:
@@ -182,7 +181,7 @@ def _entries(keys: Mapping[str, Value]) -> list[Entry]:
 
 
 def _title(entry: Entry) -> str:
-    """What the nodelist says first of a node."""
+    """Return an entry's name, or else its first address, for messages."""
     return entry.name or next(iter(entry.addresses), "one without an address")
 
 

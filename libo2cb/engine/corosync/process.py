@@ -1,8 +1,8 @@
-"""The end of corosync's process, where its connections do not show it.
+"""Detects the exit of corosync's process when its connections do not show it.
 
-With `qb_ipc_type: socket` in corosync.conf a connection's descriptor is a datagram socket, which says nothing when the
-other end dies (measured). There the process itself is watched. With shared memory, the default, the descriptor is a
-stream, which ends with corosync.
+With `qb_ipc_type: socket` in corosync.conf, a connection's descriptor is a datagram socket, which signals nothing when
+the peer dies (measured). In that case the process itself is watched. With shared memory, the default, the descriptor is
+a stream socket, which closes when corosync exits.
 """
 
 import errno
@@ -19,24 +19,24 @@ from libo2cb.wording import shortage
 _SUN_PATH: Final = 108
 _ENDED: Final = frozenset({errno.ECONNREFUSED, errno.ESRCH})
 _NAME: Final = "\0cmap".ljust(_SUN_PATH, "\0")
-"""Where corosync listens for cmap: an abstract name, which libqb fills up with NULs."""
+"""The abstract socket on which corosync listens for cmap; libqb pads the name with NULs."""
 
 
 def shows_the_end(fd: int) -> bool:
-    """Whether a connection's descriptor becomes readable when corosync dies."""
+    """Return whether a connection's descriptor becomes readable when corosync dies."""
     with socket.socket(fileno=os.dup(fd)) as connection:
         return connection.type == socket.SOCK_STREAM
 
 
 class ProcessEnd:
-    """Says when the corosync that listens now has ended. Heard as a Handle is.
+    """Signals when the corosync that is listening now exits. It is a Source, like a Handle.
 
-    A connection made before is of the same process if a call on it still succeeds afterwards.
+    A connection opened earlier belongs to the same process if a call on it still succeeds afterwards.
 
     Raises:
-        CorosyncError: nobody listens.
+        CorosyncError: corosync is not listening.
         ServiceUnavailable: the process cannot be watched from here.
-        OSError: this process has no descriptor for it.
+        OSError: this process is out of descriptors.
     """
 
     def __init__(self) -> None:
@@ -57,11 +57,11 @@ class ProcessEnd:
             ) from error
 
     def fileno(self) -> int:
-        """Readable when the process has ended (pidfd_open(2))."""
+        """Return a descriptor that is readable once the process has exited (pidfd_open(2))."""
         return self._fd
 
     def take(self, limit: int) -> Iterator[None]:
-        """Nothing is ever said but the end.
+        """Report that corosync has exited, which is the only event.
 
         Raises:
             CorosyncError: always.

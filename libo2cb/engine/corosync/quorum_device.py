@@ -1,6 +1,6 @@
-"""Finds out for which nodes the quorum device votes.
+"""Finds out which nodes the quorum device votes for.
 
-That is not in cmap. corosync-quorumtool shows it, and as a child process it can be given up on when corosync hangs.
+cmap does not have this. corosync-quorumtool shows it and, being a child process, can be killed if corosync hangs.
 """
 
 import re
@@ -14,7 +14,7 @@ _MEMBER: Final = re.compile(r"^ *(\d{1,10}) +\d+ +(NR|N?A,N?V,N?MW) ", re.MULTIL
 
 
 def parse(output: str) -> frozenset[int] | None:
-    """The members that have the device's vote; None if the output has no table of members."""
+    """Return the members that have the device's vote, or None if the output has no member table."""
     if "Membership information" not in output:
         return None
     return frozenset(int(node) for node, flags in _MEMBER.findall(output) if flags.startswith("A,V,"))

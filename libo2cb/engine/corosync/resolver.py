@@ -1,4 +1,4 @@
-"""IPv4 addresses of host names in a nodelist, and whether this machine has an address."""
+"""Resolves the nodelist's host names to IPv4 addresses, and tests whether this machine has an address."""
 
 import errno
 import socket
@@ -7,14 +7,14 @@ from threading import Condition, Thread
 from typing import Final
 
 RESOLVE_TIME: Final = 2.0
-"""Seconds that a question may take. corosync waits five for an answer that may stand behind it."""
+"""Seconds to wait for the resolver. A shutdown reply may be queued behind it, and corosync waits only five for that."""
 
 
 class Resolver:
-    """Asks the system's resolver, for a bounded time, on a thread of its own: a name server may be silent for minutes.
+    """Resolves host names on a separate thread with a timeout, since a name server may not respond for minutes.
 
-    What was once found stays until something else is found, so that a name server's failure readdresses no node. There
-    is one thread at most: while it waits for an answer, nothing more is asked.
+    A result is kept until another replaces it, so that a name server failure changes no node's address. There is at
+    most one thread: no new lookup starts while it is waiting.
 
     Args:
         enter: called first on the thread, as in Worker.
@@ -27,11 +27,11 @@ class Resolver:
         self._answered = Condition()
 
     def resolve(self, names: Iterable[str], patience: float = RESOLVE_TIME) -> Mapping[str, str]:
-        """An IPv4 address of each of those names that has one. Blocks for up to that many seconds."""
+        """Return one IPv4 address for each name that resolves. Blocks for up to `patience` seconds."""
         return {name: found[0] for name, found in self.addresses(names, patience).items()}
 
     def addresses(self, names: Iterable[str], patience: float = RESOLVE_TIME) -> Mapping[str, tuple[str, ...]]:
-        """All IPv4 addresses of those names that have any. Blocks for up to that many seconds."""
+        """Return all IPv4 addresses of each name that resolves. Blocks for up to `patience` seconds."""
         wanted = sorted(set(names))
         if wanted:
             with self._answered:
@@ -42,7 +42,7 @@ class Resolver:
             return {name: self._found[name] for name in wanted if name in self._found}
 
     def _begin(self, names: list[str]) -> bool:
-        """Whether there is a thread that asks; without one they are asked for another time."""
+        """Start the lookup thread. Return False if that fails; a later call tries again."""
         try:
             Thread(target=self._ask, args=(names,), name="corosync names", daemon=True).start()
         except RuntimeError:
@@ -55,7 +55,7 @@ class Resolver:
                 self._enter()
             for name in names:
                 try:
-                    # As bytes: for text Python would import its codec for international names, long after ready.
+                    # Pass bytes: for a str, Python would import its IDNA codec long after the daemon became ready.
                     host = name.encode("utf-8", "surrogateescape")
                     found = socket.getaddrinfo(host, None, socket.AF_INET, socket.SOCK_STREAM)
                 except OSError:
@@ -69,7 +69,7 @@ class Resolver:
 
 
 def has_address(address: str) -> bool:
-    """Whether an interface of this machine has an IPv4 address, as far as can be told. Nothing is sent."""
+    """Return whether this machine has the IPv4 address, or True if that is unknown. Sends no packets."""
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((address, 0))

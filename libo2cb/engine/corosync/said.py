@@ -1,4 +1,4 @@
-"""What corosync says, as plain values: one class for each callback of its libraries."""
+"""The callbacks of corosync's libraries as plain values, one class per callback."""
 
 from typing import Final, TypeAlias
 
@@ -9,12 +9,12 @@ from protocol.identity import Ring
 SHUTDOWN_REQUEST: Final = 0
 
 Value: TypeAlias = int | float | str | bytes
-"""A value of cmap: text is UTF-8 with surrogateescape."""
+"""A cmap value; strings are decoded as UTF-8 with surrogateescape."""
 
 
 @frozen
 class Message:
-    """A message of the group."""
+    """A CPG message."""
 
     sender: ChannelMember
     payload: bytes
@@ -22,7 +22,7 @@ class Message:
 
 @frozen
 class Confchg:
-    """The group's membership changed: all members, and (member, reason) of who left and who joined."""
+    """A CPG membership change: all members, and (member, reason) for those that left and joined."""
 
     members: tuple[ChannelMember, ...]
     left: tuple[tuple[ChannelMember, int], ...]
@@ -31,7 +31,7 @@ class Confchg:
 
 @frozen
 class TotemConfchg:
-    """The ring under the group changed."""
+    """The ring that carries the CPG group changed."""
 
     ring: Ring
     nodes: tuple[int, ...]
@@ -39,7 +39,7 @@ class TotemConfchg:
 
 @frozen
 class NodeList:
-    """quorum's first callback: the members of a ring, and who is new and gone since the ring before."""
+    """The first quorum callback: a ring's members, and the nodes that joined and left since the previous ring."""
 
     ring: Ring
     members: tuple[int, ...]
@@ -49,7 +49,7 @@ class NodeList:
 
 @frozen
 class Quorate:
-    """quorum's second callback: whether a ring has quorum."""
+    """The second quorum callback: whether a ring has quorum."""
 
     ring: Ring
     quorate: bool
@@ -64,6 +64,6 @@ class KeyChanged:
 
 @frozen
 class Shutdown:
-    """corosync asks whether it may shut down; with other flags than SHUTDOWN_REQUEST it only says so."""
+    """corosync asks whether it may shut down. Flags other than SHUTDOWN_REQUEST only announce a shutdown."""
 
     flags: int

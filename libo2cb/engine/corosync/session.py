@@ -1,4 +1,4 @@
-"""A port's life: it connects to corosync, hears what is said, and connects again whenever corosync went away."""
+"""Connection handling for a port: connect to corosync, dispatch its events, and reconnect whenever it goes away."""
 
 import asyncio
 import contextlib
@@ -15,81 +15,81 @@ from libo2cb.wording import os_words
 FIRST_PAUSE: Final = 0.02
 LONGEST_PAUSE: Final = 1.0
 SILENCE: Final = 5.0
-"""Seconds after which a corosync that admits nobody is said to be silent."""
+"""Seconds after which a corosync that does not accept the connection is reported as not responding."""
 SILENT: Final = "corosync admits nobody: it hangs, or is still starting; this goes on by itself when it answers"
 CLOSE_TIME: Final = 2.0
-"""Seconds that close() waits for a corosync that takes nothing, and again for its connections to be closed."""
+"""Seconds that close() waits for a corosync that accepts no messages, and again for the connections to close."""
 DRAIN_TIME: Final = 30.0
-"""Seconds for which close() goes on sending what waits, as long as corosync takes some of it."""
+"""Seconds for which close() keeps flushing queued messages, as long as corosync accepts some."""
 BATCH: Final = 100
-"""Events that are heard at once; then others have the loop."""
+"""Events to dispatch before yielding to the event loop."""
 
 E = TypeVar("E")
 Hear: TypeAlias = Callable[[Any], None]
 
 
 class Source(Protocol):
-    """Something open that is heard: a Handle."""
+    """An open source of events, such as a Handle."""
 
     def fileno(self) -> int:
-        """Readable when there is something to take."""
+        """Return a descriptor that is readable when there are events."""
 
     def take(self, limit: int) -> Iterator[Any]:
-        """What it says, up to that many events; raises CorosyncError when it is lost."""
+        """Yield up to `limit` events. Raises CorosyncError if the connection is lost."""
 
     def finalize(self) -> None:
-        """Close it. On the worker."""
+        """Close it. Runs on the worker thread."""
 
 
 class Connection(ABC):
-    """One connection of a port to corosync, from its opening to its loss; never opened twice.
+    """One connection of a port to corosync. It is never reopened once it is lost.
 
     Attributes:
-        farewell: why it is lost, if corosync has said that before.
+        farewell: the reason to report when it is lost; more specific if corosync announced its shutdown.
     """
 
     farewell = "corosync went away"
 
     @abstractmethod
     def open(self) -> None:
-        """Open all handles. On the worker.
+        """Open all handles. Runs on the worker thread.
 
         Raises:
-            O2cbError: corosync does not run, or cannot be used.
+            O2cbError: corosync is not running, or cannot be used.
         """
 
     @abstractmethod
     def handles(self) -> tuple[tuple[Source, Hear], ...]:
-        """The open handles, and who hears what each says."""
+        """Return the open handles, each with its event handler."""
 
     @abstractmethod
     def attached(self) -> None:
-        """It is open, and nothing was heard of it yet. On the loop."""
+        """Handle the opening of the connection, before any event is dispatched. Runs on the event loop."""
 
     @abstractmethod
     def detached(self) -> None:
-        """It is lost, or is to be closed: nothing more will be heard. On the loop."""
+        """Handle the loss or closing of the connection; no more events follow. Runs on the event loop."""
 
     @abstractmethod
     async def drained(self, patience: float) -> None:
-        """Wait until all that was sent has gone out, or nothing of it goes out for so many seconds."""
+        """Wait until the send queue is empty, or has made no progress for `patience` seconds."""
 
     @abstractmethod
     def close(self, *, leave: bool) -> None:
-        """Close whatever is open, in good order if leave says so. On the worker."""
+        """Close whatever is open, leaving cleanly first if `leave` is set. Runs on the worker thread."""
 
 
 class Connector(Generic[E]):
-    """Keeps one Connection at a time.
+    """Maintains one Connection at a time, and replaces it when it is lost.
 
     Args:
         name: the worker thread's name.
-        link: makes a new link.
-        down: makes the event that says why there is no corosync.
-        enter: called first on the worker: a lab enters the namespaces of a node there.
+        link: creates a new Connection.
+        down: creates the event that reports why corosync is unavailable.
+        enter: called first on the worker thread; tests use it to enter a node's namespaces.
 
     Attributes:
-        worker: where everything is called that may block.
+        worker: runs every call that may block.
     """
 
     def __init__(
@@ -115,10 +115,10 @@ class Connector(Generic[E]):
         self._leave = False
 
     async def start(self, sink: Callable[[E], None]) -> None:
-        """Begin to deliver events, from the running loop.
+        """Start delivering events to `sink` on the running loop.
 
         Raises:
-            RuntimeError: it was started before.
+            RuntimeError: it was already started.
         """
         if self._task is not None:
             raise RuntimeError("this port was started before")
@@ -126,49 +126,50 @@ class Connector(Generic[E]):
         self._task = asyncio.create_task(self._run(), name=self._name)
 
     def tell(self, event: E) -> None:
-        """Give the sink an event.
+        """Deliver an event to the sink.
 
-        A sink that raises is a bug of its owner: the loop's handler hears of it, and the port is silent from then on.
+        An exception from the sink is a bug in its owner. It goes to the loop's exception handler, and the port delivers
+        nothing more.
         """
         self._is_down = False
         if self._sink is None or self._task is None:
             return
         try:
             self._sink(event)
-        except Exception as error:  # noqa: BLE001 (handed on)
+        except Exception as error:  # noqa: BLE001 (passed on)
             self._sink = None
             self._task.cancel()
             context = {"message": f"{self._name}: a sink failed", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
 
     def lose(self, reason: str) -> None:
-        """Give the present link up, soon: nothing more is heard of it, and the sink is told why."""
+        """Schedule dropping the current connection. It delivers no more events, and the sink gets the reason."""
         if self._lost is not None and not self._lost.done():
             self._lost.set_result(reason)
 
     def fail(self, error: Exception) -> None:
-        """Something of ours has failed: give the present link up as in `lose`, and have the loop's handler hear of it.
+        """Drop the current connection after an internal error, and pass the error to the loop's exception handler.
 
-        A port that fell silent instead would leave its daemon with the membership of that moment for ever.
+        If the port went silent instead, its daemon would keep a stale membership forever.
         """
         if self._lost is not None and not self._lost.done():
             self._lost.set_exception(error)
 
     def pause(self, handle: Source) -> None:
-        """Leave a handle to the worker: the loop does not touch it until it is resumed as often."""
+        """Reserve a handle for the worker. The loop does not touch it until each pause is matched by a resume."""
         self._paused[handle] = self._paused.get(handle, 0) + 1
         if handle in self._readers:
             asyncio.get_running_loop().remove_reader(self._readers[handle][0])
 
     def resume(self, handle: Source) -> None:
-        """Hear a handle again; what it has said meanwhile comes now."""
+        """Undo one pause. After the last one, the events that arrived meanwhile are dispatched."""
         self._paused[handle] -= 1
         self._listen(handle)
 
     async def close(self, *, leave: bool) -> None:
-        """Stop: nothing is told any more.
+        """Stop delivering events, and close the connection.
 
-        If corosync hangs it ends within twice CLOSE_TIME, and what hangs with it is left to the worker.
+        If corosync hangs, this returns within twice CLOSE_TIME and leaves the blocked calls to the worker.
         """
         task, self._sink = self._task, None
         if task is not None and not task.done():
@@ -180,9 +181,9 @@ class Connector(Generic[E]):
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
-            with contextlib.suppress(OSError):  # it takes too long, or there never was a thread
+            with contextlib.suppress(OSError):  # a timeout, or the thread never started
                 async with asyncio.timeout(CLOSE_TIME):
-                    await self.worker.call(lambda: None)  # the last call before it has closed everything
+                    await self.worker.call(lambda: None)  # returns once the queued close has run
         self.worker.end()
 
     async def _run(self) -> None:
@@ -195,7 +196,11 @@ class Connector(Generic[E]):
             await asyncio.sleep(pause)
 
     async def _live(self, link: Connection) -> tuple[str, bool, bool]:
-        """One link, to its end: why it ended, whether it was ever open, whether the reason is more than "not here"."""
+        """Run one connection until it ends.
+
+        Returns:
+            Why it ended, whether it was ever open, and whether the reason is more than corosync not running.
+        """
         loop = asyncio.get_running_loop()
         alarm = loop.call_later(SILENCE, partial(self._tell_down, SILENT, news=True))
         try:
@@ -212,7 +217,7 @@ class Connector(Generic[E]):
             return error.sentence(), False, not away
         except OSError as error:
             return f"this process cannot connect to corosync: {os_words(error)}", False, True
-        except Exception as error:  # noqa: BLE001 (the loop's handler has it; the port connects again)
+        except Exception as error:  # noqa: BLE001 (reported to the loop; the port reconnects)
             return self._bug(error), False, True
         finally:
             alarm.cancel()
@@ -241,11 +246,11 @@ class Connector(Generic[E]):
                     return
         except CorosyncError as error:
             self.lose(f"{self._link.farewell if self._link else Connection.farewell}: {error.head()}")
-        except Exception as error:  # noqa: BLE001 (handed on)
+        except Exception as error:  # noqa: BLE001 (passed on)
             self.fail(error)
 
     def _bug(self, error: Exception) -> str:
-        """Why there is no corosync; the loop's handler hears of it, once as long as it is the only thing to tell."""
+        """Return the reason for an internal error, and report it to the loop's exception handler unless it repeats."""
         reason = f"what corosync says cannot be dealt with, which is a bug of this daemon: {error!r}"
         if not self._is_down or reason != self._reason:
             context = {"message": f"{self._name}: it connects again", "exception": error}
@@ -253,9 +258,9 @@ class Connector(Generic[E]):
         return reason
 
     def _tell_down(self, reason: str, *, news: bool) -> None:
-        """Say that there is no corosync: once, and again when an operator has something else to mend than before.
+        """Report that corosync is unavailable: once, and again whenever the operator has something different to fix.
 
-        What was told last stays in status. So "it does not run" is told again, once, after another reason.
+        Status shows the last reason reported, so "not running" is reported once more after any other reason.
         """
         if not self._is_down or (reason != self._reason and (news or self._news)):
             self.tell(self._down(reason))

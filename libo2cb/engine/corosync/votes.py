@@ -1,7 +1,7 @@
-"""How corosync counts votes (votequorum(5)), and the number that a node has at its next start. From keys of cmap; pure.
+"""Reads from cmap keys the vote configuration (votequorum(5)) and this node's nodeid at its next start. No I/O.
 
-A running corosync keeps the nodeid with which it has started. A reload changes the key alone (measured): cmap then has
-another number in this node's own section than the ring has for it.
+A running corosync keeps the nodeid that it started with. A reload changes only the key (measured), so this node's
+section in cmap then has a different number than the ring.
 """
 
 import re
@@ -16,13 +16,13 @@ _NODE: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|quorum_votes)")
 
 
 def votes(keys: Mapping[str, Value]) -> Votes:
-    """How votes are counted by these keys."""
+    """Return the vote configuration in these keys."""
     nodes = _nodes(keys)
     uneven = tuple(sorted((number, count) for number, count in nodes.items() if count != 1))
     device = 0
     if f"{PREFIX}device.model" in keys:
         device = _number(keys, f"{PREFIX}device.votes") or max(1, sum(nodes.values()) - 1)
-    # Beside a device corosync breaks no tie (measured).
+    # With a quorum device, corosync ignores auto_tie_breaker (measured).
     breaks = _number(keys, f"{PREFIX}auto_tie_breaker") and not device
     return Votes(
         uneven=uneven,
@@ -35,14 +35,14 @@ def votes(keys: Mapping[str, Value]) -> Votes:
 
 
 def renumbered(keys: Mapping[str, Value], local: int) -> int:
-    """The nodeid of this node's own section, where the running corosync has another one; else 0."""
+    """Return the nodeid in this node's section if the running corosync has a different one, else 0."""
     position = keys.get("nodelist.local_node_pos")
     number = keys.get(f"nodelist.node.{position}.nodeid", 0) if isinstance(position, int) else 0
     return number if isinstance(number, int) and number != local else 0
 
 
 def _nodes(keys: Mapping[str, Value]) -> dict[int, int]:
-    """Nodeid to votes."""
+    """Return the votes of each nodeid."""
     found: dict[str, dict[str, int]] = {}
     for key, value in keys.items():
         if (match := _NODE.fullmatch(key)) is not None and isinstance(value, int):
@@ -51,7 +51,7 @@ def _nodes(keys: Mapping[str, Value]) -> dict[int, int]:
 
 
 def _breaker(keys: Mapping[str, Value], numbers: list[int]) -> int:
-    """The node whose side goes on in a tie: the lowest, the highest, or the first one that is listed."""
+    """Return the node whose side wins a tie: the lowest, the highest, or the first one listed."""
     said = keys.get(f"{PREFIX}auto_tie_breaker_node", "lowest")
     first = said.split()[:1] if isinstance(said, str) else []
     if first and first[0].isdecimal():

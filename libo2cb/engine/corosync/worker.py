@@ -1,4 +1,4 @@
-"""The one thread on which a port calls what may wait for corosync."""
+"""The single thread on which a port makes the calls that may block on corosync."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,9 +10,9 @@ R = TypeVar("R")
 
 
 class Worker(threads.Worker):
-    """Calls that may block, one after the other, on one thread that sleeps between them.
+    """Runs blocking calls one at a time on a single thread.
 
-    While corosync hangs, one call waits and the others queue behind it: there is never a second thread.
+    While corosync hangs, one call blocks and the others queue behind it; no second thread is started.
     """
 
     def call(self, function: Callable[[], R]) -> "asyncio.Future[R]":
