@@ -1,15 +1,16 @@
-"""What clients and ocfs2_controld say to each other: mount.ocfs2, ocfs2_hb_ctl, fsck, debugfs and our own tools.
+"""The protocol between ocfs2_controld and its clients: mount.ocfs2, ocfs2_hb_ctl, fsck, debugfs and our own tools.
 
-Grammar and oddities as measured on ocfs2-tools 1.8.7 and on both upstream daemons. REPORT, FENCE, FENCED and REPLACE
-are ours. A message is its word and its fields, in their order:
+The grammar and its quirks were observed on ocfs2-tools 1.8.7 and on both upstream daemons. REPORT, FENCE, FENCED and
+REPLACE are our extensions. A message is a keyword followed by its fields:
 
     MOUNT fstype uuid cluster device service      MRESULT fstype uuid code service      UNMOUNT fstype uuid service
     STATUS code text                              ITEMCOUNT count                       ITEM text
     LISTFS fstype cluster                         LISTMOUNTS fstype uuid                LISTCLUSTERS
     DUMP        REPORT        REPLACE             FENCED node life                      FENCE node
 
-A request that needs a list is answered ITEMCOUNT n, n times ITEM, STATUS 0; every other, and any error at any time, by
-STATUS. Codes are positive errnos; 114 (EALREADY) tells a mounter to go on and mount. The client closes.
+The reply to a list request is ITEMCOUNT n, n ITEMs and STATUS 0. The reply to any other request, and any error at any
+time, is a STATUS. Codes are positive errnos; 114 (EALREADY) tells the client to go ahead and mount. The client closes
+the connection.
 """
 
 import re
@@ -23,10 +24,10 @@ from protocol.framing import MAX_TEXT, BadMessage, command, read, shown, spell, 
 from protocol.frozen import frozen
 
 MAX_ITEM: Final = MAX_TEXT - len("ITEM ")
-"""Bytes of the longest ITEM."""
+"""Maximum length of an item, in bytes."""
 
 MOUNT_SERVICE: Final = "ocfs2"
-"""The service by which mount.ocfs2 and the kernel's call of ocfs2_hb_ctl mean a mount."""
+"""The service name that mount.ocfs2, and ocfs2_hb_ctl when the kernel runs it, use for a mount."""
 
 _INT_MIN: Final = -(2**31)
 _INT_MAX: Final = 2**31 - 1
@@ -36,14 +37,14 @@ _STRTOL: Final = re.compile(r"[\t\n\v\f\r]*[+-]?[0-9]+")
 
 @frozen
 class Mount:
-    """A client wants to mount, or to use the filesystem under another service.
+    """A request to mount the filesystem, or to use it under another service name.
 
     Attributes:
         fstype: "ocfs2".
-        uuid: 32 hex digits, as the client wrote them.
-        cluster: name of the cluster, from the superblock.
-        device: as typed; not canonical. May hold blanks if the service is "ocfs2".
-        service: "ocfs2", a tool's name, or a text of somebody's own, which may hold blanks but not end in " ocfs2".
+        uuid: 32 hex digits, as the client sent them.
+        cluster: the cluster name from the superblock.
+        device: as the user typed it, not canonical. May contain spaces if the service is "ocfs2".
+        service: "ocfs2", a tool's name, or any other string. May contain spaces, but must not end in " ocfs2".
     """
 
     word: ClassVar[str] = "MOUNT"
@@ -56,10 +57,10 @@ class Mount:
 
 @frozen
 class MountResult:
-    """How the mount went.
+    """The result of the mount.
 
     Attributes:
-        code: 0 if it worked; else any int: an errno, or a com_err code such as -1485330940.
+        code: 0 on success; otherwise any int, either an errno or a com_err code such as -1485330940.
     """
 
     word: ClassVar[str] = "MRESULT"
@@ -71,7 +72,7 @@ class MountResult:
 
 @frozen
 class Unmount:
-    """A service ends."""
+    """A service stops using the filesystem."""
 
     word: ClassVar[str] = "UNMOUNT"
     fstype: str
@@ -81,11 +82,11 @@ class Unmount:
 
 @frozen
 class Status:
-    """An answer.
+    """A reply.
 
     Attributes:
-        code: 0 or a positive errno. From other daemons also a negative number, which clients take for an error.
-        text: for people. Never empty from us: without a text the record is no message to upstream's clients.
+        code: 0 or a positive errno. Other daemons may send a negative number, which clients treat as an error.
+        text: human-readable. We never send it empty, because upstream's clients cannot parse such a record.
     """
 
     word: ClassVar[str] = "STATUS"
@@ -95,7 +96,7 @@ class Status:
 
 @frozen
 class ListFs:
-    """Which filesystems are mounted in the cluster?"""
+    """Lists the filesystems that are mounted in the cluster."""
 
     word: ClassVar[str] = "LISTFS"
     fstype: str
@@ -104,7 +105,7 @@ class ListFs:
 
 @frozen
 class ListMounts:
-    """Which services use the filesystem here?"""
+    """Lists the services that use the filesystem on this node."""
 
     word: ClassVar[str] = "LISTMOUNTS"
     fstype: str
@@ -113,14 +114,14 @@ class ListMounts:
 
 @frozen
 class ListClusters:
-    """Which cluster runs here?"""
+    """Asks which cluster this node runs."""
 
     word: ClassVar[str] = "LISTCLUSTERS"
 
 
 @frozen
 class ItemCount:
-    """A list begins; 0 to 2**32 - 1 items follow."""
+    """Starts a list; 0 to 2**32 - 1 items follow."""
 
     word: ClassVar[str] = "ITEMCOUNT"
     count: int
@@ -128,7 +129,7 @@ class ItemCount:
 
 @frozen
 class Item:
-    """One item, 1 to 250 bytes; blanks and newlines are kept. An empty one parses, but every reader refuses it."""
+    """One item of 1 to 250 bytes, spaces and newlines included. An empty item parses, but list readers reject it."""
 
     word: ClassVar[str] = "ITEM"
     text: str
@@ -136,25 +137,25 @@ class Item:
 
 @frozen
 class Dump:
-    """The debug log, as items to be joined with nothing in between."""
+    """Requests the debug log. The reply's items are concatenated without a separator."""
 
     word: ClassVar[str] = "DUMP"
 
 
 @frozen
 class Report:
-    """Everything the daemon knows of itself: items whose joined text is one JSON document."""
+    """Requests the daemon's full status. The reply's items, concatenated, form one JSON document."""
 
     word: ClassVar[str] = "REPORT"
 
 
 @frozen
 class Fenced:
-    """An operator's word that a node was fenced.
+    """An operator's acknowledgement that a node was fenced.
 
     Attributes:
-        node: its name, which may hold blanks.
-        life: the boot id of the life that was fenced, without blanks; empty for a life that nobody has seen.
+        node: the node name, which may contain spaces.
+        life: the id of the boot that was fenced, without spaces; empty if the node has not been seen.
     """
 
     word: ClassVar[str] = "FENCED"
@@ -167,7 +168,7 @@ class Fence:
     """An operator's request to fence a node now. It is answered when the fence has succeeded or failed.
 
     Attributes:
-        node: its name, which may hold blanks.
+        node: the node name, which may contain spaces.
     """
 
     word: ClassVar[str] = "FENCE"
@@ -176,7 +177,7 @@ class Fence:
 
 @frozen
 class Replace:
-    """Exit at once and leave everything standing, for a successor."""
+    """Tells the daemon to exit at once and leave all state in place for a successor."""
 
     word: ClassVar[str] = "REPLACE"
 
@@ -200,10 +201,11 @@ ClientMessage: TypeAlias = (
 
 
 def parse(text: bytes) -> ClientMessage:
-    """The message that a record's text is. The word counts by case, whole, and from the first byte on.
+    """Parse a record's text. The keyword is case-sensitive, must match in full and must start at the first byte.
 
     Raises:
-        BadMessage: it is none. Upstream's daemons never answer such a text; ours answers STATUS with its code.
+        BadMessage: the text is not a valid message. Upstream's daemons never reply to it; ours sends a STATUS with the
+            exception's code.
     """
     message = read(text, _FORMS)
     if message is None:
@@ -212,51 +214,51 @@ def parse(text: bytes) -> ClientMessage:
 
 
 def encode(message: ClientMessage) -> bytes:
-    """The record of a message, which `parse` reads back as the same message (for strings, see `framing.to_bytes`).
+    """Encode a message as a record that `parse` reads back unchanged (for strings, see `framing.to_bytes`).
 
     Raises:
-        BadMessage: a field would be read back as something else, or nobody would accept it.
-        TextTooLong: it does not fit. See `status` and `document` for what may be cut.
+        BadMessage: a field would be read back differently, or no receiver would accept it.
+        TextTooLong: the message does not fit. `status` and `document` handle long strings.
     """
     return framing.encode(_text(message))
 
 
 def status(code: int, text: str) -> bytes:
-    """The record of a STATUS that cannot fail for its text: cut at the end if too long, never empty.
+    """Encode a STATUS with any text: a long one is truncated, and an empty one gets a default.
 
     Args:
         code: 0 or a positive errno.
-        text: for people.
+        text: human-readable.
 
     Raises:
-        BadMessage: the code is negative or no int of 32 bits.
+        BadMessage: the code is negative or does not fit a 32-bit int.
     """
     _check_code(code, Status.word, low=0)
     return framing.encode_sentence(f"{Status.word} {code}", text or ("OK" if code == 0 else f"Error {code}"))
 
 
 def items(texts: Iterable[str]) -> list[bytes]:
-    """The whole answer to a list request: the records ITEMCOUNT, one ITEM for each text, STATUS 0 OK.
+    """Encode the reply to a list request: ITEMCOUNT, one ITEM per string, and STATUS 0 OK.
 
     Raises:
-        BadMessage: a text is empty, which readers refuse.
-        TextTooLong: a text is longer than 250 bytes or holds a NUL.
+        BadMessage: a string is empty, which readers reject.
+        TextTooLong: a string is longer than 250 bytes or contains a NUL.
     """
     records = [_item(text) for text in texts]
     return [framing.encode(b"ITEMCOUNT %d" % len(records)), *records, _LIST_ENDS]
 
 
 def document(text: str) -> list[bytes]:
-    """The whole answer to DUMP or REPORT: as `items`, of pieces whose join is the text.
+    """Encode the reply to DUMP or REPORT: split the text into pieces and send them as `items` does.
 
-    It cuts between UTF-8 characters and makes no empty piece. It never fails: what no record carries, and JSON escapes
-    anyway, is written as in `framing.sendable`.
+    No piece is empty or ends inside a UTF-8 character. This never fails: characters that a record cannot carry (JSON
+    escapes them anyway) are replaced as in `framing.sendable`.
     """
     raw = framing.sendable(text)
     pieces = []
     at = 0
     while at < len(raw):
-        # The byte behind the limit shows whether a character reaches across it.
+        # The byte after the limit shows whether a character straddles it.
         piece = framing.cut(raw[at : at + MAX_ITEM + 1], MAX_ITEM)
         pieces.append(to_text(piece))
         at += len(piece)
@@ -264,10 +266,10 @@ def document(text: str) -> list[bytes]:
 
 
 class ListError(Exception):
-    """A list that did not come whole.
+    """A list reply failed or is incomplete.
 
     Attributes:
-        code: what the daemon said; EBADMSG if it broke the order of messages.
+        code: the daemon's error code, or EBADMSG if its messages were out of order.
     """
 
     def __init__(self, sentence: str, code: int = EBADMSG) -> None:
@@ -276,13 +278,13 @@ class ListError(Exception):
 
 
 class Worded(Protocol):
-    """Any message, of this vocabulary or of another one."""
+    """Any message with a keyword, of this protocol or another."""
 
     word: ClassVar[str]
 
 
 class ListReader:
-    """Reads the answer to a list request, as strictly as upstream's library and in its words."""
+    """Reads the reply to a list request, with the same checks and error messages as upstream's library."""
 
     def __init__(self) -> None:
         self._expected: int | None = None
@@ -290,10 +292,10 @@ class ListReader:
         self._done = False
 
     def feed(self, message: Worded) -> tuple[str, ...] | None:
-        """Take in the next message; all items, once the list is complete, else None.
+        """Consume the next message. Return all items once the list is complete, and None until then.
 
         Raises:
-            ListError: the daemon refused, or the message is not its turn. No more can be read then.
+            ListError: the daemon reported an error, or the message is out of order. The reader is then unusable.
         """
         match message:
             case Status(code=code, text=text) if code:
@@ -359,11 +361,11 @@ def _mount_text(mount: Mount) -> bytes:
 
 
 def _mount(fstype: str, uuid: str, cluster: str, device: str, service: str) -> Mount:
-    """A MOUNT whose last word is "ocfs2" has that service, and all between cluster and it is the device.
+    """Build a Mount. If the last word is "ocfs2", it is the service, and all between it and the cluster is the device.
 
-    A types `mount "img/my disk.img"`. The grammar alone makes that device "img/my" and service "disk.img ocfs2", but
-    A's MRESULT and the kernel's UNMOUNT will say "ocfs2": the mount would belong to nobody. The price is that a service
-    of several words cannot end in "ocfs2".
+    A user runs `mount "img/my disk.img"`. The grammar alone gives device "img/my" and service "disk.img ocfs2". But the
+    MRESULT and the kernel's UNMOUNT will name the service "ocfs2", so neither would match the mount. The cost is that a
+    multi-word service name cannot end in "ocfs2".
     """
     rest = f"{device} {service}"
     if rest.endswith(f" {MOUNT_SERVICE}"):
@@ -372,7 +374,7 @@ def _mount(fstype: str, uuid: str, cluster: str, device: str, service: str) -> M
 
 
 def _mresult(fstype: str, uuid: str, code: str, service: str) -> MountResult:
-    """Unlike in a STATUS an empty code is refused here: silence is no proof that a mount worked."""
+    """Build a MountResult. Unlike STATUS, it rejects an empty code, which does not prove that the mount worked."""
     value = _strtol(code) if code else None
     if value is None:
         raise BadMessage(f"Invalid error code string: {code}")
@@ -392,7 +394,7 @@ def _fence(node: str) -> Fence:
 
 
 def _fenced(rest: str) -> Fenced:
-    """The life is the last word, so that the node's name may hold blanks."""
+    """Build a Fenced. The boot id is the last word, so the node name may contain spaces."""
     node, blank, life = rest.rpartition(" ")
     if not blank:
         raise BadMessage("FENCED takes 2 arguments, but 1 came: the life of the node is missing")
@@ -401,7 +403,7 @@ def _fenced(rest: str) -> Fenced:
 
 
 def _strtol(digits: str) -> int | None:
-    """What C's strtol makes of it in base 10, if it reads all and it fits an int; nothing at all counts as 0."""
+    """Parse like C's strtol in base 10: "" is 0. Return None if characters are left over or an int overflows."""
     if not digits:
         return 0
     if not _STRTOL.fullmatch(digits):

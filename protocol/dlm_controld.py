@@ -1,8 +1,8 @@
-"""The one message of dlm_controld 4 that we read and write: its handshake.
+"""The only dlm_controld 4 message that we read and write: its protocol handshake.
 
-Each dlm_controld is in one group of corosync, and says there at every join which versions it can speak and which it
-runs. One that starts runs none. It serves no mount until all members have spoken, or one has named the version that
-runs; if it cannot speak that version, it ends.
+All dlm_controld daemons share one CPG group. At every join, each announces the versions that it supports and the
+version that it runs, which is none while it starts. A starting daemon serves no mount until all members have announced
+theirs, or one has named the running version. It exits if it does not support that version.
 """
 
 import struct
@@ -10,15 +10,15 @@ from typing import Final
 
 GROUP: Final = "dlm:controld\0"
 OURS: Final = 2007
-"""A major version that no dlm_controld speaks."""
+"""A major version that no dlm_controld supports."""
 
 _TYPE: Final = 1
 _HANDSHAKE: Final = struct.Struct("<6xHI28x16H")
-"""Type, sender, and four versions of four numbers: the highest of daemon and kernel, then those that run."""
+"""Type, sender, and four versions of four numbers each: the daemon's and kernel's maximum, then the running ones."""
 
 
 def running_version(payload: bytes) -> int | None:
-    """The major version that the sender runs, 0 while it starts; None for what is no handshake."""
+    """Return the sender's running major version (0 while it starts), or None if this is not a handshake."""
     if len(payload) < _HANDSHAKE.size:
         return None
     kind, _, *versions = _HANDSHAKE.unpack_from(payload)
@@ -26,5 +26,5 @@ def running_version(payload: bytes) -> int | None:
 
 
 def handshake(node: int, running: int = OURS) -> bytes:
-    """The handshake of a node that runs this major version."""
+    """Encode the handshake of a node that runs this major version."""
     return _HANDSHAKE.pack(_TYPE, node, *(running, 1, 1, 0, 1, 1, 1, 0) * 2)

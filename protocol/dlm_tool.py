@@ -1,4 +1,4 @@
-"""The records of libdlmcontrol 4.1 to 4.3, the library of dlm_tool. They are in the machine's byte order."""
+"""The wire format of libdlmcontrol 4.1 to 4.3, the library behind dlm_tool. It uses native byte order."""
 
 import struct
 from collections.abc import Mapping
@@ -10,14 +10,14 @@ from protocol.frozen import frozen
 
 SOCKETS: Final = ("@dlmc_query_sock", "@dlmc_sock")
 HEADER: Final = struct.Struct("=5IiII64s")
-"""Magic, version, command, option, length with the header, argument or result, flags, unused, name."""
+"""Magic, version, command, option, length including the header, argument or result, flags, unused, name."""
 MAGIC: Final = 0xD13CD13C
 VERSION: Final = 0x00010001
 MOST_BODY: Final = 4096
 MOST_TEXT: Final = (1 << 20) - 1
-"""Bytes of a dump. Of a longer one the library shows nothing."""
+"""Maximum size of a dump, in bytes. The library shows nothing of a longer one."""
 MOST_NODES: Final = 64
-"""In status. With more the library writes past its arrays."""
+"""Maximum number of nodes in a status reply. With more, the library overruns its arrays."""
 
 _RUN_CHECK: Final = 16
 _RUN_FAILED: Final = struct.pack("=I", 2 | 4)
@@ -27,7 +27,7 @@ _STATUS: Final = struct.Struct("=I4xI8xI4x")
 
 
 class ToolCommand(IntEnum):
-    """The commands that are served."""
+    """The supported commands."""
 
     DUMP = 1
     PLOCKS = 2
@@ -57,7 +57,7 @@ class LockspaceFlag(IntFlag):
 
 
 class WaitCondition(IntEnum):
-    """What a change waits for before its members speak."""
+    """What a membership change waits for before the members exchange their state."""
 
     NONE = 0
     RING = 1
@@ -66,7 +66,7 @@ class WaitCondition(IntEnum):
 
 
 class StatusKind(IntEnum):
-    """What a record of STATUS is about."""
+    """The subject of a STATUS record."""
 
     DAEMON = 1
     NODE = 2
@@ -74,7 +74,7 @@ class StatusKind(IntEnum):
 
 
 class ChangeCounts(NamedTuple):
-    """A change of a lockspace's members. With `sequence` 0 there is none."""
+    """A membership change of a lockspace. `sequence` 0 means that there is none."""
 
     members: int = 0
     joined: int = 0
@@ -97,10 +97,10 @@ class ToolRequest:
 
 
 def parse(header: bytes) -> ToolRequest:
-    """The request of a header.
+    """Parse a request header.
 
     Raises:
-        BadMessage: it is none.
+        BadMessage: the magic, version or length is invalid.
     """
     magic, version, command, option, length, data, _, _, name = HEADER.unpack(header)
     if magic != MAGIC or version >> 16 != VERSION >> 16:
@@ -111,28 +111,28 @@ def parse(header: bytes) -> ToolRequest:
 
 
 def reply(request: ToolRequest, result: int, body: bytes = b"") -> bytes:
-    """An answer. The result is a count, or minus an errno."""
+    """Encode a reply. The result is a count or a negative errno."""
     length = HEADER.size + len(body)
     return HEADER.pack(MAGIC, VERSION, request.command, 0, length, result, 0, 0, to_bytes(request.name)) + body
 
 
 def refusal(request: ToolRequest, errno: int) -> bytes:
-    """The answer to what is not done. `dlm_tool run` looks at no result, only at the flags of its check."""
+    """Encode an error reply. `dlm_tool run` ignores the result and reads only the flags of its check."""
     return reply(request, -errno, _RUN_FAILED if request.command == _RUN_CHECK else b"")
 
 
 def lockspace(name: str, number: int, flags: int, last: ChangeCounts, under_way: ChangeCounts) -> bytes:
-    """The record of a lockspace."""
+    """Encode a lockspace record."""
     return _LOCKSPACE.pack(*last, last.sequence, *under_way, under_way.sequence, flags, number, to_bytes(name)[:64])
 
 
 def member(node: int, *, alive: bool, started: bool, unfenced: bool) -> bytes:
-    """The record of a node in a lockspace."""
+    """Encode the record of a node in a lockspace."""
     return _MEMBER.pack(node, alive | started << 1 | unfenced << 3)
 
 
 def status(kind: StatusKind, node: int, fields: Mapping[str, int | str]) -> bytes:
-    """A record of STATUS. The library takes the first key that contains the one it wants, so their order matters."""
+    """Encode a STATUS record. Field order matters: the library takes the first key that contains the wanted name."""
     pairs = (f"{key}={value if isinstance(value, str) else int(value)} " for key, value in fields.items())
     text = "".join(pairs).encode() + b"\0"
     return _STATUS.pack(kind, node, len(text)) + text

@@ -1,10 +1,9 @@
-"""The record: 256 bytes that carry one text, on the client socket and on the ordering socket alike.
+"""The 256-byte records that carry messages on both the client socket and the ordering socket.
 
-Format as measured on the clients of ocfs2-tools 1.8.7 and on both upstream daemons: every message, either way, is
-exactly 256 bytes; its text ends at the first NUL and is at most 255 bytes long; what stands behind the NUL means
-nothing. A text is a word and its arguments, with ONE blank (0x20) between them; the last argument is all that is left.
-
-Text is UTF-8; bytes that are no UTF-8 travel as lone surrogates ("surrogateescape"), as in file names.
+The format was observed on the clients of ocfs2-tools 1.8.7 and on both upstream daemons. Every message, in either
+direction, is exactly 256 bytes. Its text ends at the first NUL and is at most 255 bytes long; bytes after the NUL are
+ignored. The text is a keyword and its arguments, separated by exactly one space (0x20); the last argument takes the
+rest. Text is UTF-8. Invalid bytes are kept as lone surrogates ("surrogateescape"), as in file names.
 """
 
 import errno
@@ -15,10 +14,10 @@ from typing import Final, TypeVar
 M = TypeVar("M")
 
 RECORD: Final = 256
-"""Bytes of a record."""
+"""Size of a record, in bytes."""
 
 MAX_TEXT: Final = RECORD - 1
-"""Bytes of the longest text: the last byte of a record is always NUL."""
+"""Maximum length of a text, in bytes: the last byte of a record is always NUL."""
 
 _ELLIPSIS: Final = b"..."
 _NUL_SHOWN: Final = "\N{SYMBOL FOR NULL}".encode()
@@ -29,14 +28,14 @@ _LONGEST_SEQUENCE: Final = 4
 
 
 class TextTooLong(ValueError):
-    """A text that no record can carry: longer than 255 bytes, or cut short by a NUL inside."""
+    """The text does not fit a record: it is longer than 255 bytes or contains a NUL."""
 
 
 class BadMessage(ValueError):
-    """A text that is no message, or a message that cannot be written as one.
+    """A message cannot be parsed or encoded.
 
     Attributes:
-        code: positive errno for the STATUS that answers it.
+        code: the positive errno for the STATUS reply.
     """
 
     def __init__(self, sentence: str, code: int = errno.EINVAL) -> None:
@@ -45,18 +44,18 @@ class BadMessage(ValueError):
 
 
 def to_text(raw: bytes) -> str:
-    """Any bytes as a string that `to_bytes` turns back into the same bytes."""
+    """Decode any bytes to a string that `to_bytes` turns back into the same bytes."""
     return raw.decode("utf-8", "surrogateescape")
 
 
 def to_bytes(text: str) -> bytes:
-    """The bytes of a string.
+    """Encode a string.
 
-    A string that `to_text` or `os.fsdecode` made comes back as it was. One put together of lone surrogates that in a
-    row spell UTF-8 keeps its bytes, but comes back as the character that they are.
+    A string from `to_text` or `os.fsdecode` round-trips. If consecutive lone surrogates spell valid UTF-8, the bytes
+    are preserved, but they decode to the character that they spell.
 
     Raises:
-        BadMessage: it holds a lone surrogate that stands for no byte.
+        BadMessage: the string contains a lone surrogate that does not represent a byte.
     """
     try:
         return text.encode("utf-8", "surrogateescape")
@@ -65,17 +64,17 @@ def to_bytes(text: str) -> bytes:
 
 
 def shown(raw: bytes) -> str:
-    """Bytes of a stranger for an error's sentence: quoted, printable, on one line, the first 60 characters of them."""
+    """Format untrusted bytes for an error message: quoted, printable, on one line, truncated to 60 characters."""
     text = raw.decode("utf-8", "backslashreplace")
     tail = _ELLIPSIS.decode() if len(text) > _EXCERPT else ""
     return '"' + "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text[:_EXCERPT]) + tail + '"'
 
 
 def cut(raw: bytes, limit: int) -> bytes:
-    """The longest beginning of at most `limit` bytes (4 or more) that does not split a UTF-8 character.
+    """Return the longest prefix of at most `limit` bytes (4 or more) that does not split a UTF-8 character.
 
-    Never empty unless `raw` is. Where no character reaches across the limit, as in bytes that are no UTF-8, it is
-    `limit` bytes long.
+    The result is empty only if `raw` is. If no character straddles the limit, as with invalid UTF-8, it is `limit`
+    bytes long.
     """
     if len(raw) <= limit:
         return raw
@@ -86,9 +85,9 @@ def cut(raw: bytes, limit: int) -> bytes:
 
 
 def sendable(text: str) -> bytes:
-    """The bytes of a text for people, of any length; never fails.
+    """Encode human-readable text of any length. Never fails.
 
-    What no record can carry is written so that it can be read: a NUL as its symbol, half a surrogate pair as an escape.
+    Characters that a record cannot carry are made visible: NUL becomes its symbol, and a lone surrogate an escape.
     """
     try:
         raw = to_bytes(text)
@@ -98,17 +97,17 @@ def sendable(text: str) -> bytes:
 
 
 def human(text: str, limit: int = MAX_TEXT) -> bytes:
-    """A sentence for people, `sendable`, as at most `limit` bytes (7 or more); what is too long ends in "..."."""
+    """Encode as `sendable` does, truncated to `limit` bytes (7 or more). Truncated text ends in "..."."""
     raw = sendable(text)
     return raw if len(raw) <= limit else cut(raw, limit - len(_ELLIPSIS)) + _ELLIPSIS
 
 
 def encode(text: bytes) -> bytes:
-    """The record of a text.
+    """Pad a text to a record.
 
     Raises:
-        TextTooLong: it is longer than 255 bytes or holds a NUL. Upstream's clients then send nothing and see an
-            I/O error; nothing is ever cut here, for a cut argument is another argument.
+        TextTooLong: it is longer than 255 bytes or contains a NUL. Upstream's clients then send nothing and report an
+            I/O error. Nothing is truncated here, because that would change an argument.
     """
     if len(text) > MAX_TEXT:
         raise TextTooLong(f"{shown(text)} cannot be sent: {len(text)} bytes, and a record carries {MAX_TEXT}")
@@ -118,11 +117,11 @@ def encode(text: bytes) -> bytes:
 
 
 def encode_sentence(head: str, sentence: str) -> bytes:
-    """The record of a message whose last argument is for people: "head sentence", the sentence cut to fit.
+    """Encode "head sentence" as a record, truncating the human-readable sentence to fit.
 
     Raises:
-        TextTooLong: there is no room for a sentence behind `head`.
-        BadMessage: see `to_bytes`, for `head` alone.
+        TextTooLong: there is no room for a sentence after `head`.
+        BadMessage: `head` cannot be encoded; see `to_bytes`.
     """
     start = to_bytes(head) + b" "
     room = MAX_TEXT - len(start)
@@ -130,9 +129,9 @@ def encode_sentence(head: str, sentence: str) -> bytes:
 
 
 class Decoder:
-    """Turns a stream of bytes, however it was chopped, into the texts of its records.
+    """Splits a byte stream, received in chunks of any size, into the texts of its records.
 
-    It keeps less than one record between calls, whatever comes.
+    It always buffers less than one record between calls.
     """
 
     def __init__(self) -> None:
@@ -140,11 +139,11 @@ class Decoder:
 
     @property
     def pending(self) -> int:
-        """Bytes of a record that is not complete yet, 0 to 255. At the stream's end only 0 is no broken record."""
+        """Bytes buffered of an incomplete record, 0 to 255. Nonzero at end of stream means a truncated record."""
         return len(self._half)
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Take in what was received; the texts of the records that it completes, in order."""
+        """Consume received bytes, and return the texts of the records that they complete, in order."""
         stream = self._half + data
         whole = len(stream) - len(stream) % RECORD
         self._half = stream[whole:]
@@ -152,19 +151,19 @@ class Decoder:
 
 
 def command(text: bytes) -> bytes:
-    """The first word of a text: all before the first blank. Empty if the text begins with one."""
+    """Return the keyword: everything before the first space. Empty if the text starts with a space."""
     return text.partition(b" ")[0]
 
 
 def read(text: bytes, forms: Mapping[bytes, tuple[int, Callable[..., M]]]) -> M | None:
-    """The message that a text is; None if its word has no form.
+    """Parse a text into a message. Return None if its keyword is not in `forms`.
 
     Args:
-        text: of a record.
-        forms: by word, how many arguments it takes and what makes the message of them.
+        text: the text of a record.
+        forms: for each keyword, the number of arguments and the function that builds the message from them.
 
     Raises:
-        BadMessage: the arguments fit no such message.
+        BadMessage: the arguments are not valid for that message.
     """
     form = forms.get(command(text))
     if form is None:
@@ -174,13 +173,13 @@ def read(text: bytes, forms: Mapping[bytes, tuple[int, Callable[..., M]]]) -> M 
 
 
 def words(text: bytes, arity: int) -> tuple[bytes, list[bytes]]:
-    """Split a text into its word and exactly `arity` arguments.
+    """Split a text into its keyword and exactly `arity` arguments.
 
-    Each blank separates, so two in a row make an empty argument and one at the end an empty last argument. The last
-    argument keeps everything left, with the blanks inside and behind it. Without arguments no blank may follow.
+    Every space is a separator: two in a row give an empty argument, and a trailing one gives an empty last argument.
+    The last argument takes the rest, including inner and trailing spaces. If `arity` is 0, no space may follow.
 
     Raises:
-        BadMessage: too few arguments, or any at all where there must be none.
+        BadMessage: there are too few arguments, or there are some where none are allowed.
     """
     word, *arguments = text.split(b" ", arity) if arity else [text]
     if not arity and b" " in text:
@@ -191,10 +190,10 @@ def words(text: bytes, arity: int) -> tuple[bytes, list[bytes]]:
 
 
 def spell(word: str, *arguments: str) -> bytes:
-    """The text of a message: the inverse of `words`.
+    """Join a keyword and its arguments into a text: the inverse of `words`.
 
     Raises:
-        BadMessage: an argument before the last one holds a blank, which would shift all behind it.
+        BadMessage: an argument other than the last contains a space, which would shift the following ones.
     """
     for argument in arguments[:-1]:
         if " " in argument:
@@ -205,10 +204,10 @@ def spell(word: str, *arguments: str) -> bytes:
 
 
 def number(digits: str, what: str, top: int) -> int:
-    """A decimal number from 0 to `top`; no sign, no blanks.
+    """Parse a decimal number from 0 to `top`, without sign or spaces.
 
     Raises:
-        BadMessage: it is none, or is greater; the sentence names it by `what`.
+        BadMessage: it is not such a number. The error message calls it `what`.
     """
     if not _DIGITS.fullmatch(digits) or int(digits) > top:
         raise BadMessage(f"{what} must be a number from 0 to {top}, not {shown(to_bytes(digits))}")

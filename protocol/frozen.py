@@ -1,4 +1,4 @@
-"""Values that never change: frozen dataclasses, how one is made from another, and a mapping."""
+"""Immutable values: frozen dataclasses, fast copies of them, and an immutable mapping."""
 
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields
@@ -14,12 +14,12 @@ T = TypeVar("T")
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def frozen(plain: type[T]) -> type[T]:
-    """What `@dataclass(frozen=True, slots=True)` makes, in a third of the time.
+    """Do what `@dataclass(frozen=True, slots=True)` does, in a third of the time.
 
-    `dataclass` compiles six methods for each class, which is a quarter of a daemon's start. This compiles one.
+    `dataclass` compiles six methods per class, which takes a quarter of a daemon's startup time. This compiles one.
 
     Raises:
-        TypeError: the class has a `default_factory` or a `__post_init__`. It needs `dataclass` itself.
+        TypeError: the class has a `default_factory` or a `__post_init__`, so it needs `dataclass` itself.
     """
     kind: Any = dataclass(init=False, repr=False, eq=False, slots=True)(plain)
     if hasattr(kind, "__post_init__") or any(f.default_factory is not MISSING for f in fields(kind)):
@@ -38,7 +38,7 @@ def frozen(plain: type[T]) -> type[T]:
 
 
 def _initializer(kind: Any) -> Callable[..., None]:
-    """`def __init__(self, name, port=default_port): set_name(self, name); set_port(self, port)`."""
+    """Generate `def __init__(self, name, port=default_port): set_name(self, name); set_port(self, port)`."""
     own = fields(kind)
     parameters = [f.name if f.default is MISSING else f"{f.name}=default_{f.name}" for f in own]
     lines = [f"set_{f.name}(self, {f.name})" for f in own] or ["pass"]
@@ -65,15 +65,14 @@ def _restore(value: Any, values: list[object]) -> None:
         object.__setattr__(value, f.name, each)
 
 
-if TYPE_CHECKING:  # with this name the type checker looks at the fields of each call
-    from dataclasses import replace as replace  # noqa: PLC0414 (handed on to those who import it from here)
+if TYPE_CHECKING:  # under this name, the type checker verifies the fields of each call
+    from dataclasses import replace as replace  # noqa: PLC0414 (re-exported)
 else:
 
     def replace(old: T, /, **changes: object) -> T:
-        """A slotted dataclass with some fields changed.
+        """Return a copy of a slotted dataclass with some fields changed.
 
-        What `dataclasses.replace` gives, at a fraction of its price. Fields are copied as they are, so it is for
-        classes without a `__post_init__`.
+        A much faster `dataclasses.replace`. Fields are copied directly, so the class must not have a `__post_init__`.
 
         Raises:
             TypeError: there is no such field.
@@ -88,15 +87,15 @@ else:
 
 
 def copied(old: T) -> T:
-    """A slotted dataclass once more, with the same fields."""
-    kind: Any = type(old)  # mypy holds a class of type T for unhashable
+    """Return a shallow copy of a slotted dataclass."""
+    kind: Any = type(old)  # mypy considers type[T] unhashable
     copy: Callable[[T], T] = _copier(kind)
     return copy(old)
 
 
 @cache
 def _copier(kind: Any) -> Callable[[Any], Any]:
-    """The function that copies values of a class. With the fields `name` and `port` it reads so.
+    """Generate the copy function of a class. For the fields `name` and `port`, it looks like this.
 
         def copy(old):
             new = make(kind)
@@ -104,8 +103,8 @@ def _copier(kind: Any) -> Callable[[Any], Any]:
             new.port = old.port
             return new
 
-    A frozen class refuses the assignments, and its fields are set by `set_name(new, old.name)`. A mind copies some
-    sixty values for each mount, and a loop over their fields would take several times as long.
+    A frozen class rejects assignments, so its fields are set with `set_name(new, old.name)`. The state machine copies
+    about sixty values per mount, and a loop over their fields would take several times as long.
     """
     line = "set_{0}(new, old.{0})" if kind.__dataclass_params__.frozen else "new.{0} = old.{0}"
     lines = ["new = make(kind)", *map(line.format, _setters(kind)), "return new"]
@@ -115,9 +114,9 @@ def _copier(kind: Any) -> Callable[[Any], Any]:
 def _compiled(
     kind: Any, name: str, parameters: list[str], lines: list[str], names: dict[str, Any]
 ) -> Callable[..., Any]:
-    """A function that sees these names, and a `set_FIELD` for each field of the class."""
+    """Compile a function whose globals are `names` and a `set_FIELD` for each field of the class."""
     seen = names | {f"set_{each}": setter for each, setter in _setters(kind).items()}
-    exec("\n ".join([f"def {name}({', '.join(parameters)}):", *lines]), seen)  # noqa: S102 (names of our own fields)
+    exec("\n ".join([f"def {name}({', '.join(parameters)}):", *lines]), seen)  # noqa: S102 (our own field names)
     function: Callable[..., Any] = seen[name]
     function.__qualname__ = f"{kind.__qualname__}.{name}"
     return function
@@ -125,18 +124,18 @@ def _compiled(
 
 @cache
 def _setters(kind: Any) -> dict[str, Callable[[Any, Any], None]]:
-    """What sets each field of a slotted class, also of a frozen one: its `__setattr__` is not asked."""
+    """Return the slot setter of each field. The setters bypass `__setattr__`, so they work on a frozen class too."""
     return {f.name: vars(kind)[f.name].__set__ for f in fields(kind)}
 
 
 class FrozenMap(Mapping[K, V]):
-    """A mapping that never changes. `put`, `without` and `merge` give a new one.
+    """An immutable mapping. `put`, `without` and `merge` return a new one.
 
-    A mind looks through all its groups in each step, so looking through one costs what a dict's own views cost, and not
-    the several calls an item of those that Mapping would make.
+    The state machine iterates over all groups in each step, so the views are the dict's own. Those inherited from
+    Mapping would cost several calls per item.
 
     Args:
-        items: copied.
+        items: the contents, which are copied.
     """
 
     __slots__ = ("_hash", "_items")
@@ -147,9 +146,9 @@ class FrozenMap(Mapping[K, V]):
 
     @classmethod
     def _of(cls, items: dict[K, V]) -> "FrozenMap[K, V]":
-        """A map that takes this dict for its own: nobody else may have it."""
+        """Wrap a dict without copying it. The caller must not keep a reference."""
         made = cls.__new__(cls)
-        made._items = items  # noqa: SLF001 (one of this class)
+        made._items = items  # noqa: SLF001 (an instance of this class)
         made._hash = None  # noqa: SLF001 (likewise)
         return made
 
@@ -170,7 +169,7 @@ class FrozenMap(Mapping[K, V]):
     @overload
     def get(self, key: K, /, default: V | D) -> V | D: ...
     def get(self, key: K, /, default: V | D | None = None) -> V | D | None:
-        """The value under a key, or the default."""
+        """Return the value for a key, or the default."""
         return self._items.get(key, default)
 
     def keys(self) -> KeysView[K]:
@@ -182,11 +181,11 @@ class FrozenMap(Mapping[K, V]):
         return self._items.values()
 
     def values_reversed(self) -> Iterator[V]:
-        """The values, the last first."""
+        """The values in reverse order."""
         return reversed(self._items.values())
 
     def items(self) -> ItemsView[K, V]:
-        """Keys with their values."""
+        """The (key, value) pairs."""
         return self._items.items()
 
     def __eq__(self, other: object) -> bool:
@@ -201,17 +200,17 @@ class FrozenMap(Mapping[K, V]):
         return f"FrozenMap({self._items!r})"
 
     def put(self, key: K, value: V) -> "FrozenMap[K, V]":
-        """This map, with this value under this key."""
+        """Return a copy with this key set to this value."""
         items = self._items.copy()
         items[key] = value
         return self._of(items)
 
     def merge(self, items: Mapping[K, V]) -> "FrozenMap[K, V]":
-        """This map, with these items in place of its own."""
+        """Return a copy updated with these items."""
         return self._of({**self._items, **items})
 
     def without(self, key: K) -> "FrozenMap[K, V]":
-        """This map without this key, which it need not have."""
+        """Return the map without this key. A missing key is not an error."""
         if key not in self._items:
             return self
         items = self._items.copy()

@@ -1,10 +1,10 @@
-"""The words for growing a volume: texts as in a record, on the socket of ocfs2_grow and on a channel of their own.
+"""The messages for growing a volume. They are record texts, sent on ocfs2_grow's socket and a dedicated CPG group.
 
-    REFRESH volume size lockspace group               ocfs2_grow to its daemon, which answers with a STATUS
+    REFRESH volume size lockspace group               ocfs2_grow to the local daemon, which replies with a STATUS
     1 REFRESH serial volume size lockspace group      that daemon to all
-    1 REFRESHED node pid serial problem               each daemon to all; `problem` is empty where there was none
+    1 REFRESHED node pid serial problem               each daemon to all; `problem` is empty on success
 
-The 1 is the version. A request names a logical volume by its UUID alone: no word of it gets into a command line.
+The 1 is the version. A request names a logical volume only by its UUID, and no part of it reaches a command line.
 """
 
 import re
@@ -15,10 +15,10 @@ from protocol.framing import BadMessage, human, number, read, shown, spell, to_b
 from protocol.frozen import frozen
 
 SOCKET: Final = "grow.sock"
-"""In the run directory."""
+"""Relative to the run directory."""
 CHANNEL: Final = "ocfs2_controld.grow"
 SECONDS: Final = 120
-"""For all nodes to answer."""
+"""Timeout for all nodes to reply."""
 VOLUME: Final = re.compile(r"LVM-[0-9A-Za-z!#]{64}")
 VERSION: Final = 1
 _VERSION: Final = b"%d " % VERSION
@@ -27,12 +27,12 @@ _TOP: Final = 2**64 - 1
 
 @frozen
 class Refresh:
-    """Each node that has this logical volume active shall read it anew.
+    """Asks each node on which this logical volume is active to refresh it.
 
     Attributes:
-        volume: its UUID in the device mapper.
-        size: bytes that it must have afterwards, at least.
-        lockspace: that of the filesystem on it.
+        volume: its device-mapper UUID.
+        size: its minimum size afterwards, in bytes.
+        lockspace: the lockspace of the filesystem on it.
         group: the lockspace of its volume group.
     """
 
@@ -43,13 +43,13 @@ class Refresh:
 
     @property
     def words(self) -> tuple[str, ...]:
-        """Its arguments."""
+        """The message's arguments."""
         return (self.volume, str(self.size), self.lockspace, self.group)
 
 
 @frozen
 class RefreshAsked:
-    """A request on the channel, with its sender's number for it."""
+    """A request sent to the CPG group, with the sender's serial number."""
 
     serial: int
     refresh: Refresh
@@ -57,7 +57,7 @@ class RefreshAsked:
 
 @frozen
 class Refreshed:
-    """The answer to the request `serial` of the daemon `node`, `pid`."""
+    """The reply to request `serial` of the daemon identified by `node` and `pid`."""
 
     node: int
     pid: int
@@ -87,7 +87,7 @@ _FORMS: Final[Mapping[bytes, tuple[int, Callable[..., RefreshAsked | Refreshed]]
 
 
 def parse_request(text: bytes) -> Refresh:
-    """What ocfs2_grow says. Raises BadMessage."""
+    """Parse a request from ocfs2_grow. Raises BadMessage."""
     request = read(text, {b"REFRESH": (4, _refresh)})
     if request is None:
         raise BadMessage(f"{shown(text)} is no REFRESH")
@@ -95,7 +95,7 @@ def parse_request(text: bytes) -> Refresh:
 
 
 def parse(payload: bytes) -> RefreshAsked | Refreshed:
-    """What a daemon says. Raises BadMessage."""
+    """Parse a message from a daemon. Raises BadMessage."""
     word = read(payload[len(_VERSION) :], _FORMS) if payload.startswith(_VERSION) else None
     if word is None:
         raise BadMessage(f"{shown(payload)} is no word of version 1")
@@ -103,7 +103,7 @@ def parse(payload: bytes) -> RefreshAsked | Refreshed:
 
 
 def text(word: Refresh | RefreshAsked | Refreshed) -> bytes:
-    """A word as it travels."""
+    """Encode a message."""
     match word:
         case Refresh():
             return spell("REFRESH", *word.words)

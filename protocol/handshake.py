@@ -1,14 +1,14 @@
-"""Handshake blocks: what every node's daemon must have in common before it may speak with the others.
+"""Handshake blocks: the settings and versions on which the daemons must agree before they work together.
 
-Each subsystem generates one block; a statement carries all of them. Bytes, little endian: u16 magic, u16 length of the
-data, data; block after block, nothing around them. The two top bits of a magic are the block's mode, so that a daemon
-can judge also a block that it has never heard of:
+Each subsystem generates one block, and a state exchange message carries all of them. A block is u16 magic, u16 data
+length and data, little endian; blocks are concatenated without any framing. The top two bits of the magic are the
+block's mode, so a daemon can also check a block that it does not know:
 
-    01 must match   both have it, and equal          10 negotiate   both have it, and the same major version
-    11 optional     never refuses                    00 reserved    refused, so that later versions can use it
+    01 must match   both have it, and equal          10 negotiate   both have it, with the same major version
+    11 optional     never causes a refusal           00 reserved    refused, so that later versions can use it
 
-All daemons must come to the same verdict over the same blocks. So whether a block is there is judged before any value,
-and by the bytes alone; and an optional block cannot refuse, for who does not know it could not.
+All daemons must reach the same verdict on the same blocks. So the presence of blocks is checked before any value, and
+from the bytes alone. An optional block cannot cause a refusal, because a daemon that does not know it would disagree.
 """
 
 import struct
@@ -23,7 +23,7 @@ from protocol.framing import BadMessage
 from protocol.frozen import frozen
 
 MAX_DATA: Final = 2**16 - 1
-"""Bytes of the longest block's data."""
+"""Maximum length of a block's data, in bytes."""
 
 _HEADER: Final = struct.Struct("<HH")
 _VERSION: Final = struct.Struct("<HH")
@@ -35,7 +35,7 @@ _LONGEST_VALUE_SHOWN: Final = 32
 
 
 class Mode(Enum):
-    """What becomes of two nodes whose blocks differ. The value is the two top bits of the magic."""
+    """What happens when the blocks of two nodes differ. The value is the top two bits of the magic."""
 
     MUST_MATCH = 0b01
     NEGOTIATE = 0b10
@@ -43,14 +43,14 @@ class Mode(Enum):
 
 
 class Version(NamedTuple):
-    """The data of a block that is negotiated: u16 major, u16 minor."""
+    """The data of a negotiated block: u16 major, u16 minor."""
 
     major: int
     minor: int
 
     @classmethod
     def read(cls, data: bytes) -> "Version":
-        """Raises BadMessage: the data is not 4 bytes long."""
+        """Parse a version. Raises BadMessage if the data is not 4 bytes long."""
         if len(data) != _VERSION.size:
             raise BadMessage(f"a version has {_VERSION.size} bytes, not {len(data)}")
         return cls(*_VERSION.unpack(data))
@@ -63,17 +63,17 @@ class Version(NamedTuple):
 
 
 def magic_of(mode: Mode, number: int) -> int:
-    """The magic of the block with this number, 0 to 16383, of its mode's own."""
+    """Return the magic for a mode and a block number. Each mode has its own numbers, 0 to 16383."""
     if not 0 <= number <= _MAX_NUMBER:
         raise ValueError(f"a block's number must be from 0 to {_MAX_NUMBER}, not {number}")
     return mode.value << _MODE_SHIFT | number
 
 
 def mode_of(magic: int) -> Mode:
-    """The mode of a block, also of an unknown one.
+    """Return the mode of a block, known or not.
 
     Raises:
-        BadMessage: the reserved mode.
+        BadMessage: it has the reserved mode.
     """
     try:
         return Mode(magic >> _MODE_SHIFT)
@@ -82,29 +82,29 @@ def mode_of(magic: int) -> Mode:
 
 
 def hexadecimal(data: bytes) -> str:
-    """Data of an unknown format for an error's sentence, cut after 32 bytes."""
+    """Format data of an unknown type for an error message, truncated to 32 bytes."""
     tail = "..." if len(data) > _LONGEST_VALUE_SHOWN else ""
     return f"0x{data[:_LONGEST_VALUE_SHOWN].hex()}{tail}" if data else "nothing"
 
 
 PROTOCOL: Final = magic_of(Mode.NEGOTIATE, 1)
-"""The version of everything that the daemons say to each other."""
+"""The overall version of the protocols between the daemons."""
 
 GROUP: Final = magic_of(Mode.NEGOTIATE, 2)
 """The version of the group protocol."""
 
 O2CB_PORT: Final = magic_of(Mode.MUST_MATCH, 1)
-"""The TCP port on which the kernels of the cluster speak with each other; u16."""
+"""The TCP port on which the cluster's kernels communicate; u16."""
 
 LOCK_MANAGER: Final = magic_of(Mode.MUST_MATCH, 0)
-"""What locks the volumes where our daemons drive it: ASCII "dlm PROTOCOL PORT", as in "dlm tcp 7777".
+"""The lock manager, if our daemons drive it: ASCII "dlm PROTOCOL PORT", such as "dlm tcp 7777".
 
-A node with another driver sends none, so that it still fits to daemons that do not know this block. Of several blocks
-that differ the lowest magic is named, and this is it.
+A node with another driver omits it, and so stays compatible with daemons that do not know this block. When several
+blocks differ, the one with the lowest magic is reported, which is this one.
 """
 
 PROGRAM: Final = magic_of(Mode.OPTIONAL, 1)
-"""The version of the daemon's program, for people: UTF-8, no longer than LONGEST_PROGRAM bytes."""
+"""The daemon's release, for display: UTF-8, at most LONGEST_PROGRAM bytes."""
 
 STARTED: Final = magic_of(Mode.OPTIONAL, 2)
 """When the daemon started, for status: seconds since the epoch, u64."""
@@ -114,7 +114,7 @@ _STARTED_BYTES: Final = 8
 PROTOCOL_VERSION: Final = Version(1, 0)
 GROUP_VERSION: Final = Version(1, 3)
 _DLM_NEEDS: Final = Version(1, 2)
-"""Of the group protocol. Older versions do not acknowledge a join, and no release had them with this driver."""
+"""The minimum group protocol with dlm. Older ones do not acknowledge a join, and were never released with dlm."""
 
 _UPDATE: Final = "run the same version of the daemons on both"
 _CONFIGURE: Final = "it must be the same on every node of the cluster"
@@ -123,22 +123,22 @@ _ONE_DRIVER: Final = "write the same kernel.driver into controld.toml on every n
 
 @dataclass(frozen=True, slots=True)
 class Subsystem:
-    """One block: what it says, and when two of them agree.
+    """The definition of one block: its content, and when two nodes agree on it.
 
     Attributes:
         magic: see `magic_of`.
-        key: what people call it; named in a refusal.
-        mode: must be the one in the magic.
-        generate: the data of this node's block; None where it sends none.
-        compare: whether two data agree, for Mode.MUST_MATCH. An equivalence, and the same in all versions of the
-            daemon; it is only called with data of the right length, if there is one.
-        length: bytes of the data, if always the same.
-        show: a value for people.
-        absent: what a node has that sends none, for people.
-        advice: what to do where one node sends it and another does not.
+        key: its display name, used in a refusal.
+        mode: must match the mode in the magic.
+        generate: returns this node's data, or None to omit the block.
+        compare: whether two values agree, for Mode.MUST_MATCH. It must be an equivalence relation, and the same in all
+            releases. If `length` is set, it is called only with data of that length.
+        length: the data's length in bytes, if fixed.
+        show: formats a value for display.
+        absent: the value shown for a node that omits the block.
+        advice: what to do if one node sends the block and another does not.
 
     Raises:
-        ValueError: the magic is of another mode.
+        ValueError: the magic has a different mode.
     """
 
     magic: int
@@ -156,20 +156,20 @@ class Subsystem:
             raise ValueError(f"{self.key}: magic {self.magic:#06x} is not of the mode {self.mode.name}")
 
     def value(self, data: bytes) -> str:
-        """The data for people, also where its length is wrong."""
+        """Format the data for display, even if its length is wrong."""
         return self.show(data) if self.length in (None, len(data)) else hexadecimal(data)
 
 
 @frozen
 class Refusal:
-    """Why two nodes cannot be in one group, or why nobody can be in one with `node`.
+    """Why two nodes cannot be in the same group, or why no node can be in a group with `node`.
 
     Attributes:
         key: the subsystem.
         node: one node.
-        value: what it has, for people.
-        other_node: the other node; `node` itself if its blocks cannot be read.
-        other_value: what that has, or should have.
+        value: its value, for display.
+        other_node: the other node, or `node` itself if its blocks cannot be parsed.
+        other_value: the other node's value, or the expected one.
         advice: what to do.
     """
 
@@ -190,10 +190,10 @@ class Refusal:
 
 
 def encode(blocks: Mapping[int, bytes]) -> bytes:
-    """Blocks by magic as bytes, in order of their magics.
+    """Encode blocks, sorted by magic.
 
     Raises:
-        ValueError: data is too long.
+        ValueError: a block's data is too long.
     """
     for magic, data in blocks.items():
         if len(data) > MAX_DATA:
@@ -202,10 +202,10 @@ def encode(blocks: Mapping[int, bytes]) -> bytes:
 
 
 def decode(raw: bytes) -> dict[int, bytes]:
-    """Blocks by magic, in the order in which they came.
+    """Parse blocks into a dict keyed by magic, in the order received.
 
     Raises:
-        BadMessage: a block is cut short, comes twice, or is of the reserved mode.
+        BadMessage: a block is truncated, is duplicated, or has the reserved mode.
     """
     blocks: dict[int, bytes] = {}
     at = 0
@@ -225,13 +225,13 @@ def decode(raw: bytes) -> dict[int, bytes]:
 
 
 class Handshake:
-    """The subsystems of this daemon: makes its blocks, and judges those of any nodes.
+    """Generates this daemon's blocks, and checks the blocks of any nodes against each other.
 
     Args:
         subsystems: in any order.
 
     Raises:
-        ValueError: two have the same magic.
+        ValueError: two subsystems have the same magic.
     """
 
     def __init__(self, subsystems: Iterable[Subsystem]) -> None:
@@ -242,10 +242,10 @@ class Handshake:
         self._subsystems = {subsystem.magic: subsystem for subsystem in ordered}
 
     def blocks(self) -> bytes:
-        """This node's blocks, freshly generated.
+        """Generate and encode this node's blocks.
 
         Raises:
-            ValueError: a subsystem's data is not of the length that it registered.
+            ValueError: a subsystem's data does not have its registered length.
         """
         generated = ((magic, subsystem.generate()) for magic, subsystem in self._subsystems.items())
         made = {magic: data for magic, data in generated if data is not None}
@@ -255,20 +255,20 @@ class Handshake:
         return encode(made)
 
     def judge(self, mine: bytes, theirs: bytes, my_node: str, their_node: str) -> Refusal | None:
-        """Whether two nodes fit together; either of them, and any third, gets the same answer.
+        """Return why two nodes are incompatible, or None. Both nodes, and any third one, get the same result.
 
-        Blocks that cannot be read are a Refusal of their node, never an exception.
+        Blocks that cannot be parsed give a Refusal of their node, never an exception.
         """
         return self.first_refusal(sorted([(my_node, mine), (their_node, theirs)]))
 
     def first_refusal(self, blocks_by_node: Sequence[tuple[str, bytes]]) -> Refusal | None:
-        """The first reason why these nodes cannot be in one group, or None.
+        """Return the first reason why these nodes cannot be in the same group, or None.
 
-        Every daemon that gives the same sequence and is itself among the nodes refuses the same nodes for the same
-        block. To agree is an equivalence, so each node is held against the first only.
+        Given the same sequence, every daemon that is itself in it refuses the same nodes for the same block. Agreement
+        is an equivalence relation, so each node is compared only with the first.
 
         Args:
-            blocks_by_node: name and blocks of each node, in an order that all daemons use alike.
+            blocks_by_node: each node's name and blocks, in the same order on all daemons.
         """
         nodes: list[tuple[str, dict[int, bytes]]] = []
         for name, raw in blocks_by_node:
@@ -276,25 +276,25 @@ class Handshake:
                 nodes.append((name, decode(raw)))
             except BadMessage as error:
                 return Refusal("handshake", name, str(error), name, "", _UPDATE)
-        # A and B know a block that C has never heard of, with a comparison of their own. C could judge A's and B's
-        # values by their bytes only, and blame B where A and B blame C. Once nobody lacks a block, all know it.
+        # Check for missing blocks first. A and B know a block, with a custom comparison, that C does not know. C could
+        # only compare their bytes, and might blame B while A and B blame C. If no node lacks a block, all know it.
         for judge in (self._absence, self._difference):
             for node in nodes[1:]:
                 if refusal := judge(nodes[0], node):
                     return refusal
-        # A node that is alone may not run at a version that nobody can read either.
+        # Even a lone node must not run with a version that cannot be parsed.
         return self._unreadable(nodes[0]) if nodes else None
 
     def lowest(self, blocks_of_all: Iterable[bytes], magic: int = GROUP) -> int:
-        """The minor version at which these nodes can speak with each other: the lowest of them all.
+        """Return the minor version that these nodes can use together: the lowest one.
 
         Args:
-            blocks_of_all: of nodes that fit together, this one among them.
-            magic: a block that is negotiated.
+            blocks_of_all: the blocks of compatible nodes, including this one.
+            magic: a negotiated block.
 
         Raises:
-            BadMessage: a node lacks the block, cannot be read, or has another major version.
-            ValueError: no nodes, or no such block is negotiated.
+            BadMessage: a node lacks the block, sent unparsable data, or has a different major version.
+            ValueError: there are no nodes, or the block is not negotiated.
         """
         if mode_of(magic) is not Mode.NEGOTIATE:
             raise ValueError(f"{self._key(magic)} is not negotiated")
@@ -319,7 +319,7 @@ class Handshake:
         return None
 
     def _too_old(self, one: tuple[str, dict[int, bytes]], other: tuple[str, dict[int, bytes]]) -> Refusal | None:
-        """Who speaks too old a version of the group protocol to be in one group with a node that has the driver dlm."""
+        """Return a refusal if either node uses the dlm driver and one has too old a group protocol for it."""
         if LOCK_MANAGER not in one[1].keys() | other[1].keys():
             return None
         for name, blocks in (one, other):
@@ -376,7 +376,7 @@ class Handshake:
 
 
 def program_of(raw: bytes) -> str:
-    """The program's version that these blocks tell, fit to be shown; empty where they tell none."""
+    """Return the release named in these blocks, safe to display; empty if there is none."""
     try:
         data = decode(raw).get(PROGRAM, b"")
     except BadMessage:
@@ -385,7 +385,7 @@ def program_of(raw: bytes) -> str:
 
 
 def started_of(raw: bytes) -> int:
-    """When the sender of these blocks started, in seconds since the epoch; 0 if they do not say."""
+    """Return the sender's start time in seconds since the epoch, or 0 if the blocks do not include it."""
     try:
         return int.from_bytes(decode(raw).get(STARTED, b"")[:_STARTED_BYTES], "little")
     except BadMessage:
@@ -393,7 +393,7 @@ def started_of(raw: bytes) -> int:
 
 
 def _printable(data: bytes) -> str:
-    """Text that a peer says, fit to be shown."""
+    """Make a peer's string safe to display."""
     text = data[:LONGEST_PROGRAM].decode("utf-8", "replace")
     return "".join(c if c.isprintable() else "?" for c in text)
 
@@ -406,16 +406,16 @@ def _compatible(one: bytes, other: bytes) -> bool:
 
 
 def standard(port: int, program: str = "", dlm: str = "", started: int = 0) -> Handshake:
-    """The blocks of this version of the daemons.
+    """Return the handshake of this release.
 
     Args:
-        port: the o2cb port of this node's configuration, 1 to 65534.
-        program: the version of the program, cut where it is too long; not told when empty.
-        dlm: with the driver dlm, the protocol by which the kernels' lock managers talk, such as "tcp"; else empty.
+        port: the o2cb port from this node's configuration, 1 to 65534.
+        program: the release, truncated if too long; not sent if empty.
+        dlm: with the dlm driver, the kernel DLM's transport protocol, such as "tcp"; otherwise empty.
         started: when the daemon started, in seconds since the epoch; not sent if 0.
 
     Raises:
-        ValueError: no such port.
+        ValueError: the port is out of range.
     """
     told = Subsystem(PROGRAM, "program version", Mode.OPTIONAL, generate=lambda: program.encode()[:LONGEST_PROGRAM])
     since = Subsystem(STARTED, "start time", Mode.OPTIONAL, generate=lambda: started.to_bytes(_STARTED_BYTES, "little"))

@@ -38,13 +38,13 @@ class Problem:
     """A problem of the node that reports it.
 
     Attributes:
-        kind: what it is.
-        lockspaces: those that it affects.
-        peer: the other node that is involved, or 0.
+        kind: the type of problem.
+        lockspaces: the affected lockspaces.
+        peer: the other node involved, or 0.
         place: the device, or the peer's address.
         port: the peer's port.
-        detail: an error's text, or which operation has stalled.
-        seconds: for how long it has lasted.
+        detail: an error message, or the operation that has stalled.
+        seconds: how long it has lasted.
     """
 
     kind: Kind
@@ -57,27 +57,27 @@ class Problem:
 
     @property
     def subject(self) -> tuple[Kind, int, str]:
-        """What stays the same as long as it is the same problem."""
+        """The key that identifies the same problem across reports."""
         return self.kind, self.peer, "" if self.port else self.lockspaces[0]
 
 
 @frozen
 class Problems:
-    """All present problems of the sender. Sent when they change, and when a daemon joins the group."""
+    """All current problems of the sender. Sent when they change, and when a daemon joins the group."""
 
     problems: tuple[Problem, ...]
 
 
 @frozen
 class Joining:
-    """The sender's kernel listens, and is about to join this lockspace."""
+    """The sender's kernel is listening, and is about to join this lockspace."""
 
     lockspace: str
 
 
 @frozen
 class Ping:
-    """Its sender only wants to see that it is delivered."""
+    """Lets the sender check that its messages are delivered."""
 
     serial: int
 
@@ -92,7 +92,7 @@ class ProbeMe:
 
 @frozen
 class Probed:
-    """The answer to a ProbeMe of `node`."""
+    """The reply to a ProbeMe from `node`."""
 
     node: int
     serial: int
@@ -103,7 +103,7 @@ Message: TypeAlias = Problems | Joining | Ping | ProbeMe | Probed
 
 
 def encode(message: Message) -> bytes:
-    """A message as it is sent. Problems that do not fit into one are left out."""
+    """Encode a message. Problems that do not fit into one message are dropped."""
     payload = json.dumps({"version": VERSION, "type": type(message).__name__, **asdict(message)}).encode()
     if len(payload) > MAX_BYTES and isinstance(message, Problems):
         return encode(Problems(message.problems[: len(message.problems) // 2]))
@@ -111,7 +111,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode(payload: bytes) -> Message | None:
-    """The message in a payload; None if it has none that this version understands."""
+    """Parse a payload. Return None if this version does not understand it."""
     try:
         fields = json.loads(payload)
         return _message(fields) if fields["version"] == VERSION else None

@@ -1,23 +1,23 @@
-"""Who a node is: its identity in the node tree, and its life."""
+"""Identifiers: a node's entry in the kernel, one boot of a node, and a corosync ring."""
 
 from dataclasses import dataclass
 from functools import lru_cache
 
 UNKNOWN_BOOT = ""
-"""The boot id of a life that nobody has seen: a configured node that may be up and writing all the same."""
+"""The boot id of a configured node that has not been seen. It may still be up and writing."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class NodeIdentity:
-    """What the kernel's node tree says of a node.
+    """A node as its configfs node entry describes it.
 
-    Locks and identity go by number, address and port; the name is for people and for the directory.
+    Number, address and port identify the node and its node-entry lock. The name is for display and for the directory.
 
     Attributes:
-        number: 1 to 254. 0 is refused: in the kernel it cannot be told from "not set".
+        number: 1 to 254. 0 is rejected, because in the kernel it cannot be distinguished from "not set".
         address: dotted IPv4.
         port: TCP port, 1 to 65534.
-        name: directory name, 1 to 64 bytes in UTF-8, may hold blanks; never "/", NUL or newline.
+        name: directory name, 1 to 64 bytes of UTF-8. May contain spaces, but not "/", NUL or newline.
     """
 
     number: int
@@ -27,7 +27,7 @@ class NodeIdentity:
 
     @property
     def key(self) -> tuple[int, str, int]:
-        """Number, address and port: what a lock is granted for."""
+        """Number, address and port: what a node-entry lock is granted for."""
         return (self.number, self.address, self.port)
 
     def __str__(self) -> str:
@@ -36,11 +36,11 @@ class NodeIdentity:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Life:
-    """One boot of one node. A daemon's death is never the end of a life.
+    """One boot of one node. A daemon's crash or restart does not end it.
 
     Attributes:
-        node: the node's number.
-        boot: the kernel's boot id, or UNKNOWN_BOOT for the life of a configured node that was never seen.
+        node: the node number.
+        boot: the kernel's boot id, or UNKNOWN_BOOT for a configured node that was never seen.
     """
 
     node: int
@@ -48,7 +48,7 @@ class Life:
 
     @property
     def unknown(self) -> bool:
-        """Whether this stands for whatever life a node that was never seen may have."""
+        """Whether this is a placeholder for any boot of a node that was never seen."""
         return self.boot == UNKNOWN_BOOT
 
     def __str__(self) -> str:
@@ -57,17 +57,17 @@ class Life:
 
 @lru_cache(maxsize=4096)
 def life(node: int, boot: str) -> Life:
-    """A life, and for the same one mostly the same object: tuples and sets find one that is in them at once."""
+    """Return a Life, usually the same object for equal values, so that tuple and set lookups match by identity."""
     return Life(node, boot)
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Ring:
-    """The engine's ring id. Later rings compare greater.
+    """A corosync ring id. Later rings compare greater.
 
     Attributes:
-        sequence: the engine's counter, raised with each ring.
-        representative: number of the node that formed the ring; tells apart the rings of two sides of a partition.
+        sequence: corosync's counter, which increases with each ring.
+        representative: the node that formed the ring. It distinguishes the rings on the two sides of a partition.
     """
 
     sequence: int

@@ -1,19 +1,19 @@
-"""What the two daemons say to each other, so that no node changes under a link to it.
+"""The protocol between the two local daemons. It keeps a node entry from changing while a lockspace refers to it.
 
-ocfs2_controld asks with LOCK and CANCEL; o2cb_controld answers with the others. The lock itself is a descriptor that
-travels beside LOCKED (SCM_RIGHTS): a LOCKED that came without one is no grant. UNLOCKED (to o2cb_controld) and WAITING
-(to ocfs2_controld) are hints; to lose one costs time, never order.
+ocfs2_controld sends LOCK and CANCEL, and o2cb_controld replies with the others. The node-entry lock itself is a file
+descriptor passed with LOCKED (SCM_RIGHTS); a LOCKED without one grants nothing. UNLOCKED (to o2cb_controld) and WAITING
+(to ocfs2_controld) are hints: losing one causes a delay, but never breaks the ordering.
 
     LOCK request number address port name      LOCKED request             QUEUED request reason
     REFUSED request errno reason               CANCEL request             UNLOCKED number          WAITING number reason
 
-With the driver "dlm" a node's entry in the kernel is one life's. Only a daemon with that driver says these:
+With the dlm driver, a node's entry in the kernel belongs to one boot. Only that driver uses these messages:
 
-    LOCKIN request sequence representative number address port name       LOCK, with the ring in which it is asked
+    LOCKIN request sequence representative number address port name       LOCK, with the requester's current ring
     FORGET number boot lockspace               FORGOTTEN number boot lockspace
 
-Same record and splitter as the client socket. Names come last because the kernel allows blanks in them. The socket
-also understands REPORT, DUMP and REPLACE, and their answers STATUS, ITEMCOUNT and ITEM.
+Records and argument splitting are the same as on the client socket. Names come last because the kernel allows spaces in
+them. The socket also accepts REPORT, DUMP and REPLACE, and carries their replies STATUS, ITEMCOUNT and ITEM.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,10 +26,10 @@ from protocol.frozen import frozen
 from protocol.identity import Life, NodeIdentity, Ring
 
 MAX_NAME: Final = 64
-"""Bytes of the longest node name, and of the longest name of a lockspace."""
+"""Maximum length of a node name or lockspace name, in bytes."""
 
 MAX_REQUEST: Final = 2**63 - 1
-"""The greatest request id; ids are never used again on a connection, so that an old answer fits no new request."""
+"""The largest request id. Ids are never reused on a connection, so a stale reply cannot match a new request."""
 
 _INT_MAX: Final = 2**31 - 1
 _SEQUENCE_MAX: Final = 2**64 - 1
@@ -38,11 +38,11 @@ _PORT_MAX: Final = 2**16 - 1
 
 @frozen
 class Lock:
-    """Grant the lock of this node, once it stands with exactly this number, address and port.
+    """Requests a node-entry lock, to be granted once the entry exists with exactly this number, address and port.
 
     Attributes:
-        request: the asker's id for this request, 0 to MAX_REQUEST; every answer names it.
-        identity: may be one that can never be granted, such as number 0: that is answered REFUSED.
+        request: the requester's id for this request, 0 to MAX_REQUEST. Every reply repeats it.
+        identity: the node. If it can never be granted, such as number 0, the reply is REFUSED.
     """
 
     word: ClassVar[str] = "LOCK"
@@ -52,15 +52,15 @@ class Lock:
 
 @frozen
 class LockIn:
-    """As Lock, to be answered from a membership that is as new as the asker's.
+    """Like Lock, but answered only from a membership at least as new as the requester's.
 
-    B died and is back at the same address. ocfs2_controld of A has heard both, o2cb_controld neither: to it the entry
-    of B's old life looks right.
+    B fails and comes back at the same address. On A, ocfs2_controld has seen both events and o2cb_controld neither, so
+    to o2cb_controld the entry for B's previous boot still looks valid.
 
     Attributes:
-        request: as Lock's.
-        identity: as Lock's.
-        ring: the asker's, when it asks.
+        request: as in Lock.
+        identity: as in Lock.
+        ring: the requester's ring at the time of the request.
     """
 
     word: ClassVar[str] = "LOCKIN"
@@ -71,14 +71,14 @@ class LockIn:
 
 @frozen
 class Forget:
-    """Remove the entry of a node that this life of it has left behind, so that the lockspace can start without it.
+    """Requests removal of the node entry left by a failed boot, so that the lockspace can start without it.
 
-    The kernel replays the journal of a lost member only if the member's entry is gone, or was made anew, when the
+    The kernel replays a failed member's journal only if the member's entry is gone, or has been recreated, when the
     lockspace starts.
 
     Attributes:
-        life: the lost one; it is fenced.
-        lockspace: the one that is to start. The kernel of the asker links the node nowhere in it any more.
+        life: the failed boot, which has been fenced.
+        lockspace: the lockspace to be started. It no longer has a member entry for the node in the local kernel.
     """
 
     word: ClassVar[str] = "FORGET"
@@ -88,9 +88,10 @@ class Forget:
 
 @frozen
 class Forgotten:
-    """Since exactly this FORGET was heard, the entry was removed.
+    """The node entry was removed after exactly this FORGET was received.
 
-    F and G ask for B's old life. An answer that named neither could let F start, later, for a life that B had then.
+    Lockspaces F and G both ask about B's previous boot. A reply that named neither the boot nor the lockspace could
+    later let F start on behalf of a newer boot of B.
     """
 
     word: ClassVar[str] = "FORGOTTEN"
@@ -100,7 +101,7 @@ class Forgotten:
 
 @frozen
 class Locked:
-    """Granted; a descriptor came along."""
+    """The lock is granted; its descriptor is attached."""
 
     word: ClassVar[str] = "LOCKED"
     request: int
@@ -108,7 +109,7 @@ class Locked:
 
 @frozen
 class Queued:
-    """Not yet; said again when the reason changes. The reason is cut where it does not fit."""
+    """The request has to wait. Sent again when the reason changes. The reason is truncated to fit."""
 
     word: ClassVar[str] = "QUEUED"
     request: int
@@ -117,11 +118,11 @@ class Queued:
 
 @frozen
 class Refused:
-    """Never; the request is over.
+    """The request is refused for good.
 
     Attributes:
-        errno: positive, for the MOUNT that wanted the lock.
-        reason: cut where it does not fit.
+        errno: positive; returned to the MOUNT that needed the lock.
+        reason: truncated to fit.
     """
 
     word: ClassVar[str] = "REFUSED"
@@ -132,7 +133,7 @@ class Refused:
 
 @frozen
 class Cancel:
-    """The request is taken back. An answer to it may still be on its way, with a descriptor that must be closed."""
+    """Cancels a request. A reply may already be in flight, with a descriptor that must be closed."""
 
     word: ClassVar[str] = "CANCEL"
     request: int
@@ -140,7 +141,7 @@ class Cancel:
 
 @frozen
 class Unlocked:
-    """Hint: the lock of this node number was given up; look again now."""
+    """Hint: the lock for this node number was released, so check again now."""
 
     word: ClassVar[str] = "UNLOCKED"
     number: int
@@ -148,7 +149,7 @@ class Unlocked:
 
 @frozen
 class Waiting:
-    """Hint: a change of this node number waits for your links. The reason is cut where it does not fit."""
+    """Hint: a change to this node's entry waits for the receiver's member entries. The reason is truncated to fit."""
 
     word: ClassVar[str] = "WAITING"
     number: int
@@ -176,19 +177,19 @@ OrderingMessage: TypeAlias = (
 
 
 def check_name(name: str) -> str:
-    """The name, if the node tree can have a directory of that name.
+    """Return the name if it is valid for a configfs node directory.
 
     Raises:
-        BadMessage: it is empty, longer than 64 bytes, "." or "..", or holds a slash, a NUL or a newline.
+        BadMessage: it is empty, longer than 64 bytes, "." or "..", or contains a slash, a NUL or a newline.
     """
     return _check_directory(name, "node")
 
 
 def check_lockspace(name: str) -> str:
-    """The name, if the kernel can have a lockspace of that name.
+    """Return the name if it is valid for a lockspace.
 
     Raises:
-        BadMessage: as check_name.
+        BadMessage: as for check_name.
     """
     return _check_directory(name, "lockspace")
 
@@ -208,13 +209,13 @@ def _check_directory(name: str, what: str) -> str:
 
 
 def parse(text: bytes) -> OrderingMessage:
-    """The message that a record's text is.
+    """Parse a record's text.
 
-    Numbers that fit an int are let through, also those that no node can have, so that they can be answered REFUSED
-    with a reason.
+    Any node number that fits an int is accepted, even an impossible one, so that the reply can be REFUSED with a
+    reason.
 
     Raises:
-        BadMessage: it is none, or it names a node as no node can be named.
+        BadMessage: the text is not a valid message, or contains an invalid name.
     """
     own = read(text, _FORMS)
     if own is not None:
@@ -226,11 +227,11 @@ def parse(text: bytes) -> OrderingMessage:
 
 
 def encode(message: OrderingMessage) -> bytes:
-    """The record of a message, which `parse` reads back as the same message, but for a reason that was cut.
+    """Encode a message as a record that `parse` reads back unchanged, except that a reason may be truncated.
 
     Raises:
-        BadMessage: a number is out of its range, the address holds a blank, or see `check_name`.
-        TextTooLong: the address is too long, or see `client.encode`.
+        BadMessage: a number is out of range, the address contains a space, or `check_name` fails.
+        TextTooLong: the address is too long; see also `client.encode`.
     """
     match message:
         case Lock(request, node):

@@ -1,11 +1,11 @@
-"""What the ocfs2_controlds say to each other about POSIX locks, on a channel of its own.
+"""The POSIX lock protocol between the ocfs2_controld daemons, on a dedicated CPG group.
 
 A message is
 
-    magic "o2pl" | u8 major | u8 minor | words
+    magic "o2pl" | u8 major | u8 minor | records
 
-little endian, 64 KiB at most. Each word has the 56 bytes of a LockWord. No table is replicated by these words, so one
-of an unknown kind is passed over: a later minor version may add kinds. Another major version is refused.
+in little endian, at most 64 KiB. Each record is a 56-byte LockWord. The records replicate no table, so an unknown verb
+is skipped, and a later minor version may add verbs. A different major version is rejected.
 """
 
 import struct
@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 MAJOR, MINOR = 1, 0
 EVERYBODY: Final = 0
 LAST_BYTE: Final = 2**63 - 1
-"""The end of a lock that goes to the end of its file, however that grows."""
+"""The end offset of a lock that extends to the end of the file, however the file grows."""
 
 _MAGIC: Final = b"o2pl"
 _HEAD: Final = _MAGIC + bytes((MAJOR, MINOR))
@@ -25,41 +25,41 @@ _MOST: Final = (64 * 1024 - len(_HEAD)) // _WORD.size
 
 
 class BadLockMessage(ValueError):
-    """Bytes on the channel that are no message of this protocol. Says what is wrong with them."""
+    """The received bytes are not a message of this protocol. The text says why."""
 
 
 class Verb(IntEnum):
-    """The kind of a word."""
+    """The type of a record."""
 
-    HELLO = 1  # words may have been lost: my asks are void and follow anew; repeat yours
-    ASK = 2  # let me lock this range; `value` is the request's place in line
-    GIVE = 3  # no lock of mine conflicts with such locks in this range, and I ask you before I take one that does
-    BUSY = 4  # this lock of mine conflicts; an ask that waits gets its GIVE later
-    DROP = 5  # that ask waits no more
-    WHICH = 6  # which files of this lockspace do you use?
-    USES = 7  # this one
-    USES_END = 8  # those were all: `value` of them
-    UNUSED = 9  # I have no lock on this file, and ask before I take one
-    LIST = 10  # which locks do you have in this lockspace?
-    LISTED = 11  # this one; `value` is its owner
-    LIST_END = 12  # those were all: `value` of them
+    HELLO = 1  # records may have been lost: discard my requests, which I will resend, and resend yours
+    ASK = 2  # requests the right to lock this range; `value` is the request's position in the queue
+    GIVE = 3  # grants it: I hold no conflicting lock in this range, and will ask you before taking one
+    BUSY = 4  # this lock of mine conflicts; a blocking request gets its GIVE later
+    DROP = 5  # cancels a blocking request
+    WHICH = 6  # asks which files of this lockspace the receiver uses
+    USES = 7  # one such file
+    USES_END = 8  # ends the USES records; `value` is their count
+    UNUSED = 9  # I hold no lock on this file, and will ask before taking one
+    LIST = 10  # asks which locks the receiver holds in this lockspace
+    LISTED = 11  # one such lock; `value` is its owner
+    LIST_END = 12  # ends the LISTED records; `value` is their count
 
 
 class LockWord(NamedTuple):
-    """One word. What its verb does not need is zero.
+    """One record. Fields that its verb does not use are zero.
 
     Attributes:
         verb: a Verb.
-        to: the node that it is for, or EVERYBODY.
-        fsid: the lockspace's id.
-        serial: names a question, and comes back in its answers.
-        number: the file, as its filesystem numbers it.
+        to: the destination node, or EVERYBODY.
+        fsid: the lockspace id.
+        serial: identifies a request, and is repeated in its replies.
+        number: the filesystem's number for the file.
         start: first byte.
         end: last byte.
-        exclusive: for writing.
+        exclusive: a write lock.
         wait: F_SETLKW.
-        value: see the verb.
-        pid: of a lock's process.
+        value: depends on the verb.
+        pid: the process that owns the lock.
     """
 
     verb: int
@@ -76,16 +76,16 @@ class LockWord(NamedTuple):
 
 
 def encode(words: Sequence[LockWord]) -> Iterator[bytes]:
-    """The messages that carry these words, in order."""
+    """Pack records into as many messages as needed, in order."""
     for at in range(0, len(words), _MOST):
         yield _HEAD + b"".join([_WORD.pack(*word) for word in words[at : at + _MOST]])
 
 
 def decode(message: bytes) -> list[LockWord]:
-    """The words of a message.
+    """Parse a message into its records.
 
     Raises:
-        BadLockMessage: it is none.
+        BadLockMessage: it is not a valid message.
     """
     if not message.startswith(_MAGIC) or len(message) < len(_HEAD):
         raise BadLockMessage("it is no message about POSIX locks")

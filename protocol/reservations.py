@@ -13,19 +13,19 @@ from protocol.frozen import frozen
 
 CHANNEL: Final = "ocfs2_controld.keys"
 VERSION: Final = 1
-"""A version that this one could not read would need another group."""
+"""An incompatible version would need a different CPG group."""
 MAX_KEY: Final = 2**64 - 1
 
 
 @frozen
 class Announcement:
-    """A node's key.
+    """A node's reservation key.
 
     Attributes:
-        key: the key that it has registered, or is going to.
-        registering: its registration is not complete.
+        key: the key that the node has registered, or is about to.
+        registering: the registration is not complete.
         disks: the world-wide identifiers of its shared disks, as far as it knows them.
-        uncovered: a volume that it uses on another disk than these; empty if there is none.
+        uncovered: a volume that it uses on a disk outside `disks`; empty if there is none.
     """
 
     key: int
@@ -35,12 +35,12 @@ class Announcement:
 
 
 def encode(announcement: Announcement) -> bytes:
-    """The message."""
+    """Encode an announcement."""
     return json.dumps(asdict(announcement)).encode()
 
 
 def decode(payload: bytes) -> Announcement:
-    """The announcement in a message. Raises BadMessage."""
+    """Parse an announcement. Raises BadMessage."""
     try:
         data = json.loads(payload)
     except (ValueError, RecursionError):

@@ -35,19 +35,19 @@ from protocol.identity import Life, NodeIdentity, Ring, life
 
 MAJOR, MINOR = 1, 3
 MAX_PIECE = 64 * 1024
-"""Size of an envelope in bytes, at most."""
+"""Maximum size of one piece of an envelope, in bytes."""
 MAX_DOCUMENT = 64 * 1024 * 1024
-"""Size of a document in bytes, at most: bounds what a broken sender can make us keep."""
+"""Maximum size of a document, in bytes. It limits what a faulty sender can make us buffer."""
 MAX_GROUPS = 4096
-"""Groups of a table, or claims of a statement, at most. Nodes refuse mounts long before."""
+"""Maximum number of groups in a table, or claims in a Statement. Nodes refuse mounts well below it."""
 MAX_LIVES = 1024
-"""Lives in one list of a table, nodes of a configuration, members of a view, at most."""
+"""Maximum number of boots in one list of a table, nodes in a configuration, or members in a view."""
 _MAGIC = b"o2gm"
 _HEAD = struct.Struct("<4sBBHHI")
 
 
 class BadEnvelope(ValueError):
-    """Bytes on the channel that are no envelope of this protocol. Says what is wrong with them."""
+    """The received bytes are not an envelope of this protocol. The text says why."""
 
 
 Json: TypeAlias = Any
@@ -70,7 +70,8 @@ def _view(view: View) -> Json:
 
 
 def _group(g: Group) -> Json:
-    # To 1.0 a daemon is away in RECOVER alone. In a running group it must look as if it had just gone: 1.0 then stops.
+    # Version 1.0 allows `away` only in RECOVER. In a running group the daemon must appear to have just left, so that
+    # 1.0 stops the group.
     stopped = g.phase is Phase.RECOVER
     newer = {"absent": () if stopped else g.away, "unstopped": g.unstopped}
     return {
@@ -104,15 +105,15 @@ def _table(t: GroupTable) -> Json:
 
 
 def _packed(t: GroupTable) -> str:
-    """A table as one text in its statement: equal tables are equal texts.
+    """Serialize a table for a Statement. Equal tables give equal strings.
 
-    Of 254 nodes one dies. All others have the same table, of perhaps a thousand groups, and each states it: so a text
-    that was just read is not read again, and all statements share one table.
+    When one of 254 nodes fails, all the others send the same table, of perhaps a thousand groups. The receiver caches
+    by string, so it parses the table once and all Statements share it.
     """
     return json.dumps(_table(t), separators=(",", ":"), sort_keys=True)
 
 
-def _message(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one case a word, each a line)
+def _message(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one short case per message type)
     match w:
         case Statement():
             return {
@@ -308,11 +309,11 @@ _READERS: dict[str, Callable[[Mapping[str, Json]], Message]] = {
 
 
 def encode(envelope: Envelope, serial: int) -> Iterator[bytes]:
-    """The pieces of an envelope, to be multicast in this order.
+    """Encode an envelope into pieces, to be multicast in this order.
 
     Args:
-        envelope: what is said.
-        serial: tells the sender's envelopes apart; 32 bits of it count.
+        envelope: the messages to send.
+        serial: distinguishes the sender's envelopes. Only the low 32 bits are used.
 
     Raises:
         BadEnvelope: the document is larger than MAX_DOCUMENT.
@@ -349,7 +350,7 @@ def _decode(body: bytes) -> Envelope:
 
 
 class Assembler:
-    """Puts one sender's pieces together. A lost beginning (we joined in the middle) is skipped, not an error."""
+    """Reassembles one sender's pieces. It skips an envelope whose start it missed, as when we join in the middle."""
 
     def __init__(self) -> None:
         self._serial: int | None = None
@@ -357,10 +358,10 @@ class Assembler:
         self._size = 0
 
     def feed(self, payload: bytes) -> Envelope | None:
-        """The envelope that this piece completes, if it completes one.
+        """Consume a piece. Return the envelope if it is now complete, otherwise None.
 
         Raises:
-            BadEnvelope: bytes that are not of this protocol, or more than MAX_DOCUMENT of them.
+            BadEnvelope: the bytes do not follow this protocol, or exceed MAX_DOCUMENT.
         """
         if len(payload) < _HEAD.size:
             raise BadEnvelope(f"{len(payload)} bytes are too few for a head")

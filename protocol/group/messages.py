@@ -10,27 +10,27 @@ from protocol.identity import Life, NodeIdentity, Ring
 
 @frozen
 class View:
-    """The ring, and the channel's members that owe a statement, sorted."""
+    """A ring, and the sorted CPG members that must each send a Statement."""
 
     ring: Ring
     members: tuple[ViewMember, ...]
 
 
 class Inside(StrEnum):
-    """What a node's own kernel and clients say of its part in a group."""
+    """A node's role in a group, according to its own kernel and clients."""
 
-    JOINING = "joining"  # the START of its join is under way; its MOUNT is not answered
+    JOINING = "joining"  # the START for its join is in progress; its MOUNT is not answered yet
     MEMBER = "member"
 
 
 @frozen
 class Claim:
-    """What a member's own kernel shows of one group.
+    """The state of one group in a member's own kernel.
 
     Attributes:
-        inside: its part in it.
-        running: false while its kernel is stopped.
-        started: the newest START that it has made.
+        inside: the member's role in the group.
+        running: false while the group is stopped in its kernel.
+        started: the newest START that it has performed.
     """
 
     inside: Inside
@@ -40,23 +40,23 @@ class Claim:
 
 @frozen
 class Statement:
-    """What each member says in a collection, after its STOPs have returned from the kernel.
+    """The state exchange message. Each member sends one for a new view, after its kernel has completed its STOPs.
 
     Attributes:
-        view: the view that it answers; for any other it does not count.
-        life: the sender's life.
-        incarnation: the sender's daemon, one run of it.
-        nonce: never said before; the change is named by a hash over the nonces.
-        identity: the node as its own engine has it. A lock for it is asked with this.
+        view: the view that it responds to. It is ignored in any other.
+        life: the sender's boot.
+        incarnation: identifies this run of the sender's daemon.
+        nonce: never reused. The membership change is named by a hash of all nonces.
+        identity: the node as its own corosync has it. Its node-entry lock is requested with this.
         blocks: encoded handshake blocks.
-        configured: numbers of the nodes in its engine's configuration.
-        table: the sender's table, or None when its daemon has none yet.
-        claims: by UUID, for each group that its kernel shows.
-        away: nodes whose daemon it has seen go while the node did not.
-        doubt: since its last complete change it was in a ring without which the other nodes could have had a quorum:
-            what they did there it does not know.
-        minority: its ring is new, and has no majority of the configured votes. From 1.3 on.
-        keyless: nodes whose reservation key it has seen gone, while its own was there. From 1.3 on.
+        configured: the node numbers in its corosync configuration.
+        table: the sender's table, or None if its daemon has none yet.
+        claims: by UUID, one for each group in its kernel.
+        away: nodes whose daemon it saw leave while the node stayed.
+        doubt: since its last completed change, it was in a ring outside of which the other nodes could have had quorum.
+            It does not know what they did then.
+        minority: its ring is new, and has no majority of the configured votes. Since 1.3.
+        keyless: nodes whose reservation key it found missing while its own was present. Since 1.3.
     """
 
     view: View
@@ -76,7 +76,7 @@ class Statement:
 
 @frozen
 class Expel:
-    """A member of this view is expelled: it owes an answer, or says what cannot be understood. Acts at once."""
+    """Removes a member of this view that does not respond or sends invalid messages. Takes effect at once."""
 
     view: View
     member: ViewMember
@@ -92,17 +92,17 @@ class Join:
 
 @frozen
 class Withdraw:
-    """The sender no longer wants to mount; counts unless the join has finished before it in the order."""
+    """The sender cancels its join. It has no effect if the join completed earlier in the message order."""
 
     fs: str
 
 
 @frozen
 class Leave:
-    """The sender leaves; done at its delivery.
+    """The sender leaves the group. Takes effect on delivery.
 
     Attributes:
-        clean: the sender knows that its journal needs no replay. Daemons older than 1.3 never say so.
+        clean: the sender knows that its journal needs no replay. Daemons older than 1.3 never set it.
     """
 
     fs: str
@@ -111,7 +111,7 @@ class Leave:
 
 @frozen
 class HaveLock:
-    """The sender holds the locks that this join needs of it."""
+    """The sender holds the node-entry locks that it needs for this join."""
 
     fs: str
     joiner: Life
@@ -119,10 +119,10 @@ class HaveLock:
 
 @frozen
 class Refuse:
-    """The sender cannot get a lock that this join needs: the join is undone.
+    """The sender cannot get a node-entry lock that this join needs, so the join is rolled back.
 
     Attributes:
-        errno: positive, for the client.
+        errno: positive; returned to the client.
         reason: one sentence that names the node.
     """
 
@@ -134,7 +134,7 @@ class Refuse:
 
 @frozen
 class Stopped:
-    """The sender's kernel is stopped. Said in a running group: "mine is, all must start again"."""
+    """The group is stopped in the sender's kernel. In a running group, this makes all members start again."""
 
     fs: str
     start: StartName
@@ -142,7 +142,7 @@ class Stopped:
 
 @frozen
 class Started:
-    """The sender has made this START."""
+    """The sender has performed this START."""
 
     fs: str
     start: StartName
@@ -150,10 +150,10 @@ class Started:
 
 @frozen
 class Fenced:
-    """This life is dead.
+    """This boot is known to have ended.
 
     Attributes:
-        how: what proves it.
+        how: the evidence.
     """
 
     life: Life
@@ -162,10 +162,10 @@ class Fenced:
 
 @frozen
 class FenceBegun:
-    """The sender is about to have this life's node switched off; it does so once it has heard this itself.
+    """The sender is about to fence this boot's node. It does so once this message is delivered back to it.
 
     Attributes:
-        by: the sender's daemon. When that is no more, another begins anew.
+        by: the sender's daemon. If it goes away, another daemon restarts the fence.
     """
 
     life: Life
@@ -174,21 +174,21 @@ class FenceBegun:
 
 @frozen
 class FenceFailed:
-    """The sender's device could not: nothing is under way any more until somebody begins again."""
+    """The sender's fence attempt failed. No fence is in progress until a daemon begins another."""
 
     life: Life
 
 
 @frozen
 class CanFence:
-    """Whether the sender is able to fence. In each change all members are, until they say otherwise. From 1.3 on."""
+    """Whether the sender can fence. In each change, every member can until it reports otherwise. Since 1.3."""
 
     able: bool
 
 
 @frozen
 class Lost:
-    """This life, whose daemon was away, has left the engine or stayed silent for the grace time."""
+    """This boot, whose daemon was not responding, has left the cluster or stayed silent for the grace period."""
 
     life: Life
     cause: str
@@ -196,14 +196,14 @@ class Lost:
 
 @frozen
 class Identify:
-    """The sender's configuration gives it another identity since its statement: locks for it are asked with this."""
+    """The sender's configured identity has changed since its Statement. Node-entry locks now use this one."""
 
     identity: NodeIdentity
 
 
 @frozen
 class Goodbye:
-    """The sender is in no group and is about to go: a clean departure."""
+    """The sender is in no group and is about to leave cleanly."""
 
 
 Message: TypeAlias = (
@@ -225,15 +225,15 @@ Message: TypeAlias = (
     | Goodbye
 )
 GroupMessage: TypeAlias = Join | Withdraw | Leave | HaveLock | Refuse | Stopped | Started
-"""A word that speaks of one group."""
+"""A message about one mount group."""
 
 
 @frozen
 class Envelope:
-    """Words said together.
+    """Messages that are sent together.
 
     Attributes:
-        change: the change in which they were said; None for statements and expulsions, which name a view.
+        change: the membership change in which they were sent. None for Statement and Expel, which name a view.
     """
 
     change: str | None

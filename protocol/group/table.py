@@ -9,13 +9,13 @@ from protocol.identity import Life, Ring
 
 @dataclass(frozen=True, slots=True, order=True)
 class StartName:
-    """The name of a START: the ring of its change, and a count within the ring. Newer ones compare greater."""
+    """Identifies a START: the ring of its change, and a counter within that ring. Newer ones compare greater."""
 
     ring: Ring
     count: int
 
     def following(self, ring: Ring) -> "StartName":
-        """The name of the next START, made in this ring."""
+        """Return the name of the next START in this ring."""
         return StartName(ring, self.count + 1 if self.ring == ring else 1)
 
     def __str__(self) -> str:
@@ -27,31 +27,31 @@ NO_START = StartName(Ring(0, 0), 0)
 
 
 class Phase(StrEnum):
-    """Where a group stands in its present change."""
+    """The phase of a group's current membership change."""
 
-    RUN = "run"  # nothing goes on
-    LOCK = "lock"  # each member obtains the joiner's lock, the joiner those of all
-    STOP = "stop"  # each member stops, for a join or for a leaver's links
+    RUN = "run"  # no change is in progress
+    LOCK = "lock"  # each member takes the joiner's node-entry lock, and the joiner takes every member's
+    STOP = "stop"  # each member stops, for a join or to remove a leaver's member entries
     START = "start"  # each member starts with the new set of members
-    RECOVER = "recover"  # lives were lost, or daemons away in the midst of a change: START waits for its conditions
+    RECOVER = "recover"  # nodes failed, or daemons stopped responding during a change; START waits for its conditions
 
 
 @frozen
 class Group:
-    """One mount group, as every daemon has it.
+    """The replicated state of one mount group.
 
     Attributes:
-        members: lives that have the filesystem, sorted.
-        lost: lives that were members and are gone without a leave; unknown lives of nodes never seen, too.
-        away: members whose daemon is away while their node is not.
-        phase: where the present change stands.
-        joiner: who is being let in. From the moment all have stopped for it, it is in `members` too.
-        answers: who has answered in this phase.
-        queue: who waits to join, first come first.
-        gone: links to a leaver still stand; a STOP and START of their own remove them.
-        start: name of the START that is due or was the last.
-        made: the newest START that somebody is known to have made.
-        unstopped: in RECOVER, members that ran when it began, and have not said since that they have stopped.
+        members: the boots that use the filesystem, sorted.
+        lost: members that are gone without a Leave, and the unknown boots of nodes that were never seen.
+        away: members whose daemon is not responding while the node is still in the cluster.
+        phase: the phase of the current change.
+        joiner: the boot that is joining. Once all members have stopped for it, it is also in `members`.
+        answers: the boots that have responded in this phase.
+        queue: the boots waiting to join, in order of arrival.
+        gone: a leaver's member entries still exist. A separate STOP and START removes them.
+        start: the pending START, or else the last one.
+        made: the newest START that any member is known to have performed.
+        unstopped: in RECOVER, members that were running when it began and have not yet reported Stopped.
     """
 
     members: tuple[Life, ...] = ()
@@ -68,21 +68,22 @@ class Group:
 
     @property
     def idle(self) -> bool:
-        """Whether the group can be forgotten."""
+        """Whether the group can be removed from the table."""
         return not (self.members or self.lost or self.queue or self.joiner)
 
 
 @frozen
 class GroupTable:
-    """All groups, and what is known of nodes that are not here. A function of the channel's order alone.
+    """All groups, and what is known about absent nodes. It depends only on the ordered CPG messages.
 
     Attributes:
-        groups: by UUID; groups that can be forgotten are left out.
-        fenced: lives known to be dead, as long as some group, or `unseen`, still asks.
-        unseen: unknown lives of configured nodes that may have been members of a group we do not know of.
-        newest: the newest START made in any group, also in those forgotten since.
-        named: the newest name given to a START; names are never given twice.
-        begun: lives whose fence is under way, and the daemon that began it, or NOBODY. Such a life does not go on.
+        groups: by UUID. Idle groups are omitted.
+        fenced: boots known to have ended, kept while a group or `unseen` still refers to them.
+        unseen: unknown boots of configured nodes that may have been members of a group that we do not know about.
+        newest: the newest START performed in any group, including groups that have since been removed.
+        named: the newest name assigned to a START. Names are never reused.
+        begun: boots whose fence is in progress, each with the daemon that began it, or NOBODY. Such a boot must not
+            continue.
     """
 
     groups: FrozenMap[str, Group] = EMPTY
@@ -95,11 +96,11 @@ class GroupTable:
 
 @dataclass(frozen=True, slots=True, order=True)
 class ViewMember:
-    """A member of a view: node number and pid, as the engine names it."""
+    """A member of a view: node number and pid, as CPG reports them."""
 
     node: int
     pid: int
 
 
 NOBODY = ViewMember(0, 0)
-"""Who has begun a fence and is gone with it."""
+"""Stands in for a daemon that began a fence and has since gone."""
