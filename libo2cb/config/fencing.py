@@ -1,4 +1,4 @@
-"""Table [fencing] of the configuration, with its devices."""
+"""The [fencing] table of the configuration, with its devices."""
 
 import re
 from typing import Annotated, Any, Final, Literal, Self
@@ -9,14 +9,14 @@ from libo2cb.config.values import SECRET, AbsolutePath, Argument, AtKey, ConfigT
 from libo2cb.wording import unseen
 
 AGENTS_DELAY: Final = 20.0
-"""Seconds of fencing.delay with agents, unless given: more than a power switch usually takes."""
+"""Default fencing.delay with agents, in seconds: longer than a power switch usually takes."""
 ALL_NODES: Final = "*"
 TALKATIVE: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
-"""With these an agent logs all that it says to its device."""
+"""Options that make an agent log everything that it sends to its device."""
 
 
 def option_name(typed: str) -> str:
-    """An option's name as agents read it on their input: "--SSL-insecure" is ssl_insecure."""
+    """Normalize an option name to the form that agents read on stdin: "--SSL-insecure" becomes ssl_insecure."""
     return typed.strip().lstrip("-").lower().replace("-", "_")
 
 
@@ -64,7 +64,7 @@ class FenceDevice(ConfigTable):
                 )
             if not isinstance(value, str | int | float) or unseen(str(value)):
                 raise AtKey(key, "is a number, true, false, or one line of text without hidden characters")
-            if value is not False:  # agents take a switch for set even when it is 0
+            if value is not False:  # agents treat a flag as set even if its value is 0
                 found[name] = "1" if value is True else str(value).strip()
         return tuple(found.items())
 
@@ -135,7 +135,7 @@ class Fencing(ConfigTable):
 
     @property
     def way(self) -> Literal["none", "manual", "command"]:
-        """The kind as the state machines and status know it: to them every automatic method is a command."""
+        """The kind as the state machines and status see it: every automatic method counts as "command"."""
         return "none" if self.kind == "none" else "manual" if self.kind == "manual" else "command"
 
     @property
@@ -145,7 +145,7 @@ class Fencing(ConfigTable):
 
     @property
     def head_start(self) -> float:
-        """The delay that is in force. None by default for a command: it may wait by itself, and for the other node."""
+        """The effective delay. A command has none by default: it may have its own delay, favoring the other node."""
         if self.way != "command":
             return 0.0
         if self.delay is not None:
@@ -153,10 +153,10 @@ class Fencing(ConfigTable):
         return AGENTS_DELAY if self.kind == "agents" or self.survivor else 0.0
 
     def devices_of(self, node: str) -> list[FenceDevice]:
-        """A node's devices by level, and within a level in the order of the file.
+        """Return a node's devices, sorted by level and then in file order.
 
-        A table for all nodes is returned with this node's name. A table of the node's own, with the same agent and
-        level, replaces it.
+        A table for all nodes is returned with this node's name, unless the node has its own table with the same agent
+        and level.
         """
         own = {(d.agent, d.level) for d in self.device if d.node.casefold() == node.casefold() != ALL_NODES}
         found = [

@@ -1,7 +1,7 @@
-"""The configuration of both daemons and of the tools: one TOML file, checked when it is read.
+"""The configuration of both daemons and the tools: one TOML file, validated when it is read.
 
-Nothing is guessed: an unknown key is an error, the engine and the kernel driver are named, and the sandbox is never
-chosen because something else is missing. Each error names file, line and key.
+Nothing is guessed: an unknown key is an error, the membership layer and the kernel driver must be named, and the
+sandbox is never a fallback. Each error gives the file, line and key.
 """
 
 import os
@@ -100,7 +100,7 @@ class Kernel(ConfigTable):
 
     @property
     def tree(self) -> Path:
-        """Where the tree is; on a real kernel /sys/kernel/config unless root says otherwise."""
+        """The root of the kernel's tree: `root` if set, otherwise /sys/kernel/config."""
         return self.root or Path("/sys/kernel/config")
 
 
@@ -187,7 +187,7 @@ class Config(ConfigTable):
     @model_validator(mode="before")
     @classmethod
     def _default_fencing(cls, data: Any) -> Any:
-        """In the sandbox fencing is a command unless the file says otherwise."""
+        """In the sandbox, default fencing.kind to "command"."""
         if not isinstance(data, dict):
             return data
         engine, fencing = data.get("engine"), data.get("fencing", {})
@@ -196,17 +196,17 @@ class Config(ConfigTable):
         return data
 
     def with_port(self, port: int | None) -> "Config":
-        """The same configuration with `--port` applied; None changes nothing."""
+        """Return the configuration with `--port` applied. None changes nothing."""
         if port is None:
             return self
         return self.model_copy(update={"cluster": self.cluster.model_copy(update={"port": port})})
 
 
 def find_config(option: str | os.PathLike[str] | None, environ: Mapping[str, str] = os.environ) -> Path:
-    """The configuration file to read: --config, else $OCFS2_CONTROLD_CONFIG, else /etc/ocfs2/controld.toml.
+    """Return the configuration file to read: --config, else $OCFS2_CONTROLD_CONFIG, else /etc/ocfs2/controld.toml.
 
     Raises:
-        ConfigError: there is no such file; the text names both ways to go on.
+        ConfigError: there is no such file. The message explains how to set up a real cluster or a sandbox.
     """
     if option is not None:
         path, source = Path(option), "named by --config"
@@ -238,19 +238,19 @@ def _no_file(path: Path, source: str) -> ConfigError:
 
 
 def load(path: Path) -> Config:
-    """Read and check a configuration file.
+    """Read and validate a configuration file.
 
     Raises:
-        ConfigError: it cannot be read, is no TOML, or says something that it may not.
+        ConfigError: it cannot be read, is not valid TOML, or has invalid settings.
     """
     return parse(read_text(path), path)
 
 
 def parse(text: str, path: Path = DEFAULT_PATH) -> Config:
-    """Check a configuration given as text; path is named in errors.
+    """Parse and validate a configuration string. `path` is used in error messages.
 
     Raises:
-        ConfigError: it is no TOML, or says something that it may not.
+        ConfigError: it is not valid TOML, or has invalid settings.
     """
     data = parse_toml(text, path)
     try:

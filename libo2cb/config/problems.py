@@ -1,4 +1,4 @@
-"""What is wrong with a configuration file: where it stands, and in words for whoever edits the file."""
+"""Configuration errors, located in the file and worded for the person who edits it."""
 
 import difflib
 import json
@@ -17,18 +17,18 @@ from libo2cb.wording import shown
 from protocol.frozen import frozen
 
 MAX_PROBLEMS: Final = 500
-"""With more, only the first is told."""
+"""With more problems than this, only the first is reported."""
 _MAX_QUOTED: Final = 200
 
 
 @frozen
 class Problem:
-    """One thing that is wrong with a configuration.
+    """One error in a configuration.
 
     Attributes:
-        key: dotted name of the key, or "" for the file as a whole.
+        key: the key's dotted name, or "" for the file as a whole.
         text: what is wrong, and what to do.
-        line: line of the file, counted from 1; None when the key is not in it.
+        line: the 1-based line number, or None if the key is not in the file.
     """
 
     key: str
@@ -37,7 +37,7 @@ class Problem:
 
 
 class ConfigError(Exception):
-    """A configuration cannot be used. Its text has one line for each problem: file, line, key, what to do."""
+    """A configuration is unusable. The message has one line per problem, with file, line, key and remedy."""
 
     def __init__(self, path: Path, problems: tuple[Problem, ...]) -> None:
         self.path = path
@@ -51,12 +51,12 @@ class ConfigError(Exception):
 
 
 def line_of(text: str, key: Key) -> int | None:
-    """The line, from 1, on which a key's value begins; None when the key is not in the text, or it is no TOML."""
+    """Return the 1-based line on which a key's value starts; None if the key is absent or not valid TOML."""
     return lines_of(text).get(key)
 
 
 def problems_of(text: str, error: ValidationError, root: type[BaseModel]) -> tuple[Problem, ...]:
-    """Everything that the model of the whole file finds wrong with the text."""
+    """Convert pydantic's validation errors for the whole file into Problems."""
     details = error.errors(include_url=False)
     misspelt = {(*d["loc"][:-1], _small(d["loc"][-1])) for d in details if d["type"] == "extra_forbidden"}
     details = [d for d in details if d["type"] != "missing" or d["loc"] not in misspelt]
@@ -78,7 +78,7 @@ def _problem(lines: dict[Key, int], detail: Any, root: type[BaseModel]) -> Probl
 
 
 def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
-    """What pydantic found, in the words of someone who edits the file."""
+    """Reword a pydantic error for the person who edits the file."""
     found = detail["input"]
     if isinstance(found, str):
         found = found[:_MAX_QUOTED] + "..." * (len(found) > _MAX_QUOTED)
@@ -106,21 +106,21 @@ def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
 
 
 def _list(text: str) -> str:
-    """A command that was typed as one text, as the list of its words."""
+    """Format a command that was written as one string as a TOML list of arguments."""
     try:
         words = shlex.split(text)
-    except ValueError:  # a quote in it is not closed
+    except ValueError:  # unclosed quote
         words = text.split()
     return json.dumps(words, ensure_ascii=False)
 
 
 def _small(key: str | int) -> str:
-    """A key as ours are written: in small letters, its words joined by _."""
+    """Normalize a key to our spelling: lower case, with underscores between words."""
     return str(key).strip().lower().replace("-", "_").replace(" ", "_")
 
 
 def _unknown(key: Key, root: type[BaseModel]) -> str:
-    """A key that nobody knows there: the one that is meant, or the table where it belongs."""
+    """Describe an unknown key, and suggest the intended key or the table where it belongs."""
     small, known = _small(key[-1]), sorted(_known_keys(key, root))
     if small in known:
         return f"unknown: write  {f'[{small}]' if len(key) == 1 else small}"
@@ -140,7 +140,7 @@ def _known_keys(key: tuple[str | int, ...], root: type[BaseModel]) -> set[str]:
 
 
 def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
-    """The values that a key which is a choice may have, in parentheses."""
+    """List the allowed values of a key that has a fixed set of them, in parentheses."""
     table = root.model_fields[str(key[0])].annotation
     if len(key) != 2 or not (isinstance(table, type) and issubclass(table, BaseModel)):  # noqa: PLR2004 (table.key)
         return ""
@@ -149,11 +149,11 @@ def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
 
 
 def syntax_problem(message: str, text: str) -> Problem:
-    """What the TOML parser found, by its message, and what to type."""
+    """Convert the TOML parser's error message into a Problem with a suggested correction."""
     what, line = diagnosis(message, text)
     return Problem("", f"is no TOML: {_masked(what)}", line)
 
 
 def _masked(sentence: str) -> str:
-    """Without a password that it quotes from the file, and what follows it: errors go to the log."""
+    """Remove a quoted password, and everything after it, from a message, because errors are logged."""
     return re.sub(rf"""(?i)\b((?:{PASSWORD_LIKE.pattern})["']?\s*[=:]).*""", r"\1 ...", sentence)

@@ -1,4 +1,4 @@
-"""Reads the files that users write, within limits that keep every refusal quick."""
+"""Reads user-written files, with limits that keep rejecting a bad file fast."""
 
 import os
 import tomllib
@@ -9,22 +9,22 @@ from libo2cb.config.problems import ConfigError, Problem, syntax_problem
 from libo2cb.config.text import decode, excess, plain, stray_byte
 
 MAX_FILE_BYTES: Final = 256 * 1024
-"""128 nodes with three fence devices each take 76 KB, and twice that in UTF-16."""
+"""For scale: 128 nodes with three fence devices each take 76 KB, and twice that in UTF-16."""
 
 
 def refuse(path: Path, why: str, line: int | None = None) -> NoReturn:
-    """Raise the error for a problem that belongs to no key."""
+    """Raise a ConfigError for a problem that is not tied to a key."""
     raise ConfigError(path, (Problem("", why, line),))
 
 
 def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
-    """The text of a file, which may also be a pipe.
+    """Read and decode a file, which may be a pipe.
 
     Raises:
         ConfigError: it cannot be read, or is too large.
     """
     try:
-        # A plain open of a named pipe that nobody writes to would never return.
+        # A blocking open of a named pipe without a writer would never return.
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
             os.set_blocking(file.fileno(), True)
             raw = file.read(max_bytes + 1)
@@ -39,10 +39,10 @@ def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
 
 
 def parse_toml(text: str, path: Path) -> dict[str, Any]:
-    """The tables of a text; path is named in errors.
+    """Parse TOML. `path` is used in error messages.
 
     Raises:
-        ConfigError: it is no TOML, or beyond the limits.
+        ConfigError: it is not valid TOML, or exceeds the limits.
     """
     text = plain(text)
     if (line := stray_byte(text)) is not None:

@@ -1,7 +1,7 @@
-"""What is no TOML, and what to type in its place.
+"""Explains TOML syntax errors and suggests corrections.
 
-The line that the parser has stopped at is corrected as a person would do it, one slip after another, until it can be
-read: the slips are the cause, and the line that came of it is what to type.
+Fixes for common typing mistakes are applied, one after another, to the line at which the parser stopped, until it
+parses. The mistakes found are reported as the cause, and the resulting line as the suggestion.
 """
 
 import re
@@ -14,9 +14,9 @@ from libo2cb.config.text import open_quote, places, statements
 from libo2cb.wording import shown
 
 _LINE: Final = 160
-"""Characters of a line that are shown."""
+"""Maximum number of characters shown of a line."""
 _LONGEST: Final = 1000
-"""A longer line is not corrected: no person has typed it."""
+"""A longer line was not typed by hand, and is not corrected."""
 _VALUE: Final = re.compile(r"(\s*[^\s=#][^=#]*=\s*)([^\s#](?:[^#]*[^\s#])?)(\s*(?:#.*)?)")
 _NUMBER: Final = re.compile(r"0*(\d*)(?:[.,](\d{0,2}))?\s*(?:s|secs?|seconds?)?")
 _STATEMENT: Final = re.compile(r"\s*(\[[\w.-]+\]|[\w.-]+\s*=)")
@@ -24,7 +24,7 @@ _WORDS: Final = re.compile(r"""[^\s,"'\[\]]+|"[^"]*"|'[^']*'""")
 
 
 def _keyboard(character: str) -> str:
-    """What a keyboard has for a quote or dash of a word processor, or for a sign in the width of Chinese ones."""
+    """Return the ASCII equivalent of a typographic quote or dash, or of a fullwidth character."""
     name = unicodedata.name(character, "")
     if character.isascii():
         return character
@@ -51,7 +51,7 @@ def _equals(line: str) -> str:
 
 
 def _value(change: Callable[[str], str]) -> Callable[[str], str]:
-    """A correction of the value alone."""
+    """Return a correction that applies `change` only to a line's value."""
 
     def corrected(line: str) -> str:
         found = _VALUE.fullmatch(line)
@@ -77,7 +77,7 @@ def _list(value: str) -> str:
 def _quoted(value: str) -> str:
     text = value.strip("\"'")
     if re.match(r"[.,]?\d", value):
-        return value  # a number that is written in another way
+        return value  # a malformed number, not a string
     return f"'{text}'" if "\\" in text else f'"{text}"'
 
 
@@ -104,13 +104,13 @@ _SLIPS: Final[tuple[tuple[str, Callable[[str], str]], ...]] = (
 def _reads(line: str) -> bool:
     try:
         tomllib.loads(line)
-    except (tomllib.TOMLDecodeError, RecursionError):  # a correction may turn other signs into brackets
+    except (tomllib.TOMLDecodeError, RecursionError):  # a correction may turn other characters into brackets
         return False
     return True
 
 
 def _advice(line: str) -> str:
-    """What is wrong with a line, and the line that is meant; empty when nobody can tell."""
+    """Return what is wrong with a line and its corrected form; empty if no correction makes it parse."""
     causes: list[str] = []
     if len(line) > _LONGEST:
         return ""
@@ -125,11 +125,11 @@ def _advice(line: str) -> str:
 
 
 def diagnosis(message: str, text: str) -> tuple[str, int | None]:
-    """What is wrong and what to type, and the line.
+    """Return an explanation with a suggested correction, and the line number.
 
     Args:
-        message: what the parser said: "what (at line 3, column 5)" or "what (at end of document)".
-        text: what it was given.
+        message: the parser's error: "what (at line 3, column 5)" or "what (at end of document)".
+        text: the parser's input.
     """
     found = re.fullmatch(r"(?P<what>.*) \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\)", message)
     if found is None:
@@ -142,7 +142,7 @@ def diagnosis(message: str, text: str) -> tuple[str, int | None]:
         return _twice("\n".join(lines[:at])), at
     begin = [line for line, _ in statements("\n".join(lines[:at]))][-1]
     if begin == at - 1 and _STATEMENT.match(lines[at - 1]):
-        at = begin  # the list above it is not closed
+        at = begin  # the list on the previous line is not closed
     if begin == at and (advice := _advice(lines[at - 1])):
         return advice, at
     what = _WORDS_OF_THE_PARSER.get(what, what)
@@ -151,7 +151,7 @@ def diagnosis(message: str, text: str) -> tuple[str, int | None]:
 
 
 def _twice(text: str) -> str:
-    """Of a text whose last line says again what an earlier one has said: which, and what to do."""
+    """Describe the duplicate key or table on the last line of the text, and how to fix it."""
     last = text.count("\n") + 1
     found = [*places(text)]
     before = {key: line for key, line in reversed(found) if line < last}

@@ -1,4 +1,4 @@
-"""A configuration file as people save it, read as the text that they see; and where in it each key stands."""
+"""Decodes and normalizes a configuration file so that it reads as it looks in an editor, and locates its keys."""
 
 import codecs
 import json
@@ -11,12 +11,12 @@ from typing import Any, Final, TypeAlias
 Key: TypeAlias = tuple[str | int, ...]
 
 MAX_DEPTH: Final = 16
-"""Brackets within each other, and dots in one key. A configuration needs four of either."""
+"""Maximum nesting of brackets, and maximum number of dots in a key. A configuration needs four of either."""
 MAX_WORD: Final = 1000
-"""Characters of a number, or of a key without quotes."""
+"""Maximum length of a number or an unquoted key, in characters."""
 MAX_LINES: Final = 1 << 16
 MAX_ENTRIES: Final = 12_000
-"""Keys, tables and items of lists. 128 nodes with three fence devices each have about 5,000."""
+"""Maximum number of keys, tables and list items. 128 nodes with three fence devices each have about 5,000."""
 
 _LINE_ENDS: Final = re.compile("\r\n?")
 _RARE_LINE_ENDS: Final = "\u0085\u2028\u2029"
@@ -38,24 +38,24 @@ _TOKEN: Final = re.compile(r"(?P<word>[\w+-]+)|[\[\]{}=,.]|\n\s*")
 
 
 def decode(raw: bytes) -> str:
-    """The text of a file in UTF-8, or in UTF-16 as editors on Windows write it. Stray bytes stay, by surrogateescape.
+    """Decode UTF-8, or UTF-16 as Windows editors write it. Invalid UTF-8 bytes are kept through surrogateescape.
 
     Raises:
-        UnicodeDecodeError: it is UTF-16 that breaks off.
+        UnicodeDecodeError: it is truncated UTF-16.
     """
-    encoding = json.detect_encoding(raw)  # TOML begins with ASCII as JSON does, so its zeros tell
+    encoding = json.detect_encoding(raw)  # like JSON, TOML starts with ASCII, so the zero bytes reveal the encoding
     if encoding.startswith("utf-8"):
         return raw.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
     return raw.decode(encoding)
 
 
 def plain(text: str) -> str:
-    """The text as it looks: line ends are newlines, and outside of quotes and comments blanks of all kinds are blanks.
+    """Normalize line endings to newlines and, outside quotes and comments, all Unicode spaces to plain spaces.
 
-    What has no width there, such as a byte-order mark in the middle, is left out.
+    Zero-width characters there, such as a byte-order mark in the middle of the file, are removed.
 
-    Where lines end as usual, a rare line end within quotes or a comment is a character like others, as TOML has it: the
-    dots of "wait ... then" become U+0085 when a text goes through the wrong character set.
+    If the file has ordinary line endings, a rare one inside quotes or a comment stays an ordinary character, as in
+    TOML: the ellipsis in "wait ... then" becomes U+0085 when text passes through the wrong character set.
     """
     text = _LINE_ENDS.sub("\n", text)
     if "\n" not in text:
@@ -72,7 +72,7 @@ def plain(text: str) -> str:
 
 
 def lines_of(text: str) -> dict[Key, int]:
-    """The line, from 1, on which each key's value begins, of a text that TOML can read, however the key is spelled."""
+    """Map each key of a valid TOML text, however it is spelled, to the 1-based line on which its value starts."""
     found: dict[Key, int] = {}
     for key, line in places(text):
         found.setdefault(key, line)
@@ -80,7 +80,7 @@ def lines_of(text: str) -> dict[Key, int]:
 
 
 def places(text: str) -> Iterator[tuple[Key, int]]:
-    """Each key with its line, in the order of the text, also where one stands twice."""
+    """Yield each key with its line, in text order, including duplicates."""
     table: Key = ()
     last: dict[Key, int] = {}
     for line, statement in statements(text):
@@ -92,7 +92,7 @@ def places(text: str) -> Iterator[tuple[Key, int]]:
             continue
         is_head = statement.lstrip().startswith("[")
         if is_head:
-            if keys[-1][-1] == 0:  # [[a.b]]: one more table of a list
+            if keys[-1][-1] == 0:  # [[a.b]]: another table in an array
                 keys.pop()
                 last[keys[-1]] = last.get(keys[-1], -1) + 1
             keys = [*_numbered(keys, last)]
@@ -103,7 +103,7 @@ def places(text: str) -> Iterator[tuple[Key, int]]:
 
 
 def _numbered(head: list[Key], last: dict[Key, int]) -> Iterator[Key]:
-    """The keys of a table's head, with the number of its last table behind each list of tables."""
+    """Yield the keys of a table header, adding the index of the latest table after each array of tables."""
     whole: Key = ()
     for key in head:
         whole = (*whole, key[-1])
@@ -114,7 +114,7 @@ def _numbered(head: list[Key], last: dict[Key, int]) -> Iterator[Key]:
 
 
 def _keys(data: Any, above: Key = ()) -> Iterator[Key]:
-    """All keys of a value, each before those below it."""
+    """Yield all keys in a value, parents before children."""
     pairs = data.items() if isinstance(data, dict) else enumerate(data) if isinstance(data, list) else ()
     for key, value in pairs:
         yield (*above, key)
@@ -122,7 +122,7 @@ def _keys(data: Any, above: Key = ()) -> Iterator[Key]:
 
 
 def statements(text: str) -> Iterator[tuple[int, str]]:
-    """Each statement with its first line: a table's head, or a key with its value, which may take several lines."""
+    """Yield each statement with its first line number: a table header, or a key and its possibly multi-line value."""
     begin, line, depth = 0, 1, 0
     for part in _PART.finditer(text):
         if part.lastgroup == "bracket":
@@ -135,7 +135,7 @@ def statements(text: str) -> Iterator[tuple[int, str]]:
 
 
 def stray_byte(text: str) -> int | None:
-    """The line, from 1, of the first byte that is no UTF-8, unless it stands in a comment; None when there is none."""
+    """Return the 1-based line of the first invalid UTF-8 byte outside comments, or None."""
     for part in _PART.finditer(text) if _STRAY.search(text) else ():
         if part.lastgroup in {"string", "strange"} and _STRAY.search(part[0]):
             return text.count("\n", 0, part.start()) + 1
@@ -143,10 +143,10 @@ def stray_byte(text: str) -> int | None:
 
 
 def excess(text: str) -> tuple[str, int] | None:
-    """What is beyond the limits, and its line from 1; None when nothing is.
+    """Return the first limit that the text exceeds and the 1-based line, or None.
 
-    The TOML parser ends in a RecursionError for deep brackets and in a ValueError for a long number, and its time grows
-    with the square of the dots in a key.
+    The TOML parser raises RecursionError on deep nesting and ValueError on a long number, and takes quadratic time in
+    the number of dots in a key.
     """
     if text.count("\n") > MAX_LINES:
         return f"has more than {MAX_LINES} lines", MAX_LINES + 1
@@ -172,7 +172,7 @@ def excess(text: str) -> tuple[str, int] | None:
 
 
 def open_quote(text: str) -> int | None:
-    """The line, from 1, of the first quote that is never closed; None when all are."""
+    """Return the 1-based line of the first unclosed quote, or None."""
     for part in _PART.finditer(text):
         if part.lastgroup == "string" and not any(part[end] for end in ("end1", "end2", "end3", "end4")):
             return text.count("\n", 0, part.start()) + 1

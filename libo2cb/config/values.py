@@ -1,4 +1,4 @@
-"""What may stand behind a key of the configuration: each kind of value, with its limits."""
+"""The value types of the configuration, with their limits."""
 
 import os
 import re
@@ -14,9 +14,9 @@ from libo2cb.wording import shown, unseen
 SUN_PATH_BYTES: Final = 108
 """Size of sun_path in unix(7): a path with its NUL, or an abstract name with its leading NUL."""
 SECRET: Final = re.compile(r"(?:snmp_priv_)?passw(?:or)?d|secret_key|api_?key|(?:api_?)?token|hexadecimal_kg")
-"""Names of those options of fence agents whose values are secret."""
+"""Names of the fence agent options whose values are secret."""
 PASSWORD_LIKE: Final = re.compile(rf"{SECRET.pattern}|community|\w*_(?:secret|passw(?:or)?d|token)")
-"""The same, with names that releases have accepted in the configuration file. The check warns of those."""
+"""SECRET, plus names that earlier releases accepted in the configuration file. The check warns about those."""
 
 
 class ConfigTable(BaseModel):
@@ -26,10 +26,10 @@ class ConfigTable(BaseModel):
 
 
 class AtKey(ValueError):
-    """A table is wrong as a whole, and this is the key to mend.
+    """An error found while validating a whole table, attributed to the key that needs fixing.
 
     Args:
-        key: its name in the table.
+        key: the key's name within the table.
         text: what is wrong, and what to do.
     """
 
@@ -39,10 +39,10 @@ class AtKey(ValueError):
 
 
 def _trimmed(value: Any) -> Any:
-    """A text without the blanks around it, which nobody sees.
+    """Strip the spaces around a string.
 
     Raises:
-        ValueError: something else in it cannot be seen.
+        ValueError: it contains another invisible character.
     """
     return _seen(value.strip(" ")) if isinstance(value, str) else value
 
@@ -54,11 +54,11 @@ def _seen(text: str, *, lines: bool = False) -> str:
 
 
 def _argument(text: str) -> str:
-    return text if "\n" in text else _seen(text, lines=True)  # a script's comments may hold anything
+    return text if "\n" in text else _seen(text, lines=True)  # a script's comments may contain anything
 
 
 def word(value: Any) -> Any:
-    """A word of a few that may stand here, in small letters."""
+    """Normalize a value that must be one of a fixed set: NFKC, stripped and in lower case."""
     return unicodedata.normalize("NFKC", value).strip().lower() if isinstance(value, str) else value
 
 
@@ -96,4 +96,4 @@ Argument = Annotated[str, Field(min_length=1), AfterValidator(_argument)]
 Port = Annotated[int, Field(ge=1, le=LAST_PORT)]
 Seconds = Annotated[float, Field(gt=0, le=86400, allow_inf_nan=False)]
 Word = BeforeValidator(word)
-"""In front of a choice: its words are read in capitals as well."""
+"""Makes a choice case-insensitive."""
