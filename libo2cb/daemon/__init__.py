@@ -1,1 +1,1 @@
-"""What both daemons are made of: a record server, pid file, signals, logs, the ring for DUMP, their units."""
+"""Infrastructure for both daemons: record server, pid file, signals, logging, the DUMP buffer and systemd units."""

@@ -1,7 +1,8 @@
 """The command line of both daemons.
 
-A daemon always stays in the foreground: the service manager starts it (Type=notify), and a shell has `&`. The option -D
-of the daemons of 2007, "do not fork, and talk", remains as what it was used for: everything is logged, for people.
+A daemon always stays in the foreground: the service manager starts it (Type=notify), and a shell has `&`. In the
+daemons of 2007, -D meant "do not fork, and be verbose". It is kept for that purpose: it logs everything, in the
+human-readable format.
 """
 
 import argparse
@@ -22,11 +23,11 @@ FAILURE: Final = 1
 
 @frozen
 class Options:
-    """What the command line says.
+    """The parsed command line.
 
     Attributes:
-        config: --config; None leaves it to the environment and the default.
-        port: --port; None leaves it to the configuration.
+        config: --config; None falls back to the environment and the default.
+        port: --port; None falls back to the configuration.
         debug: -D.
     """
 
@@ -36,12 +37,12 @@ class Options:
 
 
 def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> Options:
-    """Read the command line of a daemon; ends the process for -h, -V and what is wrong (exit code 2).
+    """Parse a daemon's command line. Exits for -h and -V, and with code 2 on a usage error.
 
     Args:
         daemon: the program's name.
         purpose: one sentence for -h.
-        arguments: those of the process unless given.
+        arguments: defaults to the process's arguments.
     """
     parser = argparse.ArgumentParser(
         prog=daemon,
@@ -61,10 +62,10 @@ def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> 
 
 
 def configure(options: Options) -> Config:
-    """The configuration that the options lead to, with -D and --port applied.
+    """Load the configuration that the options select, and apply -D and --port.
 
     Raises:
-        ConfigError: there is none, or it is wrong.
+        ConfigError: it is missing or invalid.
     """
     config = load(find_config(options.config, os.environ)).with_port(options.port)
     if options.debug:
@@ -74,7 +75,7 @@ def configure(options: Options) -> Config:
 
 
 def fail(daemon: str, error: Exception | str) -> NoReturn:
-    """Say on stderr why the daemon cannot start, each line under its name, and exit with code 1."""
+    """Print why the daemon cannot start to stderr, prefixing each line with its name, and exit with code 1."""
     for line in str(error).splitlines() or [repr(error)]:
         sys.stderr.write(f"{daemon}: {line}\n")
     raise SystemExit(FAILURE)

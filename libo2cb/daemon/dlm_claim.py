@@ -1,10 +1,11 @@
-"""Keeps dlm_controld away from fs/dlm, by the lock of its pid file.
+"""Keeps dlm_controld away from fs/dlm by locking its pid file.
 
-A dlm_controld that is started beside our daemons removes every node and link from the kernel, also under live mounts.
-Installing its package is enough to start it. If it cannot lock its pid file, it ends before it has touched anything.
+A dlm_controld started alongside our daemons removes every node and member entry from the kernel, even under live
+mounts, and installing its package is enough to start it. If it cannot lock its pid file, it exits before changing
+anything.
 
-Ours is a shared lock of the open file. So both daemons hold it, and it lasts in a copy that is parked with the service
-manager: there is no gap while one of them is restarted, or both.
+We take a shared open file description (OFD) lock. Both daemons can hold it, and it persists in the descriptor stored
+with the service manager, so there is no gap while either or both restart.
 """
 
 import fcntl
@@ -27,10 +28,10 @@ _SHARED: Final = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)
 
 @contextmanager
 def claimed(config: Config) -> Iterator[int | None]:
-    """Hold the lock with the driver dlm, and give its descriptor; None with other drivers.
+    """With the dlm driver, hold the lock and yield its descriptor. With other drivers, yield None.
 
     Raises:
-        ServiceUnavailable: dlm_controld runs, or the file cannot be locked.
+        ServiceUnavailable: dlm_controld is running, or the file cannot be locked.
     """
     if not traits(config.kernel.driver).lockspaces:
         yield None
@@ -54,7 +55,7 @@ def take(path: Path) -> int:
 
 
 def _try(path: Path) -> int | None:
-    """None when a dlm_controld has ended just now. It unlinks its file then, and a lock of that keeps nobody out."""
+    """Try once. Return None if a dlm_controld has just exited: it unlinks its file, so a lock on that is useless."""
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     descriptor = os.open(path, os.O_RDONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o644)
     with ExitStack() as undo:

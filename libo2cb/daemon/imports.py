@@ -1,8 +1,8 @@
-"""How a daemon imports its modules: once, before it is ready, and without what it never uses.
+"""Controls a daemon's imports: they happen once, before it is ready, and skip what it never uses.
 
-asyncio and pydantic load OpenSSL where Python has it: six megabytes, for a daemon that speaks on local sockets only.
-structlog loads rich where it is installed, for tracebacks on a console that a daemon does not have: five more. All
-three do without, as they do on a machine that lacks these.
+asyncio and pydantic load OpenSSL if Python has it, which costs six megabytes in a daemon that uses only local sockets.
+structlog loads rich if it is installed, which costs five more for console tracebacks that a daemon never shows. All
+three work without these, as they do on a machine that lacks them.
 """
 
 import gc
@@ -14,9 +14,9 @@ from importlib.util import find_spec
 
 @contextmanager
 def without(*names: str) -> Iterator[None]:
-    """What is imported in this block finds no modules of these names, unless they are loaded already."""
+    """Make these modules unimportable within the block, unless they are already loaded."""
     hidden = [name for name in names if name not in sys.modules]
-    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # None: it cannot be imported
+    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # None makes the import fail
     try:
         yield
     finally:
@@ -26,8 +26,11 @@ def without(*names: str) -> Iterator[None]:
 
 @contextmanager
 def lean() -> Iterator[None]:
-    """For the imports of a daemon's program. Nothing of them is garbage, so the collector never looks at them."""
-    # Some builds of Python take their hashes from OpenSSL alone.
+    """Wrap a daemon's imports: skip OpenSSL, and exempt the imported objects from garbage collection.
+
+    None of them ever becomes garbage.
+    """
+    # Some Python builds get their hash functions only from OpenSSL.
     own_hashes = any(find_spec(name) for name in ("_sha256", "_sha2"))
     gc.disable()
     try:

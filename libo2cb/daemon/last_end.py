@@ -1,10 +1,10 @@
-"""Why a daemon's last run ended though nobody had asked it to: a small file in the run directory, for status.
+"""Records why a daemon last exited unexpectedly, in a small file in the run directory, for status.
 
-A daemon whose cluster has no usable name ends as soon as it has heard of that, and systemd starts it again a second
-later. Whoever asks it meanwhile finds nobody, and would be told to start it. So it leaves its reason behind. A run that
-becomes ready, or ends as it should, removes it.
+A daemon whose cluster has no usable name exits as soon as it learns that, and systemd restarts it a second later. A
+status query in between finds no daemon, and would advise starting it. So the daemon leaves its reason behind. A run
+that becomes ready, or exits normally, removes the file.
 
-A run that is killed leaves nothing here, but its pid in its pid file, which else is emptied.
+A killed daemon writes nothing here, but leaves its pid in its pid file, which is otherwise emptied.
 """
 
 import contextlib
@@ -30,8 +30,8 @@ class End:
     """How a run ended.
 
     Attributes:
-        cause: why, with what to do; empty when it was killed, or crashed.
-        at: UTC text of when; empty when nobody knows.
+        cause: the reason and the remedy; empty if it was killed or crashed.
+        at: the time in UTC; empty if unknown.
     """
 
     cause: str = ""
@@ -39,13 +39,13 @@ class End:
 
 
 class LastEnd:
-    """What a run leaves behind. Nothing here fails: without its file a daemon ends as well.
+    """Records the exit reason of this run. It never raises: the daemon exits even if the file cannot be written.
 
-    Leaving the context by an error records that.
+    Leaving the context with an exception records that exception.
 
     Args:
-        run: the run directory. The daemon's pid file in it is ours.
-        daemon: its name.
+        run: the run directory. The caller must hold the daemon's pid file in it.
+        daemon: the daemon's name.
     """
 
     def __init__(self, run: Path, daemon: str) -> None:
@@ -61,7 +61,7 @@ class LastEnd:
             self.record(f"it has a bug, which its log shows: {error!r}")
 
     def hear(self, entry: Log) -> None:
-        """Take in what the daemon logs: it says when it is ready, and why it ends."""
+        """Watch the daemon's log entries to learn when it is ready and why it exits."""
         if entry.event is Event.READY:
             self.forget()
         elif entry.event is Event.EXITING:
@@ -71,7 +71,7 @@ class LastEnd:
                 self.forget()
 
     def record(self, cause: str) -> None:
-        """This run ends, for this cause."""
+        """Record that this run is exiting, and why."""
         content = json.dumps({"pid": os.getpid(), "at": utc_text(time.time()), "cause": cause})
         fresh = self._path.with_suffix(".new")
         with contextlib.suppress(OSError):
@@ -81,15 +81,15 @@ class LastEnd:
             fresh.rename(self._path)
 
     def forget(self) -> None:
-        """All is well with this run."""
+        """Remove the record."""
         with contextlib.suppress(OSError):
             self._path.unlink()
 
 
 def read(run: Path, daemon: str) -> End | None:
-    """How the last run of a daemon ended that does not answer; None when it ended as it should, or nobody knows.
+    """Return how the last run of an unreachable daemon ended; None if it exited normally or the reason is unknown.
 
-    While another run is starting, that is how the one before it ended.
+    While a new run is starting, this describes the previous one.
     """
     left = pidfile.content(run / f"{daemon}.pid")
     killed = left is not None and not left.alive()

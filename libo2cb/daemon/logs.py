@@ -1,11 +1,11 @@
-"""The log: one line an event, to stderr, as JSON or for people; and it never makes a daemon wait.
+"""Non-blocking logging to stderr: one line per event, as JSON or in a human-readable format.
 
 The fields are an interface. Each line has time (UTC, ISO 8601 with microseconds), mono (nanoseconds of CLOCK_MONOTONIC,
 which order the lines of one machine), boot, node, daemon, incarnation, event and level, then the event's own fields as
-`libo2cb.events` names them. The order between nodes comes from the fields change and ring, never from clocks.
+listed in `libo2cb.events`. Order across nodes comes from the change and ring fields, never from clocks.
 
-A line is made once, where the event happens, and written by a thread of its own. When the reader of stderr is slower
-than the events, lines are dropped, counted, and the count is logged as soon as there is room.
+A line is formatted once, where the event happens, and written by a dedicated thread. If the reader of stderr cannot
+keep up, lines are dropped and counted, and the count is logged as soon as there is room.
 """
 
 import asyncio
@@ -31,13 +31,13 @@ with without("rich"):
 QUEUE_BYTES: Final = 4 << 20
 FLUSH_SECONDS: Final = 2.0
 PACE_SECONDS: Final = 0.002
-"""For which a line may wait for others, to be written with them."""
+"""How long a line may wait to be batched with others."""
 RING_BYTES: Final = 1 << 20
-"""Of the log's last lines, kept in memory for DUMP."""
+"""Size of the in-memory buffer of recent log lines, for DUMP."""
 MAX_VIOLATIONS: Final = 200
-"""Warnings about invalid requests that are logged in a row. Any user can cause them, and would flush the log."""
+"""Burst limit for warnings about invalid requests. Any user can trigger them, and could otherwise flood the log."""
 VIOLATION_SECONDS: Final = 60.0
-"""Beyond that, one is logged in this time, with the count of the others."""
+"""Beyond the burst limit, one warning is logged per this interval, with the number that were suppressed."""
 _CUT: Final = b" [cut]\n"
 _ORDINARY_LINE: Final = 1024
 _BATCH_BYTES: Final = 64 << 10
@@ -51,13 +51,13 @@ Fields = MutableMapping[str, Any]
 
 
 class LineRing:
-    """Keeps the newest whole lines that fit into so many bytes.
+    """A log buffer that keeps the newest whole lines up to a size limit.
 
     Args:
-        limit: bytes. A longer line is cut to a quarter of that, and says so.
+        limit: the size in bytes. A line longer than a quarter of that is truncated and marked.
 
     Attributes:
-        shown: makes a line readable, when somebody reads it; None where they are.
+        shown: converts a line to readable form when the buffer is read; None if the lines are readable already.
     """
 
     def __init__(self, limit: int = RING_BYTES) -> None:
@@ -67,7 +67,7 @@ class LineRing:
         self._size = 0
 
     def append(self, line: bytes) -> None:
-        """Keep a line (a newline at its end is added where it is missing); forget the oldest that no longer fit."""
+        """Add a line, with a final newline if it lacks one, and drop the oldest lines that no longer fit."""
         line = line if line.endswith(b"\n") else line + b"\n"
         longest = self.limit // 4
         if len(line) > longest:
@@ -78,23 +78,23 @@ class LineRing:
             self._size -= len(self._lines.popleft())
 
     def text(self) -> bytes:
-        """All lines, the oldest first."""
+        """Return all lines, oldest first."""
         return b"".join(self._lines if self.shown is None else map(self.shown, self._lines))
 
     @property
     def size(self) -> int:
-        """Bytes of all lines."""
+        """Total size of the lines, in bytes."""
         return self._size
 
 
 @dataclass(slots=True)
 class Origin:
-    """Who writes a log. What is not known yet at start is filled in later.
+    """Identifies the source of a log. Fields that are unknown at startup are filled in later.
 
     Attributes:
         daemon: the daemon's name.
-        incarnation: names this run of it.
-        boot: the boot id, this node's life.
+        incarnation: identifies this run of the daemon.
+        boot: the node's boot id.
         node: the node's name.
     """
 
@@ -105,30 +105,30 @@ class Origin:
 
 
 class Writer:
-    """Writes lines to a descriptor from a thread, in order and whole; bounded, and never waited for.
+    """Writes whole lines to a descriptor, in order, from a thread. The queue is bounded, and callers never block.
 
-    On an event loop the thread is called PACE_SECONDS after a line, once for all lines that have come by then. It would
-    run at once, in place of the loop and with the interpreter to itself: A logs ten lines while it deals with a death,
-    and each time stands still for longer than the line took to make. Elsewhere the thread is called at once.
+    On an event loop, the thread is woken PACE_SECONDS after a line, once for all lines queued by then. If woken at
+    once, it would take the GIL from the loop: A logs ten lines while it handles a node failure, and would stall each
+    time for longer than the line took to format. Without an event loop, the thread is woken at once.
 
     Args:
-        descriptor: where to; stays open.
-        limit: bytes that may wait.
+        descriptor: the destination, which is left open.
+        limit: the maximum number of queued bytes.
     """
 
     def __init__(self, descriptor: int, limit: int = QUEUE_BYTES) -> None:
         self._descriptor = descriptor
         self._limit = limit
-        # No lock is shared with the thread: whoever logs would wait for it. Each side has counters of its own.
+        # No lock is shared with the thread, because callers would block on it. Each side has its own counters.
         self._lines: deque[bytes] = deque()
         self._calls: SimpleQueue[threading.Event | None] = SimpleQueue()
-        """What the thread sleeps at: an event is set once all that was put before is written; None is the end."""
+        """Wakes the thread. It sets an Event once all earlier lines are written, and exits on None."""
         self._called = False
         self._putting = threading.Lock()
-        self._taken = 0  # bytes that were put
-        self._refused = 0  # lines for which there was no room
-        self._done = 0  # of the bytes that were put, those that wait no more
-        self._unread = 0  # lines that nobody was there to read
+        self._taken = 0  # bytes queued in total
+        self._refused = 0  # lines dropped because the queue was full
+        self._done = 0  # queued bytes that have been written or discarded
+        self._unread = 0  # lines dropped because the write failed
         self._ending = False
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
         self._thread.start()
@@ -139,7 +139,7 @@ class Writer:
         return self._refused + self._unread
 
     def put(self, line: bytes) -> bool:
-        """Have a line written; False when it was dropped."""
+        """Queue a line. Return False if it was dropped."""
         with self._putting:
             if self._ending or self._waiting + len(line) > self._limit:
                 self._refused += 1
@@ -151,16 +151,16 @@ class Writer:
             self._called = True
         try:
             asyncio.get_running_loop().call_later(PACE_SECONDS, self._call)
-        except RuntimeError:  # this thread has none, or none that goes on
+        except RuntimeError:  # this thread has no running event loop
             self._call()
         return True
 
     def has_room(self) -> bool:
-        """Whether a line of ordinary length would be taken."""
+        """Whether a line of ordinary length would be accepted."""
         return not self._ending and self._waiting + _ORDINARY_LINE <= self._limit
 
     def flush(self, seconds: float = FLUSH_SECONDS) -> bool:
-        """Wait until all lines that are there are written, for so many seconds at most; whether they are."""
+        """Wait up to `seconds` for the queued lines to be written, and return whether they were."""
         written = threading.Event()
         if self._thread.is_alive():
             self._calls.put(written)
@@ -168,10 +168,10 @@ class Writer:
         return not self._waiting
 
     def close(self, seconds: float = FLUSH_SECONDS) -> bool:
-        """Take no more lines; wait for those that are there, for so many seconds at most.
+        """Stop accepting lines, and wait up to `seconds` for the queued ones.
 
         Returns:
-            Whether all was written.
+            Whether all were written.
         """
         with self._putting:
             self._ending = True
@@ -191,7 +191,7 @@ class Writer:
         while not ended:
             written = self._calls.get()
             ended = written is None
-            self._called = False  # whoever puts a line from here on calls again
+            self._called = False  # from here on, a new line wakes the thread again
             while lines := self._batch():
                 if not self._write(b"".join(lines)):
                     self._unread += len(lines)
@@ -200,7 +200,7 @@ class Writer:
                 written.set()
 
     def _batch(self) -> list[bytes]:
-        """What waits already, to be written by one call."""
+        """Dequeue the lines for one write call."""
         lines: list[bytes] = []
         size = 0
         while self._lines and size < _BATCH_BYTES:
@@ -209,13 +209,13 @@ class Writer:
         return lines
 
     def _write(self, lines: bytes) -> bool:
-        """All of it, however the descriptor takes it; False when nobody is there to read."""
+        """Write everything, retrying after partial writes. Return False on an error, such as a closed reader."""
         rest = memoryview(lines)
         while rest:
             try:
                 rest = rest[os.write(self._descriptor, rest) :]
             except BlockingIOError:
-                # Whoever shares stderr with us may have made it nonblocking.
+                # Another process that shares our stderr may have made it nonblocking.
                 ready = select.poll()
                 ready.register(self._descriptor, select.POLLOUT)
                 ready.poll()
@@ -228,13 +228,13 @@ class Logger:
     """The daemon's log.
 
     Args:
-        origin: who writes.
+        origin: the source of the log.
         form: "human" or "json".
-        level: the least that is written; the ring keeps all, in the human form.
-        descriptor: where to.
-        ring: keeps the last lines for DUMP.
-        limit: bytes that may wait to be written.
-        hear: is told each event as well.
+        level: the lowest level that is written. The log buffer keeps all levels, and shows them in the human form.
+        descriptor: the destination.
+        ring: the log buffer, for DUMP.
+        limit: the maximum number of queued bytes.
+        hear: also called with each entry.
     """
 
     def __init__(
@@ -264,7 +264,7 @@ class Logger:
             _Sink(self._writer),
             processors=[self._line],
             wrapper_class=structlog.BoundLogger,
-        ).bind()  # once: the lazy logger would be bound anew for each line
+        ).bind()  # bind once: the lazy logger would be bound again for each line
 
     @property
     def dropped(self) -> int:
@@ -272,19 +272,19 @@ class Logger:
         return self._writer.dropped
 
     def write(self, entry: Log) -> None:
-        """Log one event; never waits."""
-        with self._lock:  # so that mono, the ring and the lines have one order, whichever thread writes
+        """Log one event without blocking."""
+        with self._lock:  # keeps mono, the log buffer and the output in the same order across threads
             self._tell_dropped()
             if entry.event is not Event.VIOLATION or entry.level != "warning" or self._admit_violation():
                 self._emit(entry)
         self._hear(entry)
 
     def flush(self, seconds: float = FLUSH_SECONDS) -> bool:
-        """Wait until what was logged is written, for so many seconds at most; whether it is. For a thread."""
+        """Wait up to `seconds` for the log to be written, and return whether it was. Call it from a thread."""
         return self._writer.flush(seconds)
 
     def close(self, seconds: float = FLUSH_SECONDS) -> bool:
-        """Write what waits, for so many seconds at most; whether all was written."""
+        """Write the queued lines, waiting up to `seconds`, and return whether all were written."""
         with self._lock:
             self._tell_dropped()
         return self._writer.close(seconds)
@@ -311,7 +311,7 @@ class Logger:
         getattr(self._logger, entry.level)(entry.event.value, entry=entry)
 
     def _line(self, _logger: object, level: str, fields: Fields) -> bytes:
-        """The fields of every line, then the event's own; one that has the name of the former gets a "_"."""
+        """Format a line: the common fields, then the event's own. An event field with a common name gets a "_"."""
         entry: Log = fields["entry"]
         origin = self.origin
         stamped: Fields = {
@@ -333,7 +333,7 @@ class Logger:
         return line
 
     def _time(self) -> str:
-        """Now, as ISO 8601: of most lines only the microseconds are new."""
+        """Return the current time in ISO 8601. All but the microseconds is cached, as it rarely changes."""
         second, rest = divmod(time.time_ns() // 1000, 1_000_000)
         if second != self._second[0]:
             self._second = (second, datetime.fromtimestamp(second, UTC).isoformat()[:-6])
@@ -341,21 +341,21 @@ class Logger:
 
 
 class _Sink:
-    """What structlog writes to: a method for each level."""
+    """The logger that structlog writes to, with one method per level."""
 
     def __init__(self, writer: Writer) -> None:
         self.debug = self.info = self.warning = self.error = writer.put
 
 
 def human(fields: Fields) -> bytes:
-    """One line for people: time, level, node, daemon, event, then name=value, quoted where it could mislead."""
+    """Format a human-readable line: time, level, node, daemon, event, then name=value pairs, quoted if ambiguous."""
     words = [fields["time"], f"{fields['level']:<7}", fields["node"] or "-", fields["daemon"], fields["event"]]
     words += [f"{name}={_shown(value)}" for name, value in fields.items() if name not in _BASE]
     return " ".join(words).encode("utf-8", "backslashreplace") + b"\n"
 
 
 def _as_human(line: bytes) -> bytes:
-    """A line that was written as JSON, for people; as it is where it was cut."""
+    """Convert a JSON line to the human-readable form. A truncated line is returned unchanged."""
     try:
         return human(json.loads(line))
     except ValueError:
@@ -366,7 +366,7 @@ def _shown(value: Field) -> str:
     if isinstance(value, str):
         if value.isalnum() or (_PLAIN(value) and value.isprintable()):
             return value
-        # Strangers' bytes get here (device names, programs): nothing in them ends the line or moves a cursor.
+        # Untrusted bytes (device and program names) get here, and must not end the line or move the cursor.
         return json.dumps(value, ensure_ascii=not value.isprintable())
     if isinstance(value, bool):
         return "yes" if value else "no"

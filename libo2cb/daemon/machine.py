@@ -1,17 +1,17 @@
-"""How both daemons write their minds: tables of states that one can read, test and draw, and rules that take a Step.
+"""Building blocks of both daemons' state machines: transition tables, and rules that act on a Step.
 
-A table maps every (state, event) pair to a Move: the states it may lead to, a rule's name, and the sentence that says
-why. A test asserts that no pair is missing, so a wrong event is always somebody's decision.
+A table, which can be read, tested and drawn, maps every (state, event) pair to a Move: a rule, and the states that it
+may lead to. A test asserts that no pair is missing, so even an unexpected event is handled deliberately.
 
-A rule reads and changes the state as if nobody else had it, and says what is to be done, in order:
+A rule reads and modifies a private copy of the state, and emits actions in order:
 
     def joined(s: Step, fs: str) -> None:
         local = s.local(fs)
         local.usage = Usage.TOLD
         s.do(Answer(local.connection, 0, "OK"))
 
-The state that the step began from stays as it was: a search goes on from it in another direction, and a test compares
-the two.
+The state from which the step started is unchanged, so a state-space search can explore other branches from it, and a
+test can compare the two.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -32,11 +32,11 @@ V = TypeVar("V")
 
 @dataclass(frozen=True, slots=True)
 class Move(Generic[S, F]):
-    """What is done for one (state, event) pair.
+    """The transition for one (state, event) pair.
 
     Attributes:
-        rule: the pure function that decides; its name is drawn on the arrow.
-        to: every state it may lead to.
+        rule: the pure function that handles it. Its name appears in the drawing.
+        to: every state that it may lead to.
     """
 
     rule: F
@@ -45,11 +45,11 @@ class Move(Generic[S, F]):
 
 @dataclass(frozen=True, slots=True)
 class Row(Generic[S, F]):
-    """What is done for one event.
+    """The transitions for one event.
 
     Attributes:
-        rule: in every state that is not named; the state stays.
-        others: states in which something else is done.
+        rule: the default rule, which leaves the state unchanged.
+        others: the states that have a different transition.
     """
 
     rule: F
@@ -57,12 +57,12 @@ class Row(Generic[S, F]):
 
 
 def to(rule: F, *states: S) -> Move[S, F]:
-    """This rule, which may lead to these states."""
+    """Return a Move with this rule and these possible next states."""
     return Move(rule, states)
 
 
 class Table(Generic[S, E, F]):
-    """A complete table over the states and events of two enums.
+    """A complete transition table over an enum of states and an enum of events.
 
     Args:
         name: title of the drawing.
@@ -85,7 +85,7 @@ class Table(Generic[S, E, F]):
 
     @classmethod
     def of(cls, name: str, states: type[S], rows: Mapping[E, "Row[S, F]"]) -> "Table[S, E, F]":
-        """A table by rows: for each event a rule, and the states in which another one decides.
+        """Build a table from rows: for each event, a default rule and the states that override it.
 
         Args:
             name: title of the drawing.
@@ -103,7 +103,7 @@ class Table(Generic[S, E, F]):
             yield state, event, move
 
     def drawing(self) -> str:
-        """The table as Markdown: one row a state, one column an event; "rule -> states" in each cell."""
+        """Render the table as Markdown: a row per state, a column per event, and "rule -> states" in each cell."""
         head = "| state \\ event | " + " | ".join(e.name for e in self.events) + " |"
         rows = [f"## {self.name}", "", head, "|" + " --- |" * (len(self.events) + 1)]
         for s in self.states:
@@ -117,16 +117,16 @@ class Table(Generic[S, E, F]):
 
 
 class Step(Generic[T, A]):
-    """A step in the making.
+    """One step of a state machine, in progress.
 
     Args:
-        state: the state to begin from.
+        state: the state to start from.
         now: the time, in seconds.
 
     Attributes:
         state: the working copy.
         now: the time.
-        actions: what is to be done so far.
+        actions: the actions emitted so far.
     """
 
     def __init__(self, state: T, now: float) -> None:
@@ -136,20 +136,20 @@ class Step(Generic[T, A]):
         self._own: dict[int, object] = {}
 
     def do(self, *actions: A) -> None:
-        """Add to what is to be done, after all that was said so far."""
+        """Append actions, to be performed after those already emitted."""
         self.actions.extend(actions)
 
     def owned(self, items: FrozenMap[K, V], key: K, new: V) -> tuple[FrozenMap[K, V], V]:
-        """The value under a key, to be changed in this step, and the map that has it.
+        """Copy on write: return the updated map and a value for this key that this step may modify.
 
         Args:
-            items: a map of the state.
+            items: a map in the state.
             key: the key.
-            new: what to begin from where the map has nothing; it is copied.
+            new: the initial value if the key is missing. It is copied.
         """
         value = items.get(key, new)
         if id(value) in self._own:
             return items, value
         value = copied(value)
-        self._own[id(value)] = value  # kept, or another object could come to its id
+        self._own[id(value)] = value  # keep a reference, or another object could reuse the id
         return items.put(key, value), value

@@ -1,23 +1,23 @@
-"""The service manager's own signal: a daemon ends, or makes way for its successor.
+"""The service manager's stop signal: a daemon exits, for good or to be restarted.
 
-    systemctl stop o2cb_controld, and /srv/vm is mounted. systemd knows no way back from a stop: a daemon that refuses
-    goes on, and nobody watches it any more. So it leaves everything standing, ends with this code, and the unit has it
-    started again. The stop is cancelled, and systemctl says so.
+    An operator runs `systemctl stop o2cb_controld` while /srv/vm is mounted. systemd cannot undo a stop: a daemon that
+    refused would keep running unsupervised. So the daemon leaves all state in place and exits with MADE_WAY, and the
+    unit starts it again. That cancels the stop, and systemctl reports it.
 
-Any other signal is refused while a filesystem needs the daemon. The units name both the signal and the code.
+Any other signal is refused while a filesystem needs the daemon. The units name both the signal and the exit code.
 """
 
 from typing import Final
 
 SIGNAL: Final = "SIGUSR1"
 MADE_WAY: Final = 75
-"""Exit code: something still needs the daemon, and a successor must come."""
+"""Exit code: the daemon is still needed, and must be restarted."""
 
 
 def cause(reason: str) -> str:
-    """Why the daemon ends.
+    """Return the exit reason for the log.
 
     Args:
-        reason: what needs it.
+        reason: what still needs the daemon.
     """
     return f"stopped by the service manager, but still needed; a successor takes over: {reason}"

@@ -1,19 +1,19 @@
-"""The memory of a daemon that runs for months: level, whatever it was asked to do once.
+"""Keeps the memory use of a daemon flat over months, whatever load it once had.
 
-Three things make that of a Python daemon grow although nothing leaks (measured in a soak):
+Three things make a Python daemon grow without any leak (measured in a soak test):
 
-- The interpreter keeps tuples, lists and the like that were freed, some thousands of each size, for the next that is
-  made. It gives them back in a full collection of cycles. A daemon that makes no cycles never has one: a collection
-  comes when many more objects were made than freed.
-- The interpreter has one table of all interned strings, and pathlib interns each part of each path. A name that goes
-  leaves a hole, and after some thousand holes the table is made anew: half a megabyte larger the first time, some hours
-  after the start, and then up and down by as much again and again.
-- glibc gives each thread an arena of its own, up to eight a core, and takes none of it back for other threads.
+- The interpreter keeps free lists of tuples, lists and the like, some thousands of each size, and releases them only in
+  a full garbage collection. A daemon that creates no cycles never gets one, because collections are triggered by many
+  more allocations than deallocations.
+- The interpreter has one table of all interned strings, and pathlib interns each component of each path. A freed string
+  leaves a hole, and after some thousands of holes the table is rebuilt. It grows by half a megabyte the first time,
+  some hours after startup, and then keeps moving up and down by as much.
+- glibc gives each thread its own arena, up to eight per core, and never reuses that memory for other threads.
 
-So the collector looks at young objects often, which work brings about and no clock, and a full collection follows, at
-most one a second. It is short, about a millisecond, since what was there at the start is left out of it. The table is
-made anew once at the start, and has a mapping of its own, so that each old one goes back to the kernel. And all
-threads share one arena; here they wait far more than they allocate.
+So the young generation is collected often, triggered by work rather than by a timer, and a full collection follows, at
+most once a second. It takes about a millisecond, because objects that existed at startup are frozen. The intern table
+is rebuilt once at startup and gets its own mapping, so each old table is returned to the kernel. All threads share one
+arena, since they wait far more than they allocate.
 
 With 100,000 POSIX locks a full collection would stop the loop for a tenth of a second. So the survivors of a slow one
 are frozen, and are examined again only an hour later. Reference counting still frees them at once.
@@ -29,19 +29,19 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 YOUNG: Final = 200
-"""Objects more than were freed, until the collector looks at them."""
+"""Allocations minus deallocations that trigger a collection of the young generation."""
 SECONDS: Final = 1.0
-"""From the first look at young objects to the full collection, and so from one to the next at least."""
+"""Delay from a young collection to the full one, and therefore the minimum interval between full collections."""
 SLOW: Final = 0.01
-"""Seconds of processor time from which on a full collection is not repeated for the same objects."""
+"""If a full collection takes more CPU seconds than this, its survivors are frozen."""
 FROZEN_SECONDS: Final = 3600.0
 _FULL: Final = 2
 HOLES: Final = 50_000
-"""Names that come and go at the start: the table of a program of this size is made anew after 44000 at the latest."""
+"""Strings interned and freed at startup. In a program of this size, the table is rebuilt after at most 44,000."""
 KEPT: Final = 4 << 20
-"""Bytes up to which the heap keeps what is free at its end."""
+"""Free bytes that may stay at the top of the heap (M_TRIM_THRESHOLD)."""
 _MAPPED: Final = 320 << 10
-"""Bytes from which on a block has a mapping of its own: more than asyncio's buffer, less than that table."""
+"""Size from which a block gets its own mapping: larger than asyncio's buffer, smaller than the intern table."""
 _M_ARENA_MAX: Final = -8
 _M_MMAP_THRESHOLD: Final = -3
 _M_TRIM_THRESHOLD: Final = -1
@@ -50,9 +50,9 @@ R = TypeVar("R")
 
 
 def tune() -> None:
-    """Have all threads share one heap that keeps its size, and the table of interned strings reach its own.
+    """Make all threads share one heap of stable size, and grow the intern table to its final size.
 
-    To be called once, before the first thread. The heap is tuned only where libc is glibc.
+    Call it once, before the first thread starts. The heap is tuned only with glibc.
     """
     with suppress(OSError, AttributeError):
         mallopt = ctypes.CDLL(None).mallopt
@@ -63,13 +63,13 @@ def tune() -> None:
 
 
 async def level(work: Coroutine[Any, Any, R]) -> R:
-    """Do a daemon's work, and keep its memory level meanwhile.
+    """Run a daemon's main coroutine, and keep memory use flat while it runs.
 
     Args:
-        work: all that the daemon does from here on.
+        work: everything that the daemon does from here on.
 
     Returns:
-        What the work returns.
+        The result of `work`.
     """
     loop = asyncio.get_running_loop()
     due = thaw_due = False
@@ -93,15 +93,15 @@ async def level(work: Coroutine[Any, Any, R]) -> R:
         gc.freeze()
 
     def plan() -> None:
-        # Not at once, in the midst of what brings it about: that may be the death of a node, after an hour of rest.
+        # Delay it, so that it does not interrupt the work that triggered it, which may be recovery of a failed node.
         loop.call_later(SECONDS, tidy)
 
     def looked(phase: str, info: dict[str, int]) -> None:
-        # In any thread, in the midst of anything; and a collection within a collection does nothing.
+        # This can run in any thread at any point, and a collection started within a collection does nothing.
         nonlocal due
         if phase == "stop" and info["generation"] < _FULL and not due:
             due = True
-            with suppress(RuntimeError):  # the loop has ended
+            with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(plan)
 
     before = gc.get_threshold()

@@ -1,4 +1,4 @@
-"""What a daemon tells its service manager (sd_notify(3)): readiness, and a status line."""
+"""Reports readiness and a status line to the service manager (sd_notify(3))."""
 
 import array
 import asyncio
@@ -8,21 +8,21 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 PACE: Final = 1.0
-"""Seconds between two status lines: a busy daemon has better things to do, and nobody reads faster."""
+"""Minimum seconds between status lines. More updates would slow a busy daemon, and nobody reads faster."""
 LONGEST_PACE: Final = 5.0
-"""Seconds between two attempts, at most, where the manager takes nothing or the daemon stays busy."""
+"""Maximum seconds between attempts while the manager accepts nothing or the daemon stays busy."""
 
 
 def notify(*assignments: str, wait: bool = False, descriptors: Sequence[int] = ()) -> bool:
-    """Send assignments such as "READY=1", or "STATUS=" with a sentence; without a service manager nothing happens.
+    """Send assignments such as "READY=1" or "STATUS=...". Does nothing without a service manager.
 
     Args:
-        assignments: what to send, together.
-        wait: wait for a manager that has no room, however long; not for an event loop.
-        descriptors: what goes along.
+        assignments: sent together in one datagram.
+        wait: block for as long as the manager's queue is full. Do not use it on an event loop.
+        descriptors: file descriptors to pass.
 
     Returns:
-        False when the manager did not take them.
+        False if the manager did not accept them.
     """
     name = _manager()
     if not name:
@@ -45,13 +45,13 @@ def _manager() -> str:
 
 
 class ServiceManager:
-    """Says READY once, and keeps the status line up to date, at PACE and only where it changes. From the running loop.
+    """Sends READY once, and the status line when it changes, at most once per PACE. Use it from the running loop.
 
-    What the manager does not take is sent again until it does. Its queue may be full, at a boot with many services; and
-    a unit whose READY is lost stays "activating" for ever, with all that waits for it.
+    Sending is retried until the manager accepts it. Its queue may be full during a boot with many services, and a unit
+    whose READY is lost stays "activating" forever, blocking everything that waits for it.
 
     Args:
-        make: makes the line.
+        make: builds the status line.
     """
 
     def __init__(self, make: Callable[[], str]) -> None:
@@ -66,7 +66,7 @@ class ServiceManager:
         self._timer: asyncio.TimerHandle | None = None
 
     def ready(self) -> None:
-        """Say READY, the first time. A unit knows no way back from it; what is amiss later, the status line says."""
+        """Send READY on the first call. It cannot be withdrawn, so later problems appear in the status line."""
         if not self._ready:
             self._ready = True
             self._owes_ready = not notify("READY=1")
@@ -74,10 +74,10 @@ class ServiceManager:
                 self.stir()
 
     def stir(self) -> None:
-        """Something has happened that the line may tell.
+        """Schedule an update of the status line.
 
-        Only the first line is made at once. B dies: to make A's status takes as long as A's part of the recovery, and
-        would come before it. For the same reason a line waits while more happens.
+        Only the first line is built at once. When B fails, building A's status takes as long as A's part of the
+        recovery, and would delay it. For the same reason, an update is postponed while events keep arriving.
         """
         self._busy = self._timer is not None
         if self._timer is None and self._managed:
@@ -85,7 +85,7 @@ class ServiceManager:
             self._timer = asyncio.get_running_loop().call_later(pause, self._tell, pause)
 
     def close(self) -> None:
-        """Say nothing more."""
+        """Cancel the pending update."""
         if self._timer is not None:
             self._timer.cancel()
 

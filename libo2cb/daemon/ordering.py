@@ -1,4 +1,4 @@
-"""The client of the ordering socket: connects, connects again, and believes only a trusted server."""
+"""The client side of the ordering socket. It reconnects automatically, and accepts only a trusted server."""
 
 import asyncio
 import os
@@ -17,31 +17,31 @@ _LONGEST_PAUSE: Final = 1.0
 
 
 class RecordClientHandler(Protocol):
-    """What is done with the connection and its records."""
+    """Callbacks for the connection and its records."""
 
     def connected(self) -> None:
-        """There is a connection, and its server is trusted. Nothing that was sent before is under way."""
+        """Called on connecting to a trusted server. Nothing sent on an earlier connection is still in flight."""
 
     def record(self, text: bytes, descriptor: Descriptor | None) -> None:
-        """A record came. Its descriptor is the handler's to close."""
+        """Handle a record. The handler must close its descriptor."""
 
     def disconnected(self, cause: StreamEnd) -> None:
-        """The connection ended; the client tries again by itself."""
+        """Called when the connection ends. The client reconnects by itself."""
 
     def unreachable(self, reason: str) -> None:
-        """It cannot connect; said again only when the reason changes."""
+        """Called when connecting fails, and again only if the reason changes."""
 
 
 class RecordClient:
-    """Keeps a connection to a server of records, from the running loop.
+    """Maintains a connection to a record server, on the running loop.
 
-    Pauses between two tries grow from 10 ms to a second, and begin anew once a connection has lasted for a second.
+    The retry delay grows from 10 ms to one second, and is reset once a connection has lasted a second.
 
     Args:
-        handler: what is done with it.
+        handler: the callbacks.
         name: "@abstract" or a path.
-        trusted: uids of which a server is believed; anyone can take an abstract name first.
-        limits: how much it may take.
+        trusted: the uids that the server may run as. Any user can bind an abstract name first.
+        limits: the connection's resource limits.
     """
 
     def __init__(
@@ -55,13 +55,13 @@ class RecordClient:
         self.handler = handler
         self.name = name
         self.trusted = frozenset({0, os.geteuid()}) if trusted is None else trusted
-        # A always reads, however much it has to send: were A and B both to wait until the other reads, both would wait
-        # for ever.
+        # The client never pauses reading, however much it has to send. If A and B each waited for the other to read,
+        # they would deadlock.
         self.limits = replace(limits or Limits(), pause_bytes=(limits or Limits()).out_bytes)
         self.violations: Counter[Violation] = Counter()
-        """How often which rule was broken by the server, since the start."""
+        """The server's protocol violations since startup, by type."""
         self.server_pid = 0
-        """The server's process while there is a connection."""
+        """The server's pid while connected."""
         self._stream: RecordStream | None = None
         self._since = 0.0
         self._pause = _FIRST_PAUSE
@@ -75,14 +75,14 @@ class RecordClient:
         return self._stream is not None and not self._stream.closed
 
     def start(self) -> None:
-        """Try to connect, now and until it works. The handler hears of it a moment later."""
+        """Start connecting, and retry until it succeeds. The handler is called later, from the loop."""
         self._timer = asyncio.get_running_loop().call_soon(self._connect)
 
     def send(self, records: bytes, descriptor: Descriptor | None = None) -> bool:
-        """Send records, or one with a descriptor that is then no longer the caller's.
+        """Send records, or one record with a descriptor, of which this takes ownership.
 
         Returns:
-            False when there is no connection; nothing is kept for the next one.
+            False if there is no connection. Nothing is queued for the next one.
         """
         if self._stream is None:
             if descriptor is not None:
@@ -91,7 +91,7 @@ class RecordClient:
         return self._stream.send(records, descriptor)
 
     def close(self) -> None:
-        """Close the connection, and try no more. The handler hears nothing more."""
+        """Close the connection and stop reconnecting. The handler gets no more calls."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
@@ -99,15 +99,15 @@ class RecordClient:
             self._stream.close()
 
     def received(self, text: bytes, descriptor: Descriptor | None) -> None:
-        """For the stream."""
+        """RecordStream callback."""
         self.handler.record(text, descriptor)
 
     def violated(self, violation: Violation) -> None:
-        """For the stream."""
+        """RecordStream callback."""
         self.violations[violation] += 1
 
     def ended(self, cause: StreamEnd) -> None:
-        """For the stream."""
+        """RecordStream callback."""
         self._stream = None
         self.server_pid = 0
         if self._closed:
@@ -144,10 +144,10 @@ class RecordClient:
         self.handler.connected()
 
     def _reach(self) -> tuple[socket.socket, int, int]:
-        """A connected socket, and the server's pid and uid. Raises OSError."""
+        """Connect, and return the socket with the server's pid and uid. Raises OSError."""
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         try:
-            connect_to_daemon(sock, self.name)  # a Unix socket is connected at once, or not at all
+            connect_to_daemon(sock, self.name)  # a Unix socket connects immediately or not at all
             pid, uid, _ = peer_credentials(sock)
         except OSError:
             sock.close()

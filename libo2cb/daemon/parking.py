@@ -1,8 +1,8 @@
-"""Descriptors that the service manager keeps while a daemon is restarted (sd_listen_fds(3)). Calls may block.
+"""Parks descriptors in the service manager's store across a daemon restart (sd_listen_fds(3)). Calls may block.
 
 Any user can bind a free abstract socket name, and a daemon that finds its name taken cannot start. So listening sockets
-are parked too. A client that connects between two runs then waits for the next one, unless it checks for that
-with `libo2cb.kernel.processes.connect_to_daemon`.
+are parked too. A client that connects between two runs then waits for the next one, unless it checks for that with
+`libo2cb.kernel.processes.connect_to_daemon`.
 """
 
 import os
@@ -19,16 +19,16 @@ _MILLISECONDS: Final = 2000
 
 
 def park(name: str, descriptor: int) -> None:
-    """Have a copy kept under this name. Without a service manager nothing happens."""
+    """Store a copy of the descriptor under this name. Does nothing without a service manager."""
     notify("FDSTORE=1", f"FDNAME={name}", "FDPOLL=0", wait=True, descriptors=(descriptor,))
 
 
 def unpark(*names: str) -> None:
-    """Have the copies closed, in this order. Returns when they are, or after two seconds."""
+    """Have the stored copies closed, in this order. Returns once they are, or after two seconds."""
     for name in names:
         notify("FDSTOREREMOVE=1", f"FDNAME={name}", wait=True)
     ours, theirs = os.pipe()
-    notify("BARRIER=1", wait=True, descriptors=(theirs,))  # the manager closes it when it has read all before
+    notify("BARRIER=1", wait=True, descriptors=(theirs,))  # the manager closes it after all earlier messages
     os.close(theirs)
     closed = select.poll()
     closed.register(ours, select.POLLIN)
@@ -51,7 +51,7 @@ def inherited_listener(label: str, name: str) -> socket.socket | None:
 
 
 def handed_back(environ: Mapping[str, str] = os.environ) -> dict[str, int]:
-    """What an earlier run has parked, by name."""
+    """Return the descriptors that an earlier run has parked, by name."""
     if environ.get("LISTEN_PID") != str(os.getpid()) or not environ.get("LISTEN_FDNAMES"):
         return {}
     return {name: number for number, name in enumerate(environ["LISTEN_FDNAMES"].split(":"), _FIRST)}

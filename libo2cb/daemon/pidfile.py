@@ -1,11 +1,12 @@
 """The pid file, and the lock that keeps a second daemon from starting.
 
-The lock is flock(2) on NAME.pid.lock, which only root can open: whoever can read a file can also lock it, and would
-keep the daemon from starting. It ends with the process, however that ends. Neither file is ever unlinked, or A could
+The lock is flock(2) on NAME.pid.lock, which only root can open: anyone who can read a file can also lock it, and could
+keep the daemon from starting. The lock is released however the process ends. Neither file is ever unlinked, or A could
 hold the lock of the old file while B locks a new one.
 
-The pid file holds "PID STARTTIME" and a newline, with the start time in clock ticks since boot. It is only information,
-so a full file system does not stop the start. It is locked too, because older releases know no other lock.
+The pid file contains "PID STARTTIME" and a newline, with the start time in clock ticks since boot. It is only
+informational, so a full filesystem does not prevent startup. It is locked too, because older releases use only that
+lock.
 """
 
 import contextlib
@@ -32,7 +33,7 @@ class AlreadyRunning(PidFileError):
 
     Attributes:
         path: the pid file.
-        holder: who holds it; None while it has not written its pid yet.
+        holder: that daemon's process; None if it has not written its pid yet.
     """
 
     def __init__(self, path: Path, holder: Process | None) -> None:
@@ -43,7 +44,7 @@ class AlreadyRunning(PidFileError):
 
 
 class PidFile:
-    """A pid file that is ours. Leaving the context, or `release`, empties it and lets it go."""
+    """A pid file that this process holds. Leaving the context, or calling `release`, empties and unlocks it."""
 
     def __init__(self, path: Path, descriptor: int, lock: int | None = None) -> None:
         self.path = path
@@ -52,18 +53,19 @@ class PidFile:
 
     @classmethod
     def take(cls, path: Path) -> Self:
-        """Lock the file and write our pid into it; makes its directory where there is none.
+        """Lock the file and write our pid to it, creating its directory if needed.
 
         Raises:
             AlreadyRunning: another daemon holds it.
-            PidFileError: it cannot be made.
+            PidFileError: it cannot be created.
         """
         with contextlib.ExitStack() as undo:
             try:
                 path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
                 undo.callback(os.close, lock := os.open(f"{path}.lock", _FLAGS, _LOCK_MODE))
                 undo.callback(os.close, descriptor := os.open(path, _FLAGS, _MODE))
-                # If only the pid file is locked, that is an older release's daemon if it names one, or else a stranger.
+                # If only the pid file is locked, the holder is an older release's daemon if the file names a live
+                # process. Otherwise it is an unrelated process, and is ignored.
                 if not _try_lock(lock) or (not _try_lock(descriptor) and read(path)):
                     raise AlreadyRunning(path, read(path))
             except OSError as error:
@@ -102,13 +104,13 @@ def _try_lock(descriptor: int) -> bool:
 
 
 def read(path: Path) -> Process | None:
-    """Whom a pid file names, if that process is alive."""
+    """Return the process named in a pid file, if it is alive."""
     process = content(path)
     return process if process is not None and process.alive() else None
 
 
 def content(path: Path) -> Process | None:
-    """Whom a pid file names; it may be dead, since a process that is killed does not empty its file."""
+    """Return the process named in a pid file. It may be dead, since a killed process does not empty its file."""
     try:
         with path.open("rb") as file:
             words = file.read(_MAX_CONTENT).split()

@@ -1,4 +1,4 @@
-"""Whether a program that the configuration names can be run here: that shows long before somebody needs it."""
+"""Checks that a program named in the configuration can be run, so that a problem shows long before it is needed."""
 
 import asyncio
 import json
@@ -13,14 +13,14 @@ from libo2cb.daemon.threads import in_thread
 from libo2cb.wording import shown
 
 LOOK_SECONDS: Final = 1.0
-"""How long the start of a daemon waits for the disk."""
+"""How long daemon startup waits for the disk."""
 
 
 def trouble(key: str, command: Sequence[str]) -> str:
-    """Why a command of the configuration cannot be run, with what to do; empty when it can. It may wait for a disk.
+    """Return why a configured command cannot be run, with the remedy; empty if it can. May block on disk I/O.
 
     Args:
-        key: where it is typed: "fencing.command".
+        key: its configuration key, such as "fencing.command".
         command: program and arguments.
     """
     program = command[0]
@@ -36,7 +36,7 @@ def trouble(key: str, command: Sequence[str]) -> str:
 
 
 async def troubles(key: str, command: Sequence[str]) -> tuple[str, ...]:
-    """What `trouble` says of a command, if any; nothing where the disk does not tell soon. From the running loop."""
+    """Run `trouble` in a thread, and return its message, if any. Return nothing if the disk is too slow."""
     if not command:
         return ()
     look = in_thread(partial(trouble, key, command), key)

@@ -1,4 +1,4 @@
-"""The server of 256-byte records on a Unix stream socket: for clients, and for the ordering between the daemons.
+"""A server of 256-byte records on a Unix stream socket, used for both the client socket and the ordering socket.
 
 No user can starve another: each uid has a limit on connections and on unread bytes, and part of the process's
 descriptors is reserved for root. A connection beyond a limit gets STATUS 24 and is closed. Users other than root share
@@ -27,8 +27,8 @@ from protocol.framing import RECORD, encode_sentence
 _BACKLOG: Final = 1024
 _ACCEPTS: Final = 16  # per wake-up
 _ACCEPT_PAUSE: Final = 0.1
-_UID_BUDGET: Final = 4  # times what one connection may have waiting
-_SPARE_DESCRIPTORS: Final = 256  # for locks, logs, the engine, the mount table
+_UID_BUDGET: Final = 4  # a uid's output limit, as a multiple of one connection's
+_SPARE_DESCRIPTORS: Final = 256  # for locks, logs, corosync and the mount table
 _NO_ROOM: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 
@@ -37,11 +37,11 @@ class ListenError(Exception):
 
 
 class NameTaken(ListenError):
-    """Somebody else listens on our name.
+    """Another process is listening on our socket name.
 
     Attributes:
         name: the socket's name.
-        holder: who; None when that cannot be seen from here.
+        holder: that process; None if it is not visible from here.
     """
 
     def __init__(self, name: str, holder: Process | None) -> None:
@@ -54,16 +54,16 @@ class NameTaken(ListenError):
 
 
 class Connection:
-    """A peer of the server.
+    """One client connection.
 
     Attributes:
-        id: never used twice in the life of this server.
-        pid: the peer's process at its connect(); 0 when it lives in a pid namespace that we cannot see.
+        id: never reused by this server.
+        pid: the peer's pid at the time of connect(); 0 if it is in a pid namespace that we cannot see.
         uid: its uid.
         gid: its gid.
-        process: the peer's process, told apart from a successor with its pid; None when it has ended.
+        process: the peer's process, identified in a way that is safe against pid reuse; None if it has exited.
         program: its program's name.
-        cause: why it ended; None while it lives.
+        cause: why the connection ended; None while it is open.
     """
 
     def __init__(self, server: "RecordServer", number: int, sock: socket.socket, peer: tuple[int, int, int]) -> None:
@@ -84,20 +84,20 @@ class Connection:
 
     @property
     def waiting(self) -> int:
-        """Bytes that wait to be read by this peer."""
+        """Bytes queued for this peer."""
         return self._stream.waiting
 
     @property
     def open(self) -> bool:
-        """Whether it can still be sent to."""
+        """Whether the connection is still open."""
         return not self._stream.closed
 
     def send(self, records: bytes, descriptor: Descriptor | None = None) -> bool:
-        """Send records, or one with a descriptor that is then no longer the caller's. See `RecordStream.send`."""
+        """Send records, or one record with a descriptor, of which this takes ownership. See `RecordStream.send`."""
         return self._stream.send(records, descriptor)
 
     def close_after_flush(self) -> None:
-        """Read nothing more, send what waits, then close."""
+        """Stop reading, send the queued records, then close."""
         self._stream.close_after_flush()
 
     def close(self) -> None:
@@ -105,16 +105,16 @@ class Connection:
         self._stream.close()
 
     def received(self, text: bytes, descriptor: Descriptor | None) -> None:
-        """For the stream."""
+        """RecordStream callback."""
         self._server.handler.record(self, text, descriptor)
 
     def ended(self, cause: StreamEnd) -> None:
-        """For the stream."""
+        """RecordStream callback."""
         self.cause = cause
         self._server.forget(self)
 
     def violated(self, violation: Violation) -> None:
-        """For the stream."""
+        """RecordStream callback."""
         self._server.violations[violation] += 1
 
     def __str__(self) -> str:
@@ -122,28 +122,28 @@ class Connection:
 
 
 class RecordHandler(Protocol):
-    """What is done with connections and records."""
+    """Callbacks for connections and their records."""
 
     def opened(self, connection: Connection) -> None:
-        """Somebody connected."""
+        """Called when a client connects."""
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
-        """A record came, its text up to the first NUL; any bytes. Its descriptor is the handler's to close."""
+        """Handle a record. `text` is arbitrary bytes, up to the first NUL. The handler must close the descriptor."""
 
     def closed(self, connection: Connection) -> None:
-        """It has ended, once, for `connection.cause`; `connection.undelivered` records could not be sent."""
+        """Called once, when a connection has ended. See `connection.cause` and `connection.undelivered`."""
 
 
 class RecordServer:
-    """Listens on a Unix stream socket and serves its connections from the running loop.
+    """Listens on a Unix stream socket and serves its connections on the running loop.
 
     Args:
-        handler: what is done with them.
+        handler: the callbacks.
         name: "@abstract" or a path.
-        mode: permissions of a path; whoever may not write to it cannot connect.
-        max_per_uid: connections of one uid.
-        descriptors: whether records may come with descriptors.
-        limits: how much one connection may take.
+        mode: the permissions of a socket path. Connecting requires write permission.
+        max_per_uid: the maximum number of connections per uid.
+        descriptors: whether records may carry descriptors.
+        limits: the resource limits of each connection.
     """
 
     def __init__(
@@ -163,9 +163,9 @@ class RecordServer:
         self.descriptors = descriptors
         self.limits = limits or Limits()
         self.violations: Counter[Violation] = Counter()
-        """How often which rule was broken, since the start."""
+        """Protocol violations since startup, by type."""
         self.connections: dict[int, Connection] = {}
-        """Those that are open, by id."""
+        """The open connections, by id."""
         self.privileged = frozenset({0, os.geteuid()})
         self.throttle = Throttle()
         """Runs the work for all other uids."""
@@ -181,15 +181,15 @@ class RecordServer:
         self._room_for_others = 0
 
     def listen(self, park_as: str = "") -> None:
-        """Take the name and begin to serve.
+        """Bind the name and start serving.
 
         With `park_as`, the service manager keeps an abstract name for us between two runs. See parking.py.
 
-        A path that nobody listens on is left over from a daemon that was killed, and is taken over. Hold the pid file
-        before you call this, so that two daemons cannot both find it left over.
+        A socket path without a listener was left by a killed daemon, and is taken over. Hold the pid file before
+        calling this, so that two daemons cannot both take it over.
 
         Raises:
-            NameTaken: somebody else has it; the text says who.
+            NameTaken: another process has the name; the message says which.
             ListenError: the name cannot be used.
         """
         self._room_for_others = _make_room(self.max_per_uid)
@@ -203,7 +203,7 @@ class RecordServer:
         self._accept_or_rest(wanted=True)
 
     def close(self) -> None:
-        """Give up the name and close all connections; the handler hears of each a moment later."""
+        """Release the name and close all connections. The handler is notified of each later, from the loop."""
         if self._listener is not None:
             self._accept_or_rest(wanted=False)
             if self._resume is not None:
@@ -221,11 +221,11 @@ class RecordServer:
             connection.close()
 
     def budget_of(self, uid: int) -> Budget:
-        """For connections: what all connections of a uid may have waiting, together."""
+        """Return the output budget that all connections of a uid share. Called by Connection."""
         return self._budgets.setdefault(uid, Budget(_UID_BUDGET * self.limits.out_bytes))
 
     def forget(self, connection: Connection) -> None:
-        """For connections: this one has ended."""
+        """Remove a connection that has ended. Called by Connection."""
         del self.connections[connection.id]
         self._per_uid[connection.uid] -= 1
         if not self._per_uid[connection.uid]:
@@ -294,7 +294,7 @@ class RecordServer:
                 if error.errno in _NO_ROOM:
                     self._refuse_without_room(self._listener)
                     return
-                continue  # that client has gone again
+                continue  # that client has already gone
             self._admit(sock)
 
     def _admit(self, sock: socket.socket) -> None:
@@ -321,7 +321,7 @@ class RecordServer:
         self.connections[connection.id] = connection
         try:
             self.handler.opened(connection)
-        except Exception as error:  # noqa: BLE001 (our own mistake must not hurt the other connections)
+        except Exception as error:  # noqa: BLE001 (a bug in the handler must not affect other connections)
             connection.close()
             asyncio.get_running_loop().call_exception_handler(
                 {"message": f"{connection} could not be served", "exception": error}
@@ -332,13 +332,13 @@ class RecordServer:
         sock.setblocking(False)
         with sock, contextlib.suppress(OSError):
             sock.send(encode_sentence(f"STATUS {errno.EMFILE}", why))
-            # Closed with unread bytes the peer would see a reset in place of an end.
+            # Closing with unread bytes would give the peer a reset instead of EOF.
             sock.recv(RECORD)
 
     def _refuse_without_room(self, listener: socket.socket) -> None:
-        """Without a descriptor left, accept() fails and the socket stays readable: the loop would spin.
+        """Handle descriptor exhaustion, in which accept() fails but the socket stays readable, so the loop would spin.
 
-        The reserve makes room to tell one of them; then we rest a moment.
+        Free the reserve descriptor to send one client an error, then pause accepting briefly.
         """
         if self._reserve is not None:
             os.close(self._reserve)
@@ -353,10 +353,10 @@ class RecordServer:
 
 
 def _left_over(path: str) -> bool:
-    """Whether nobody listens on this socket any more.
+    """Whether this socket is stale, that is, has no listener.
 
     Raises:
-        ListenError: it is no socket, and so nothing that we may remove.
+        ListenError: the path is not a socket, so we must not remove it.
     """
     if not stat.S_ISSOCK(Path(path).lstat().st_mode):
         raise ListenError(f"{path} is there and is no socket; it is not removed: name another path, or move it away")
@@ -371,7 +371,7 @@ def _left_over(path: str) -> bool:
 
 
 def _make_room(max_per_uid: int) -> int:
-    """Raise the limit of open files for so many connections of root and of others; how many others may have."""
+    """Raise the open file limit to fit the connections. Return how many unprivileged users may have in total."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = max(soft, min(hard, 4 * max_per_uid + _SPARE_DESCRIPTORS))
     if wanted > soft:

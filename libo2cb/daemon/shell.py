@@ -1,7 +1,7 @@
-"""What a mind lives in: an inbox, one timer, signals, and hands that carry out what it wants.
+"""The event loop around a state machine: an inbox, one timer, signals, and the execution of actions.
 
-A shell decides nothing. It takes what has happened, has the mind make a step, and carries out the actions of that step
-in their order; what comes meanwhile waits for the next one.
+The event loop makes no decisions. It collects events, runs one step of the state machine, and performs that step's
+actions in order. Events that arrive meanwhile wait for the next step.
 """
 
 import asyncio
@@ -24,16 +24,16 @@ E = TypeVar("E")
 A = TypeVar("A")
 
 SLICE: Final = 0.02
-"""Seconds for which steps are taken in one go; then others have the loop. With 254 nodes there are many."""
+"""Seconds of consecutive steps before yielding to other tasks. With 254 nodes there are many steps."""
 
 
 class Shell(ABC, Generic[E, A]):
-    """One run of a daemon.
+    """The event loop of one daemon run.
 
     Args:
-        driver: kernel.driver of the configuration.
-        logger: its log.
-        tick: tells the mind that time has passed.
+        driver: the configured kernel.driver.
+        logger: the daemon's log.
+        tick: the event that tells the state machine that time has passed.
     """
 
     def __init__(self, driver: str, logger: Logger, tick: E) -> None:
@@ -47,45 +47,45 @@ class Shell(ABC, Generic[E, A]):
         self._code: int | None = None
         self._epoch = 0.0
 
-    # What the two daemons differ in.
+    # Implemented by each daemon.
 
     @abstractmethod
     async def open(self) -> None:
-        """See what stands, and listen: all that can keep the daemon from starting.
+        """Read the existing state and start listening. Everything that can prevent startup belongs here.
 
         Raises:
-            ListenError: its name cannot be had.
-            O2cbError, OSError: it cannot be seen what stands.
+            ListenError: the socket name is not available.
+            O2cbError, OSError: the existing state cannot be read.
         """
 
     @abstractmethod
     async def begin(self) -> None:
-        """Begin to hear the cluster engine and others."""
+        """Start receiving events from the membership layer and other sources."""
 
     @abstractmethod
     def signalled(self, name: str) -> E:
-        """A signal, as an event."""
+        """Convert a signal to an event."""
 
     @abstractmethod
     async def take(self) -> list[E]:
-        """The events of the next step, out of the inbox."""
+        """Take the events for the next step from the inbox."""
 
     @abstractmethod
     def think(self, events: list[E], now: float) -> Iterable[A]:
-        """One step of the mind; what is to be done."""
+        """Run one step of the state machine, and return its actions."""
 
     @abstractmethod
     def perform(self, action: A) -> Awaitable[None] | None:
-        """Carry out one action. What it returns is waited for before the next action, and the next step."""
+        """Perform one action. A returned awaitable is awaited before the next action and the next step."""
 
     @abstractmethod
     async def close(self) -> None:
-        """End everything that `open` and `begin` have begun, as far as they came."""
+        """Shut down whatever `open` and `begin` started, even if they did not finish."""
 
-    # What they share.
+    # Common to both daemons.
 
     async def run(self) -> int:
-        """Serve until the mind says that it is enough; the exit code."""
+        """Run until the state machine asks to exit, and return the exit code."""
         self._epoch = asyncio.get_running_loop().time()
         self.logger.write(log(Event.STARTING, version=VERSION, pid=os.getpid(), driver=self.driver))
         try:
@@ -104,20 +104,20 @@ class Shell(ABC, Generic[E, A]):
             await self.close()
 
     def tell(self, event: E) -> None:
-        """Something has happened."""
+        """Queue an event."""
         self.inbox.append(event)
         self._stirred.set()
 
     def stir(self) -> None:
-        """There may be something to take."""
+        """Wake the loop, because `take` may have events."""
         self._stirred.set()
 
     def now(self) -> float:
-        """The mind's clock: seconds since the daemon started."""
+        """Return the state machine's clock: seconds since the daemon started."""
         return asyncio.get_running_loop().time() - self._epoch
 
     def wake_at(self, at: float | None) -> None:
-        """Tick then. One timer, or none: nothing wakes a daemon at rest."""
+        """Schedule the next tick, or cancel it with None. There is at most one timer, so an idle daemon never wakes."""
         if at == self._alarm and self._timer is not None:
             return
         if self._timer is not None:
@@ -126,11 +126,11 @@ class Shell(ABC, Generic[E, A]):
         self._timer = None if at is None else asyncio.get_running_loop().call_at(self._epoch + at, self._ring)
 
     def end(self, code: int) -> None:
-        """Exit, once the actions of this step are carried out."""
+        """Exit once the actions of this step have been performed."""
         self._code = code
 
     def of_engine(self, event: MembershipEvent) -> None:
-        """What the engine tells of this node, for the log."""
+        """Take this node's name from a membership event, for the log."""
         if isinstance(event, EngineUp):
             name = next((n.name for n in event.nodes if n.number == event.local), "")
             self.logger.origin.node = name or self.logger.origin.node
@@ -156,10 +156,10 @@ class Shell(ABC, Generic[E, A]):
                 self.inbox.append(self._tick)
             events = await self.take()
             if events:
-                # By the time of the look at the alarm: one that has expired since then is still to ring.
+                # Use the time at which the alarm was checked: an alarm that expired since then has yet to fire.
                 await self._step(events, now)
             else:
-                self.wake_at(self._alarm)  # the loop's timers may ring a nanosecond early
+                self.wake_at(self._alarm)  # the loop's timers may fire a nanosecond early
         return self._code
 
     async def _step(self, events: list[E], now: float) -> None:

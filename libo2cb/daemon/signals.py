@@ -1,7 +1,7 @@
-"""Signals as events of the loop: what ends other daemons is only asked of ours, which decide and say why not.
+"""Turns signals into loop events. A termination signal is only a request: the daemon may refuse, and logs why.
 
-Nothing runs inside a signal handler but what asyncio does there: it writes a byte to the loop. SIGSEGV keeps its
-meaning, for a fault that returns into itself burns a processor for ever.
+The only code that runs in a signal handler is asyncio's, which writes a byte to the loop. SIGSEGV keeps its default
+action, because a handler that returns to the fault would spin forever.
 """
 
 import asyncio
@@ -16,10 +16,10 @@ ASKED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, si
 
 
 def watch(callback: Callable[[str], None]) -> Callable[[], None]:
-    """Give each signal's name, such as "SIGTERM", to the callback, from the running loop; ignore SIGPIPE.
+    """Call the callback on the running loop with each signal's name, such as "SIGTERM". Ignore SIGPIPE.
 
     Returns:
-        A function that gives the signals back their usual effect.
+        A function that restores the signals' usual handling.
     """
     loop = asyncio.get_running_loop()
     before = signal.signal(signal.SIGPIPE, signal.SIG_IGN)

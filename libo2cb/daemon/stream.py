@@ -1,12 +1,12 @@
-"""One connected Unix stream socket that carries 256-byte records, some of them with a descriptor.
+"""A connected Unix stream socket that carries 256-byte records, some of them with a descriptor.
 
-Bounded in every direction: at most one half record waits to be completed, and not for ever; what is to be sent has a
-limit, and while much of it waits nothing more is read, so a peer that asks without reading the answers stops itself;
-each wake-up reads one record at most, so that a fast peer cannot starve the others.
+All resources are bounded. At most one partial record is buffered, with a timeout. The output queue has a limit, and
+reading pauses while it is long, so a peer that does not read its replies blocks itself. Each wake-up reads at most one
+record, so a fast peer cannot starve the others.
 
-Descriptors (SCM_RIGHTS, unix(7)): a record with a descriptor is sent by its own sendmsg, which the kernel keeps in one
-piece. The reader asks for no more than the rest of the record it is at, so whatever descriptor comes with the bytes
-belongs to that very record. A plain recv() would drop descriptors silently: right where none are wanted.
+Descriptors (SCM_RIGHTS, unix(7)): a record with a descriptor is sent with its own sendmsg, which the kernel keeps in
+one piece. The reader never asks for more than the rest of the current record, so a descriptor that arrives belongs to
+that record. A plain recv() silently drops descriptors, which is correct when none are wanted.
 """
 
 import asyncio
@@ -21,8 +21,8 @@ from libo2cb.kernel.locks import Descriptor, receive, send_with_descriptor
 from protocol.framing import RECORD, Decoder
 from protocol.frozen import frozen
 
-_CHUNK: Final = 64 * RECORD  # bytes a system call
-_CHUNKS: Final = 32  # system calls a wake-up
+_CHUNK: Final = 64 * RECORD  # bytes per system call
+_CHUNKS: Final = 32  # system calls per wake-up
 _LATER: Final = 0.1
 _GONE: Final = frozenset({errno.EPIPE, errno.ECONNRESET})
 _SHORT_OF: Final = frozenset({errno.ENOBUFS, errno.ENOMEM})
@@ -41,7 +41,7 @@ class StreamEnd(StrEnum):
 
 
 class Violation(StrEnum):
-    """What a peer did that it may not; counted for status."""
+    """A protocol or limit violation by a peer; counted for status."""
 
     TOO_MANY_CONNECTIONS = "too_many_connections"
     TOO_MANY_REQUESTS = "too_many_requests"
@@ -55,13 +55,13 @@ class Violation(StrEnum):
 
 @frozen
 class Limits:
-    """How much one stream may take.
+    """The resource limits of one stream.
 
     Attributes:
-        out_bytes: bytes that may wait to be sent; more ends the stream.
-        pause_bytes: while more than this waits to be sent, nothing is read.
-        half_record: seconds in which a record that was begun must be complete.
-        flush: seconds that a last answer may take to be read.
+        out_bytes: the maximum size of the output queue. Exceeding it closes the stream.
+        pause_bytes: reading pauses while the output queue is larger than this.
+        half_record: seconds within which a partial record must be completed.
+        flush: seconds that the peer gets to read the last reply.
     """
 
     out_bytes: int = 4 << 20
@@ -71,46 +71,46 @@ class Limits:
 
 
 class Budget:
-    """Bytes that several streams (those of one uid) may have waiting to be sent, together."""
+    """A limit on queued output bytes that several streams (those of one uid) share."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
         self.used = 0
 
     def take(self, size: int) -> bool:
-        """Whether there was room for so many bytes more; they are then in use."""
+        """Reserve `size` bytes. Return False if that would exceed the limit."""
         if self.used + size > self.limit:
             return False
         self.used += size
         return True
 
     def give(self, size: int) -> None:
-        """So many bytes are no longer in use."""
+        """Release `size` bytes."""
         self.used -= size
 
 
 class Owner(Protocol):
-    """Who is told what a stream does."""
+    """The callbacks of a stream."""
 
     def received(self, text: bytes, descriptor: Descriptor | None) -> None:
-        """A record came, its text up to the first NUL. Its descriptor is the owner's to close."""
+        """Handle a record's text, up to the first NUL. The owner must close the descriptor."""
 
     def ended(self, cause: StreamEnd) -> None:
-        """The stream is closed. Said once, from the loop, never from inside another call."""
+        """Called once after the stream has closed, from the loop and never from inside another call."""
 
     def violated(self, violation: Violation) -> None:
-        """The other end broke a rule."""
+        """Called when the peer commits a violation."""
 
 
 class RecordStream:
-    """A connected, nonblocking socket of records, served by the running loop.
+    """A connected, nonblocking record socket, served by the running loop.
 
     Args:
-        sock: the socket; the stream closes it.
-        owner: who is told.
-        limits: how much it may take.
-        descriptors: whether records may come with descriptors.
-        budget: a limit that it shares with others.
+        sock: the socket. The stream closes it.
+        owner: the callbacks.
+        limits: the resource limits.
+        descriptors: whether records may carry descriptors.
+        budget: an output limit shared with other streams.
         gate: runs each read, now or later, and returns whether it was now. See `Throttle.submit`.
     """
 
@@ -129,7 +129,7 @@ class RecordStream:
         """Records that were to be sent and never reached the socket."""
         self._loop = asyncio.get_running_loop()
         self._sock = sock
-        self._fd = sock.fileno()  # for the loop, which looks a number up in less time than a socket
+        self._fd = sock.fileno()  # the loop looks up a number faster than a socket
         self._owner = owner
         self._limits = limits
         self._wants_descriptors = descriptors
@@ -137,10 +137,10 @@ class RecordStream:
         self._gate = gate
         self._at_gate = False
         self._decoder = Decoder()
-        self._came: Descriptor | None = None  # with the record that is not complete yet
-        self._out: deque[tuple[bytes, Descriptor | None]] = deque()  # each with whole records
+        self._came: Descriptor | None = None  # the descriptor received with the partial record
+        self._out: deque[tuple[bytes, Descriptor | None]] = deque()  # each entry holds whole records
         self._queued = 0  # bytes in _out
-        self._sent = 0  # of these, bytes of the first that are sent
+        self._sent = 0  # bytes of the first entry that are already sent
         self._reading = False
         self._writing = False
         self._flushing = False
@@ -152,27 +152,26 @@ class RecordStream:
 
     @property
     def closed(self) -> bool:
-        """Whether nothing comes or goes any more."""
+        """Whether the stream is closed."""
         return self._closed
 
     @property
     def waiting(self) -> int:
-        """Bytes that wait to be sent."""
+        """Bytes queued for sending."""
         return self._queued - self._sent
 
     def send(self, records: bytes, descriptor: Descriptor | None = None) -> bool:
-        """Send records, now or as soon as the other end reads. An answer of many is sent by few system calls.
+        """Send records, now or as soon as the peer reads. Many records are batched into few system calls.
 
         Args:
-            records: one or more, of 256 bytes each; with a descriptor exactly one.
-            descriptor: travels with the record. From here on it is the stream's, which closes it when it has been
-                sent or never can be.
+            records: one or more, of 256 bytes each; exactly one if there is a descriptor.
+            descriptor: passed with the record. The stream takes ownership, and closes it once it is sent or dropped.
 
         Returns:
-            False when they cannot all be sent: the stream is closed, or is now, because too much waits.
+            False if they cannot all be sent: the stream was closed, or has just been closed because its queue is full.
 
         Raises:
-            ValueError: they have another length.
+            ValueError: the length is wrong.
         """
         size = len(records)
         if size % RECORD or not size or (descriptor is not None and size != RECORD):
@@ -195,7 +194,7 @@ class RecordStream:
         return not self._closed
 
     def close_after_flush(self) -> None:
-        """Read nothing more, send what waits, and close; at the latest after the limit's seconds."""
+        """Stop reading, send the queued records, and close, after `Limits.flush` seconds at the latest."""
         if self._closed or self._flushing:
             return
         self._flushing = True
@@ -206,7 +205,7 @@ class RecordStream:
         self._flush_timer = self._loop.call_later(self._limits.flush, self._not_flushed)
 
     def close(self, cause: StreamEnd = StreamEnd.CLOSED) -> None:
-        """Close at once; the owner is told a moment later, once. What waited counts as undelivered."""
+        """Close at once. The owner is notified once, from the loop. Queued records count as undelivered."""
         if self._closed:
             return
         self._closed = True
@@ -236,7 +235,7 @@ class RecordStream:
             descriptor.close()
 
     def _read_or_pause(self) -> None:
-        """Read unless we are about to close, or the other end has enough answers to read first."""
+        """Enable reading, unless the stream is closing or throttled, or the peer has too many unread replies."""
         wanted = not (self._closed or self._flushing or self._at_gate) and self.waiting <= self._limits.pause_bytes
         if wanted and not self._reading:
             self._loop.add_reader(self._fd, self._enter_gate if self._gate else self._readable)
@@ -246,9 +245,9 @@ class RecordStream:
         self._watch_half()
 
     def _watch_half(self) -> None:
-        """Give a record that was begun its time, from its first byte on: a byte now and then buys no more.
+        """Time a partial record from its first byte, so that trickling bytes does not extend the deadline.
 
-        While we do not read, the delay is ours.
+        The timer does not run while reading is paused, because that delay is ours.
         """
         waits = self._reading and self._decoder.pending > 0
         if waits and self._half_timer is None:
@@ -278,7 +277,7 @@ class RecordStream:
             self._read_or_pause()
 
     def _readable(self) -> None:
-        """Read one record, or what has come of it. What else waits stays in the socket for the next wake-up."""
+        """Read one record, or the available part of it. Further data stays in the socket until the next wake-up."""
         try:
             data = self._receive(RECORD - self._decoder.pending)
         except (BlockingIOError, InterruptedError):
@@ -305,7 +304,7 @@ class RecordStream:
             if self._came is None:
                 self._came = descriptor
                 continue
-            # A record may bring one. Sent in many pieces, it could bring one with each.
+            # A record may carry only one descriptor, but one sent in pieces could bring a descriptor with each.
             descriptor.close()
             self._owner.violated(Violation.DESCRIPTORS_LOST)
         return data
@@ -321,7 +320,7 @@ class RecordStream:
     def _deliver(self, text: bytes, descriptor: Descriptor | None) -> None:
         try:
             self._owner.received(text, descriptor)
-        except Exception as error:  # noqa: BLE001 (our own mistake must not hurt the other connections)
+        except Exception as error:  # noqa: BLE001 (a bug in the owner must not affect other connections)
             self.close(StreamEnd.HANDLER_FAILED)
             self._loop.call_exception_handler(
                 {"message": f"a record could not be handled: {text!r}", "exception": error}
@@ -344,8 +343,8 @@ class RecordStream:
             if size:
                 self._count_sent(size)
             elif self._writing and turn == 0:
-                # The socket has room, but the kernel is short of something, such as descriptors on their way: to wait
-                # for room would spin.
+                # The socket is writable, but the kernel has run out of something, such as in-flight descriptors.
+                # Waiting for writability would spin.
                 self._retry_timer = self._loop.call_later(_LATER, self._flush)
                 break
             else:
@@ -365,7 +364,7 @@ class RecordStream:
         return self._sock.sendmsg(self._chunk())
 
     def _chunk(self) -> list[memoryview]:
-        """The next bytes to be sent, up to the next descriptor."""
+        """Return the next bytes to send, up to the next descriptor."""
         pieces: list[memoryview] = []
         room, start = _CHUNK, self._sent
         for records, descriptor in self._out:

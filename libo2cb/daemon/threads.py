@@ -1,7 +1,7 @@
-"""Calls that may wait without limit, made off the event loop.
+"""Runs calls that may block indefinitely outside the event loop.
 
-asyncio's own executor will not do: the loop, and the interpreter after it, wait for its threads when they end, so one
-device that never answers would keep a daemon from ever exiting. A thread from here ends with the process.
+asyncio's executor is unsuitable: the loop, and then the interpreter, join its threads at exit, so one unresponsive
+device would keep a daemon from ever exiting. The threads here end with the process.
 """
 
 import asyncio
@@ -17,17 +17,17 @@ R = TypeVar("R")
 
 
 def in_thread(call: Callable[[], R], name: str = "call") -> asyncio.Future[R]:
-    """Make a call in a thread of its own, from the running loop.
+    """Run a call in its own thread. Call this from the running loop.
 
-    For what may never come back, such as a dead device: no other call is held up by it. A thread that came back serves
-    the next call: to start one takes time, and memory that the process may not give back.
+    It is meant for calls that may never return, as on a dead device: they delay no other call. A thread is reused after
+    its call returns, because starting one takes time, and memory that the process may not release.
 
     Args:
-        call: what to do.
-        name: the thread's name, for whoever debugs the daemon.
+        call: the function to run.
+        name: the thread's name, for debugging.
 
     Returns:
-        What the call returns or raises; OSError (EAGAIN) where no thread could be started.
+        A future with the call's result or exception, or with OSError (EAGAIN) if no thread could be started.
     """
     run, answer = _prepared(call)
     try:
@@ -41,7 +41,7 @@ def in_thread(call: Callable[[], R], name: str = "call") -> asyncio.Future[R]:
 
 
 def _started(thread: threading.Thread, answer: asyncio.Future[R]) -> bool:
-    """Whether the thread could be started; else that is the answer."""
+    """Start the thread and return True, or fail the future and return False."""
     try:
         thread.start()
     except RuntimeError:
@@ -51,27 +51,27 @@ def _started(thread: threading.Thread, answer: asyncio.Future[R]) -> bool:
 
 
 MOST_IDLE: Final = 4
-"""Threads that are kept for calls to come."""
+"""Maximum number of idle threads kept for reuse."""
 _idle: Final[list[SimpleQueue[tuple[str, Callable[[], None]]]]] = []
-"""What threads without a call wait at."""
+"""The call queues of the idle threads."""
 
 
 def _serve(calls: SimpleQueue[tuple[str, Callable[[], None]]]) -> None:
     while True:
         threading.current_thread().name, run = calls.get()
         run()
-        del run  # and with it what it was about
+        del run  # release whatever the call references
         if len(_idle) >= MOST_IDLE:
             return
         _idle.append(calls)
 
 
 class Worker:
-    """One thread for calls that are made one after the other, in the order in which they were given.
+    """A single thread that runs calls one at a time, in the order submitted.
 
     Args:
         name: the thread's name.
-        enter: called first on the thread: a lab enters the namespaces of a node there.
+        enter: called first on the thread. Tests use it to enter a node's namespaces.
     """
 
     def __init__(self, name: str, enter: Callable[[], None] | None = None) -> None:
@@ -84,15 +84,15 @@ class Worker:
         self._current: tuple[str, float] | None = None
 
     def do(self, call: Callable[[], R], what: str = "") -> asyncio.Future[R]:
-        """Make a call after all that were given before, from the running loop.
+        """Queue a call behind all earlier ones. Call this from the running loop.
 
         Args:
-            call: what to do.
-            what: it, for a person: "rmdir of node n3".
+            call: the function to run.
+            what: a description, such as "rmdir of node n3".
 
         Returns:
-            What the call returns or raises; answers come in the order of the calls. OSError (EAGAIN) where no thread
-            could be started. After close(), and for what close() overtook, it is never answered.
+            A future with the call's result or exception, or with OSError (EAGAIN) if no thread could be started.
+            Futures complete in call order. Those submitted after close(), or discarded by it, never complete.
         """
         run, answer = _prepared(call)
         if self._closed:
@@ -109,7 +109,7 @@ class Worker:
 
     @property
     def idle(self) -> bool:
-        """Whether all calls are made and answered: what the loop does itself by then overtakes nothing."""
+        """Whether all calls have completed, so that work done directly on the loop cannot overtake any."""
         return not self._unanswered
 
     def _answered(self, _: object) -> None:
@@ -117,23 +117,23 @@ class Worker:
 
     @property
     def under_way(self) -> tuple[str, float] | None:
-        """The call that is being made: what it is, and for how many seconds; None at rest."""
+        """The running call's description and its duration so far in seconds; None if there is none."""
         current = self._current
         return None if current is None else (current[0], time.monotonic() - current[1])
 
     def clear(self) -> None:
-        """Give up what waits. The call that is being made goes on."""
+        """Discard the queued calls. The running call continues."""
         with contextlib.suppress(Empty):
             while True:
                 self._waiting.get_nowait()
 
     def end(self) -> None:
-        """Let the thread end after the calls that wait."""
+        """Let the thread exit after the queued calls."""
         if self._thread is not None:
             self._waiting.put(None)
 
     def close(self) -> None:
-        """Give up what waits, and end the thread when it comes back from its call."""
+        """Discard the queued calls, and let the thread exit when its running call returns."""
         self._closed = True
         self.clear()
         self.end()
@@ -146,11 +146,11 @@ class Worker:
             self._current = (what, time.monotonic())
             run()
             self._current = None
-            del call, run  # and with it what it was about: the thread may sleep for days
+            del call, run  # release whatever the call references: the thread may sleep for days
 
 
 def _prepared(call: Callable[[], R]) -> tuple[Callable[[], None], asyncio.Future[R]]:
-    """What a thread is to run, and where its answer comes, on the running loop."""
+    """Return a function for a thread to run, and the future on the running loop that receives its result."""
     loop = asyncio.get_running_loop()
     answer: asyncio.Future[R] = loop.create_future()
 
@@ -159,13 +159,13 @@ def _prepared(call: Callable[[], R]) -> tuple[Callable[[], None], asyncio.Future
             if not answer.done():
                 say(outcome)
 
-        with contextlib.suppress(RuntimeError):  # the loop has ended: nobody asks any more
+        with contextlib.suppress(RuntimeError):  # the loop is closed, so nobody awaits the result
             loop.call_soon_threadsafe(on_loop)
 
     def run() -> None:
         try:
             result = call()
-        except BaseException as error:  # noqa: BLE001 (it is raised where the answer is awaited)
+        except BaseException as error:  # noqa: BLE001 (re-raised where the future is awaited)
             tell(answer.set_exception, error)
         else:
             tell(answer.set_result, result)

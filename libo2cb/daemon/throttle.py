@@ -7,11 +7,11 @@ from time import monotonic
 from typing import Final
 
 SHARE: Final = 0.05
-"""The part of the time that all unprivileged users of one socket get together."""
+"""The fraction of the loop's time that all unprivileged users of one socket share."""
 BURST: Final = 0.002
 """Seconds of work that can be saved up."""
 MAX_PAUSE: Final = 1.0
-"""Seconds for which one expensive request delays the next."""
+"""The longest that one expensive request can delay the next, in seconds."""
 
 
 class Throttle:
@@ -47,7 +47,7 @@ class Throttle:
         self._credit = max(self._credit - seconds, -MAX_PAUSE * SHARE)
 
     def close(self) -> None:
-        """Drop the work that waits."""
+        """Drop the queued work."""
         self._queues.clear()
         if self._timer:
             self._timer.cancel()
@@ -75,7 +75,7 @@ class Throttle:
                 queue = self._queues.pop(uid)
                 work = queue.popleft()
                 if queue:
-                    self._queues[uid] = queue  # at the end of the line
+                    self._queues[uid] = queue  # move this user to the back of the queue
                 self._run(work)
         finally:
             self._schedule()

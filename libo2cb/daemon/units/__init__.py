@@ -6,15 +6,15 @@ from typing import Final
 
 UNITS: Final = ("o2cb_controld.service", "ocfs2_controld.service")
 PACKAGED: Final = "/usr/sbin/"
-"""Where the units look for the daemons unless told otherwise."""
+"""The default directory of the daemons in the units."""
 
 
 def text(unit: str, programs: Path) -> str:
-    """A unit's text.
+    """Return the text of a unit.
 
     Args:
         unit: its name.
-        programs: the directory that has the daemons.
+        programs: the directory that contains the daemons.
     """
     packaged = (resources.files(__name__) / unit).read_text("utf-8")
     daemon = unit.removesuffix(".service")
@@ -22,16 +22,16 @@ def text(unit: str, programs: Path) -> str:
 
 
 def _word(path: Path) -> str:
-    """A path as one word of a command line in a unit: systemd splits at blanks, and puts something in place of %n."""
+    """Quote a path as one argument in a unit's command line: systemd splits at spaces and expands %n and the like."""
     plain = str(path).replace("%", "%%")
     return f'"{plain}"' if " " in plain else plain
 
 
 def install(directory: Path, programs: Path) -> list[Path]:
-    """Write both units into a directory, and return where they are. What stands there is replaced.
+    """Write both units into a directory, replacing existing files, and return their paths.
 
     Raises:
-        FileNotFoundError: a daemon is not among the programs: such a unit could not be started.
+        FileNotFoundError: a daemon is missing from `programs`, so its unit could not start.
         OSError: a unit cannot be written.
     """
     for unit in UNITS:

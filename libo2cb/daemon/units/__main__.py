@@ -9,7 +9,7 @@ from libo2cb.daemon.units import install
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Write them; the exit code."""
+    """Write the units, and return the exit code."""
     parser = argparse.ArgumentParser(
         prog="libo2cb.daemon.units",
         description="Writes the systemd units of o2cb_controld and ocfs2_controld into a directory.",
