@@ -1,6 +1,6 @@
-"""The hands: ports to the kernel and to the cluster engine, their adapters, and what both daemons share.
+"""Interfaces to the kernel and the membership layer, their implementations, and code that both daemons share.
 
-The only package that touches configfs, /proc, devices, sockets and the engine.
+This is the only package that accesses configfs, /proc, devices, sockets and corosync.
 """
 
-from libo2cb import moved as _moved  # noqa: F401 (makes the old names of modules known)
+from libo2cb import moved as _moved  # noqa: F401 (installs the finder of old module names)

@@ -1,6 +1,6 @@
-"""The kernel, the mount table and the cluster engine that the configuration names: nothing is guessed.
+"""Selects the kernel, mount table and membership layer that the configuration names. Nothing is autodetected.
 
-An engine's code, and that of fs/dlm, is imported here, before a daemon is ready, or never.
+The code for the membership layer and for fs/dlm is imported here, before a daemon is ready, or not at all.
 """
 
 import os
@@ -37,18 +37,18 @@ _CLUSTERS: Final = "cluster"
 
 
 def in_sandbox(config: Config) -> bool:
-    """Whether a directory stands for the kernel: with the driver sandbox, and with dlm where kernel.root is said."""
+    """Whether a directory simulates the kernel: with the sandbox driver, or with dlm if kernel.root is set."""
     driver = traits(config.kernel.driver)
     return driver.simulated or (driver.lockspaces and config.kernel.root is not None)
 
 
 def choose_kernel(config: Config, *, may_reset: bool = False) -> TreeKernel:
-    """The kernel's cluster tree: a real one with the drivers links and classic, the home's with sandbox.
+    """Return the kernel's cluster tree: the real one, or in the sandbox the one in the node's directory.
 
     Args:
         config: the configuration.
-        may_reset: whether power_off shall work. A machine is reset only when a real engine has said who is alive: a
-            real driver under the sandbox's engine refuses it with EPERM. In the sandbox the node's home is powered off.
+        may_reset: whether power_off is allowed. A machine is reset only on the basis of real cluster membership, so a
+            real driver with simulated corosync refuses with EPERM. In the sandbox, the simulated node is powered off.
     """
     if in_sandbox(config):
         home = sandbox_home(config)
@@ -58,10 +58,10 @@ def choose_kernel(config: Config, *, may_reset: bool = False) -> TreeKernel:
 
 
 def boot_id(config: Config, kernel: TreeKernel) -> str:
-    """The name of this life of the node.
+    """Return this node's boot id.
 
     Raises:
-        ConfigurationError: with the sandbox driver, kernel.root leads to no node that is on.
+        ConfigurationError: in the sandbox, kernel.root does not belong to a running node.
     """
     try:
         return kernel.boot_id()
@@ -76,21 +76,21 @@ def boot_id(config: Config, kernel: TreeKernel) -> str:
 
 
 def choose_mounts(config: Config) -> Mounts:
-    """The mount table that belongs to that kernel."""
+    """Return the mount table of the configured kernel."""
     return SandboxMounts(sandbox_home(config) / "mounts") if in_sandbox(config) else KernelMounts()
 
 
 def choose_refs(config: Config) -> RegionRefs:
-    """The reference counts of that kernel's regions: semaphores, or in the sandbox the home's."""
+    """Return the reference counts of the kernel's regions: semaphores, or their sandbox equivalent."""
     return SandboxRefs(sandbox_home(config)) if in_sandbox(config) else RegionSemaphores()
 
 
 def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
-    """Where that kernel has the nodes: in fs/dlm with the driver dlm, else in o2cb.
+    """Return the kernel's node entries: those of fs/dlm with the dlm driver, otherwise those of o2cb.
 
     Args:
         config: the configuration.
-        kernel: the tree of o2cb, which is not used with the driver dlm.
+        kernel: the o2cb tree, unused with the dlm driver.
     """
     if traits(config.kernel.driver).lockspaces:
         from libo2cb.kernel.dlm.node_tree import DlmTree  # noqa: PLC0415 (no other driver needs it)
@@ -100,9 +100,9 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
 
 
 def choose_dlm(config: Config) -> "DlmFs":
-    """The fs/dlm of that kernel."""
+    """Return the interface to fs/dlm, real or simulated."""
     if in_sandbox(config):
-        from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (no real kernel needs it)
+        from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (only the sandbox needs it)
 
         return SandboxDlm(sandbox_home(config))
     from libo2cb.kernel.dlm.real import RealDlm  # noqa: PLC0415 (no other driver needs it)
@@ -111,35 +111,35 @@ def choose_dlm(config: Config) -> "DlmFs":
 
 
 def lock_protocol(config: Config) -> str:
-    """By which protocol the kernels' lock managers talk, as choose_tree sets them up; empty where others drive them."""
+    """Return the kernel DLM's transport protocol, as choose_tree configures it; empty with other drivers."""
     return "tcp" if traits(config.kernel.driver).lockspaces else ""
 
 
 def choose_heartbeat(config: Config) -> DiskHeartbeat | None:
-    """Who tells which nodes beat on disk, with the classic driver; None where links say who lives."""
+    """Return the disk heartbeat reader with the classic driver; None with drivers that use member entries."""
     return DiskHeartbeat() if traits(config.kernel.driver).disk_heartbeat else None
 
 
 def sandbox_home(config: Config) -> Path:
-    """The node's home with the driver sandbox: kernel.root is the directory "kernel" in it."""
+    """Return the node's sandbox directory. kernel.root is its subdirectory "kernel"."""
     return config.kernel.tree.parent
 
 
 def choose_setup(config: Config, environ: Mapping[str, str] = os.environ) -> Setup:
-    """What is typed on this node, as far as that depends on engine and driver."""
+    """Return the driver and membership settings that determine which commands are suggested on this node."""
     home = Path(config.engine.hub or "").parent
-    ours = os.path.expanduser("~/.o2cb_sandbox")  # noqa: PTH111 (that of Path refuses a user without a home)
+    ours = os.path.expanduser("~/.o2cb_sandbox")  # noqa: PTH111 (Path.expanduser fails without a home directory)
     known = Path(environ.get("O2CB_SANDBOX_HOME") or ours)
     named = engine_kind(config.engine.kind).in_sandbox and home != known
     return Setup(config.kernel.driver, config.engine.kind, config.engine.node or "", str(home) if named else "")
 
 
 def _power_switch(home: Path) -> Callable[[str], None]:
-    """What powers the node of this home off: a command in a session of its own, since this process ends by it."""
+    """Return a function that powers off this sandbox node. Its command gets a new session, as it kills this process."""
     command = (sys.executable, "-m", "libo2cb.sandbox.cli", "--home", str(home.parent), "kill", home.name)
 
     def switch(_why: str) -> None:
-        # Its words are for people; this process's output is a log, of which other programs read each line.
+        # Discard the command's output: this process's output is a log that other programs parse line by line.
         silent = subprocess.DEVNULL
         subprocess.Popen(command, stdin=silent, stdout=silent, start_new_session=True)  # noqa: S603 (our own command)
 
@@ -147,20 +147,20 @@ def _power_switch(home: Path) -> Callable[[str], None]:
 
 
 def membership(config: Config, listener: str) -> MembershipPort:
-    """The membership port of this node, not started.
+    """Return this node's membership interface, not yet started.
 
     Args:
         config: the daemon's configuration.
-        listener: name of the daemon.
+        listener: the daemon's name.
 
     Raises:
-        LibraryMissing: the engine's client libraries are not installed.
+        LibraryMissing: corosync's client libraries are not installed.
     """
     return cast("MembershipPort", _engine_port(config, engine_kind(config.engine.kind).membership, listener))
 
 
 def channel(config: Config, listener: str) -> ChannelPort:
-    """The channel of the daemons of this name, not started. Arguments and errors as for membership()."""
+    """Return the CPG group of the daemons with this name, not yet started. Arguments and errors: see membership()."""
     return cast("ChannelPort", _engine_port(config, engine_kind(config.engine.kind).channel, listener))
 
 

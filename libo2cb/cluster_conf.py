@@ -1,7 +1,7 @@
-"""The classic stack's /etc/ocfs2/cluster.conf, as o2cb writes it and as people edit it.
+"""Parses the classic stack's /etc/ocfs2/cluster.conf, whether written by o2cb or edited by hand.
 
-A stanza is a line "cluster:", "node:" or "heartbeat:" with lines "key = value" below it. Indentation, blank lines,
-comments, quotes and the case of keys do not matter here.
+A stanza is a "cluster:", "node:" or "heartbeat:" line followed by "key = value" lines. Indentation, blank lines,
+comments, quotes and the case of keys are ignored.
 """
 
 import re
@@ -29,13 +29,13 @@ _KEYS: Final = {
 
 @dataclass(slots=True)
 class OldCluster:
-    """A cluster of the file.
+    """A cluster defined in the file.
 
     Attributes:
-        name: as its stanza has it.
-        counted: its node_count, where it has one.
-        global_heartbeat: whether it beats on devices of its own.
-        nodes: in the file's order; numbers begin with 0.
+        name: as written in its stanza.
+        counted: its node_count, if set.
+        global_heartbeat: whether it uses dedicated heartbeat devices.
+        nodes: in file order. Numbers start at 0.
     """
 
     name: str
@@ -71,16 +71,16 @@ class _Stanza:
 
 
 def read_cluster_conf(path: Path) -> list[OldCluster]:
-    """The clusters that have nodes.
+    """Read the file, and return the clusters that have nodes.
 
     Raises:
-        ConfigError: names line and key of the first mistake.
+        ConfigError: gives the line and key of the first error.
     """
     return parse_cluster_conf(plain(read_text(path, MOST_BYTES)), path)
 
 
 def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
-    """The same of a text; path is named in errors."""
+    """Like read_cluster_conf, for a string. `path` is used in error messages."""
     stanzas = [*_stanzas(text, path)]
     clusters: dict[str, OldCluster] = {}
     for stanza in (s for s in stanzas if s.kind == "cluster"):

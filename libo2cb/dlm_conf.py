@@ -1,4 +1,4 @@
-"""dlm_controld's /etc/dlm/dlm.conf, as dlm.conf(5) describes it."""
+"""Parses dlm_controld's /etc/dlm/dlm.conf, as described in dlm.conf(5)."""
 
 import re
 from dataclasses import dataclass, field
@@ -9,13 +9,13 @@ from libo2cb.config.reading import refuse
 from libo2cb.wording import shown, unseen
 
 MAX_STATEMENTS: Final = 4096
-"""128 nodes with nine fence devices of their own take 2,304."""
+"""For scale: 128 nodes with nine fence devices each need 2,304."""
 _SECTIONS: Final = ("lockspace", "master", "node")
 
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A line NAME=VALUE, or one that begins with lockspace, master or node."""
+    """A NAME=VALUE line, or a line that starts with lockspace, master or node."""
 
     line: int
     name: str
@@ -24,7 +24,7 @@ class Setting:
 
 @dataclass(frozen=True, slots=True)
 class Arguments:
-    """The KEY=VALUE words of one line, for a fence agent."""
+    """The KEY=VALUE arguments for a fence agent, from one line."""
 
     line: int
     values: dict[str, str]
@@ -35,11 +35,11 @@ class OldDevice:
     """A fence device.
 
     Attributes:
-        name: devices whose names agree before a colon are switched together. Empty for fence_all.
+        name: devices whose names match up to a colon are switched together. Empty for fence_all.
         agent: the program.
-        arguments: for all of its nodes.
-        nodes: by node id, the arguments of its line "connect".
-        unfence: whether a node switches itself on at its start.
+        arguments: the arguments common to all its nodes.
+        nodes: by node id, the arguments from the node's "connect" line.
+        unfence: whether a node unfences itself at startup.
     """
 
     name: str
@@ -51,14 +51,14 @@ class OldDevice:
 
 @dataclass(slots=True)
 class DlmConf:
-    """The file, in its order. The devices are by name."""
+    """The file's contents, in order. Devices are keyed by name."""
 
     settings: list[Setting] = field(default_factory=list)
     devices: dict[str, OldDevice] = field(default_factory=dict)
 
 
 def is_dlm_conf(path: Path, text: str) -> bool:
-    """Whether a file is this one and not o2cb's cluster.conf, which has stanzas that begin with "NAME:"."""
+    """Whether a file is a dlm.conf rather than o2cb's cluster.conf, whose stanzas start with "NAME:"."""
     if re.search(r"^[ \t]*(?:cluster|node|heartbeat)[ \t]*:", text, re.MULTILINE | re.IGNORECASE):
         return False
     typical = r"^[ \t]*(?:device[ \t]|fence_all\b|lockspace[ \t]|enable_\w|log_debug|post_join_delay|protocol)"
@@ -66,10 +66,10 @@ def is_dlm_conf(path: Path, text: str) -> bool:
 
 
 def parse_dlm_conf(text: str, path: Path) -> DlmConf:
-    """What the text says; path is named in errors. No error quotes an agent's arguments, which may hold a password.
+    """Parse the text; `path` is used in errors. Errors never quote an agent's arguments, which may contain a password.
 
     Raises:
-        ConfigError: names the line of the first mistake.
+        ConfigError: gives the line of the first error.
     """
     conf = DlmConf()
     lines = [(number, line.strip()) for number, line in enumerate(text.split("\n"), 1)]

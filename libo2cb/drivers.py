@@ -7,7 +7,7 @@ from protocol.frozen import frozen
 
 @frozen
 class DriverTraits:
-    """One value of kernel.driver.
+    """The properties of one value of kernel.driver.
 
     Attributes:
         daemons: the daemons that it needs, in the order in which they are stopped.
@@ -15,7 +15,7 @@ class DriverTraits:
         stacks: the cluster stacks that a volume may have (`mkfs.ocfs2 --cluster-stack`), the preferred one first.
         lockspaces: mount groups are lockspaces of the kernel's DLM, which other programs can create too.
         stop_freezes: a stopped mount group grants no locks, so I/O and umount wait.
-        disk_heartbeat: the kernels detect failures on the disk; quorum and fencing are not our business.
+        disk_heartbeat: the kernels detect failures by disk heartbeat, and handle quorum and fencing themselves.
         simulated: it always drives a sandbox directory, never a real kernel.
     """
 

@@ -1,11 +1,12 @@
-"""All that libo2cb raises: the o2cb error table, and the kernel's refusals.
+"""The exceptions of libo2cb: the o2cb error table, and errors returned by the kernel.
 
-Each error knows its subject, why it happened and what to do; `sentence()` joins them, and the chain of causes below,
-to one line for an operator:
+Each error has a subject, a reason and a remedy. `sentence()` joins them and the chain of causes into one line for an
+operator:
 
     node db3 cannot be removed yet: filesystem A1B2 still links it; waiting 4.2 s for fencing
 
-What the kernel refuses is a KernelRefusal: its errno is an answer that callers decide on, and EBUSY has a name, Pinned.
+An error from the kernel is a KernelRefusal. Callers act on its errno, and common errnos have a subclass, such as Pinned
+for EBUSY.
 """
 
 import errno as errnos
@@ -84,7 +85,7 @@ __all__ = [
 
 
 class Kind(Enum):
-    """What a call to the kernel was about; it decides which entry of the table an errno stands for."""
+    """The object of a kernel call. It determines which entry of the error table an errno maps to."""
 
     CLUSTER = "cluster"
     NODE = "node"
@@ -103,9 +104,9 @@ _EXISTS: dict[Kind, type[O2cbError]] = {
 
 
 def table_entry(errno: int, kind: Kind = Kind.OTHER) -> type[O2cbError]:
-    """Which entry of the table an errno of the kernel stands for.
+    """Map a kernel errno to an entry of the o2cb error table.
 
-    EBUSY is an answer and never "internal failure": whatever is pinned is pinned by a region in use.
+    EBUSY is an expected result, never an "internal failure": only a region in use can hold a reference.
     """
     if errno == errnos.EEXIST:
         return _EXISTS.get(kind, InternalFailure)
@@ -126,29 +127,29 @@ def table_entry(errno: int, kind: Kind = Kind.OTHER) -> type[O2cbError]:
 
 
 class KernelRefusal(O2cbError):
-    """The kernel said no, and its errno is the answer.
+    """A kernel call failed with an errno.
 
-    KernelRefusal(...) makes the subclass that the errno has, if any: `except Pinned` catches every EBUSY.
+    KernelRefusal(...) creates the subclass for the errno, if there is one, so `except Pinned` catches every EBUSY.
 
     Args:
-        call: the system call: "rmdir".
-        subject: what it was done to: a path, or "node n3".
-        errno: the answer, positive.
-        kind: what it was about.
-        why: the reason, where it is known better than by errno.
-        do: what to do.
-        cause: the OSError, when it is not raised from it.
+        call: the system call, such as "rmdir".
+        subject: its target: a path, or "node n3".
+        errno: the error number, positive.
+        kind: the type of the target.
+        why: the reason, if more is known than the errno.
+        do: the remedy.
+        cause: the OSError, if this is not raised from it.
 
     Attributes:
-        code: code of the entry of the table that the errno stands for; `name` and `text` likewise.
+        code: the code of the error table entry that the errno maps to; likewise `name` and `text`.
         stands_for: the class of that entry.
     """
 
     errnos: tuple[int, ...] = ()
-    """The answers that this subclass names."""
+    """The errnos that this subclass covers."""
 
     def __new__(cls, call: str, subject: str, errno: int, **_: object) -> Self:
-        """The subclass that names the errno."""
+        """Create an instance of the subclass for the errno."""
         if cls is KernelRefusal:
             for named in cls.__subclasses__():
                 if errno in named.errnos:
@@ -178,46 +179,46 @@ class KernelRefusal(O2cbError):
 
     @classmethod
     def from_os(cls, call: str, subject: str, error: OSError, kind: Kind = Kind.OTHER) -> "KernelRefusal":
-        """The refusal that an OSError carries; EIO when it carries none."""
+        """Convert an OSError. One without an errno becomes EIO."""
         return cls(call, subject, error.errno or errnos.EIO, kind=kind, cause=None)
 
     def head(self) -> str:
-        """What was tried, on what, and the errno."""
+        """Return the call, its target and the errno."""
         return f"{self.call} {shown(self.subject, 200)}: {errno_words(self.errno)}"
 
 
 class Pinned(KernelRefusal):
-    """EBUSY: something in the kernel still holds it. It stays queued, and is tried again when the holder goes."""
+    """EBUSY: the kernel still holds a reference. The operation stays queued, and is retried when that is dropped."""
 
     errnos = (errnos.EBUSY,)
 
 
 class AlreadyThere(KernelRefusal):
-    """EEXIST: it stands, or its number or address is another's."""
+    """EEXIST: it exists, or its number or address is already in use."""
 
     errnos = (errnos.EEXIST,)
 
 
 class NotThere(KernelRefusal):
-    """ENOENT: it does not stand, or what it needs does not."""
+    """ENOENT: it does not exist, or something that it needs does not."""
 
     errnos = (errnos.ENOENT,)
 
 
 class NotEmpty(KernelRefusal):
-    """ENOTEMPTY: a cluster with nodes or regions, a region with links."""
+    """ENOTEMPTY: a cluster still has nodes or regions, or a region still has member entries."""
 
     errnos = (errnos.ENOTEMPTY,)
 
 
 class NotAllowed(KernelRefusal):
-    """EPERM, EACCES, EROFS: not for us, or not on this kernel (links in a stock region)."""
+    """EPERM, EACCES, EROFS: not permitted, or not supported by this kernel (symlinks in a stock kernel's region)."""
 
     errnos = (errnos.EPERM, errnos.EACCES, errnos.EROFS)
 
 
 class NoRoom(KernelRefusal):
-    """ENOSPC: for a cluster, another cluster stands in the kernel."""
+    """ENOSPC: when creating a cluster, the kernel already has another one."""
 
     errnos = (errnos.ENOSPC,)
 
@@ -229,6 +230,6 @@ class NameTooLong(KernelRefusal):
 
 
 class BadValue(KernelRefusal):
-    """EINVAL, ERANGE: an attribute does not take this value, or not yet."""
+    """EINVAL, ERANGE: an attribute does not accept this value, or not yet."""
 
     errnos = (errnos.EINVAL, errnos.ERANGE)

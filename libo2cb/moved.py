@@ -161,7 +161,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "libo2cb.tools.mount_options": {"strange": "unknown_option"},
 }
-"""Present module to {old name: new name}. A new name that is in another module is written "module:name"."""
+"""Current module to {old name: new name}. A new name that is in another module is written "module:name"."""
 
 
 class Moved:
@@ -169,7 +169,7 @@ class Moved:
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None = None, _target: ModuleType | None = None) -> ModuleSpec | None:
-        """Return a spec for an old module, or for a present one that has old names; None for any other."""
+        """Return a spec for an old module, or for a current one that has old names; None for any other."""
         if name in RENAMED:
             spec = PathFinder.find_spec(name, path)
             if spec is not None and spec.origin is not None:
@@ -228,10 +228,10 @@ class _AliasLoader(Loader):
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._spec  # the import system has just put the old name's there
+        module.__spec__ = self._spec  # the import system has just replaced it with the old name's spec
 
     def get_code(self, _name: str) -> CodeType | None:
-        """What `python -m` runs."""
+        """Return the code that `python -m` runs."""
         from importlib.util import find_spec  # noqa: PLC0415 (costs time, and only `python -m` needs it)
 
         spec = find_spec(self._new)

@@ -7,7 +7,7 @@ from protocol import dlm_tool, group, grow, handshake, health, plocks, reservati
 
 
 def protocols() -> dict[str, str]:
-    """The version of each protocol that this release speaks."""
+    """Return the version of each protocol that this release uses."""
     return {
         "handshake": str(handshake.PROTOCOL_VERSION),
         "group": f"{group.MAJOR}.{group.MINOR}",

@@ -1,4 +1,4 @@
-"""Words for a person: names that may hold any bytes, and errnos with their meaning."""
+"""Helpers for human-readable messages: names that may contain any bytes, and errnos with their meaning."""
 
 import errno as errnos
 import os
@@ -17,16 +17,16 @@ _JOINERS: Final = "\u200c\u200d"
 
 
 def one_line(text: str) -> str:
-    """The text on one line: newlines, tabs and their like become one blank, other control characters are escaped."""
+    """Return the text on one line: runs of whitespace become one space, and other control characters are escaped."""
     return "".join(c if c.isprintable() or c == " " else shown(c) for c in " ".join(text.split()))
 
 
 def shown(name: str, limit: int = 80) -> str:
-    r"""A name as it may stand in a sentence: unprintable characters and stray bytes as \xNN, cut beyond limit."""
+    r"""Format a name for a message: escape unprintable characters and invalid bytes as \xNN, and truncate to limit."""
     escaped = "".join(
         c
         if c.isprintable()
-        else f"\\x{ord(c) - 0xDC00:02x}"  # a byte that is no UTF-8, kept by surrogateescape
+        else f"\\x{ord(c) - 0xDC00:02x}"  # an invalid UTF-8 byte, kept by surrogateescape
         if "\udc80" <= c <= "\udcff"
         else c.encode("unicode_escape").decode("ascii")
         for c in name[: limit + 1]
@@ -35,14 +35,14 @@ def shown(name: str, limit: int = 80) -> str:
 
 
 def unseen(text: str, *, lines: bool = False) -> str:
-    """The first character that nobody sees in a text and nobody means, in words; empty when there is none.
+    """Describe the first invisible character that is probably unintended; return "" if there is none.
 
-    A blank of another kind is meant inside of a text, as before a colon in French, and not at its ends. A joiner is
-    meant behind a letter of a script that has them, as Persian.
+    A non-ASCII space is accepted inside the text, as before a colon in French, but not at either end. A joiner is
+    accepted after a non-ASCII character, because scripts such as Persian use them.
 
     Args:
         text: the text.
-        lines: it may have several lines, and tabs, as a script has.
+        lines: allow control characters such as newlines and tabs, as in a shell script.
     """
     hidden = {"Cf"} if lines else {"Cf", "Cc"}
     pairs = zip(f" {text}", text, strict=False)
@@ -56,33 +56,33 @@ def _named(character: str) -> str:
 
 
 def errno_name(errno: int) -> str:
-    """The errno's name: "EBUSY" for 16; "errno 4711" for a number that has no name."""
+    """Return the errno's name, such as "EBUSY" for 16, or "errno 4711" if it has none."""
     return errnos.errorcode.get(errno, f"errno {errno}")
 
 
 def errno_words(errno: int) -> str:
-    """Name and meaning: "EBUSY (Device or resource busy)" for 16."""
+    """Return the errno's name and meaning, such as "EBUSY (Device or resource busy)" for 16."""
     return f"{errno_name(errno)} ({os.strerror(errno)})"
 
 
 def shortage(errno: int | None) -> str:
-    """What to do where this process or machine is short of something, whomever it speaks to; "" for other errnos."""
+    """Return the remedy if the errno means that this process or machine has run out of a resource; otherwise ""."""
     return _SHORTAGES.get(errno or 0, "")
 
 
 def os_words(error: OSError) -> str:
-    """What the system says, and what to do where it is short of something: for a connection that was not made."""
+    """Describe a failed connection: the system's message, plus the remedy if a resource has run out."""
     return "; ".join(filter(None, (error.strerror or str(error), shortage(error.errno))))
 
 
 def switch_off(name: str, *, unseen: bool, by: str = "", start: str = "") -> str:
-    """What an operator does about a node that has to be off, with the command to type.
+    """Return instructions, with commands, for an operator who has to fence a node manually.
 
     Args:
-        name: the node's.
-        unseen: nobody has seen it, so it may be well, and without the daemon.
-        by: the command that switches it off, and answers when it is off; empty where nobody knows one.
-        start: the command that starts its daemon, likewise.
+        name: the node name.
+        unseen: the node has not been seen since startup, so it may be healthy and just not running the daemon.
+        by: a command that powers it off and returns once it is off; empty if unknown.
+        start: a command that starts its daemon; empty if unknown.
     """
     power = f"switch {name} off:  {by}" if by else f"switch {name} off, be sure that it is off"
     off = f"{power}, then:  ocfs2_ctl fence ack {shlex.quote(name)}"
