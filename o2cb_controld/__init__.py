@@ -1,3 +1,3 @@
-"""Which nodes should exist in the kernel: o2cb_controld, a pure mind in a thin shell."""
+"""o2cb_controld decides which node entries the kernel has: a pure state machine in a thin event loop."""
 
-from libo2cb import moved as _moved  # noqa: F401 (makes the old names of modules known)
+from libo2cb import moved as _moved  # noqa: F401 (registers the old module names)

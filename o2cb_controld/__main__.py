@@ -1,4 +1,4 @@
-"""o2cb_controld: keeps the kernel's node tree as the cluster engine says, and never under a link."""
+"""o2cb_controld: keeps the kernel's node entries in step with corosync, and never changes one that is in use."""
 
 from libo2cb.daemon.imports import lean
 
@@ -27,7 +27,7 @@ NAME: Final = "o2cb_controld"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the daemon; the exit code."""
+    """Run the daemon and return its exit code."""
     options = cli.parse(NAME, "Keeps the node tree in the kernel as the cluster engine says.", arguments)
     try:
         config = cli.configure(options)

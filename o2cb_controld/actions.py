@@ -1,4 +1,4 @@
-"""What the mind of o2cb_controld can ask of its shell. Carried out in the order given."""
+"""The actions of o2cb_controld's state machine. The event loop runs them in order."""
 
 from typing import TypeAlias
 
@@ -11,30 +11,30 @@ from protocol.ordering import Refused as LockRefused
 
 @frozen
 class ReadKernel:
-    """Read the clusters, and the nodes of this one. Answer: KernelRead or KernelUnread."""
+    """Read the list of clusters, and the node entries of this one. Result: KernelRead or KernelUnread."""
 
     cluster: str
 
 
 @frozen
 class MakeCluster:
-    """Answer: ClusterMade or ClusterRefused."""
+    """Create the cluster directory. Result: ClusterMade or ClusterRefused."""
 
     cluster: str
 
 
 @frozen
 class RemoveCluster:
-    """Answer: ClusterRemoved or ClusterRefused."""
+    """Remove the cluster directory. Result: ClusterRemoved or ClusterRefused."""
 
     cluster: str
 
 
 @frozen
 class TryLock:
-    """flock(LOCK_EX|LOCK_NB) on the number's file. Answer: LockTaken, LockBusy or Refused.
+    """flock(LOCK_EX|LOCK_NB) on the node's lock file. Result: LockTaken, LockBusy or CallFailed.
 
-    Number 0 has no file: no lock is ever granted for it, so it is taken without one.
+    Number 0 has no file: its lock is never granted, so taking it always succeeds.
     """
 
     number: int
@@ -42,14 +42,14 @@ class TryLock:
 
 @frozen
 class Unlock:
-    """Close the exclusive descriptor of the number. No answer."""
+    """Close the descriptor of the node's exclusive lock. No result."""
 
     number: int
 
 
 @frozen
 class ListLinks:
-    """List the regions that link this directory, or in which it beats on disk. Answer: LinksListed or Refused."""
+    """List the regions that link this entry, or in which the node heartbeats. Result: LinksListed or CallFailed."""
 
     number: int
     name: str
@@ -57,7 +57,7 @@ class ListLinks:
 
 @frozen
 class MakeNode:
-    """mkdir and all attributes in the kernel's order. Answer: Made or Refused."""
+    """mkdir, then write all attributes in the order that the kernel requires. Result: Made or CallFailed."""
 
     identity: NodeIdentity
     local: bool
@@ -65,10 +65,10 @@ class MakeNode:
 
 @frozen
 class RemoveNode:
-    """rmdir. Answer: Removed or Refused.
+    """rmdir. Result: Removed or CallFailed.
 
     Attributes:
-        number: whose lock is held; 0 for a directory without number.
+        number: the node whose lock is held; 0 for a directory without a number.
         name: the directory.
     """
 
@@ -78,10 +78,10 @@ class RemoveNode:
 
 @frozen
 class Grant:
-    """Open the number's file, flock(LOCK_SH|LOCK_NB), hand LOCKED with the descriptor to the connection's stream.
+    """Open the node's lock file, flock(LOCK_SH|LOCK_NB), and queue LOCKED with the descriptor on the connection.
 
     The stream keeps both while the socket is full, and closes its copy when they are sent or the connection ends.
-    Answer: GrantSent or GrantUndeliverable.
+    Result: GrantSent or GrantUndeliverable.
     """
 
     connection: int
@@ -99,7 +99,7 @@ class Say:
 
 @frozen
 class Drop:
-    """Close a connection that broke the rules. Answer: Closed."""
+    """Close a connection that violated the protocol. Result: Closed."""
 
     connection: int
     why: str
@@ -107,24 +107,24 @@ class Drop:
 
 @frozen
 class ClaimService:
-    """flock(LOCK_EX|LOCK_NB) on the service lock. Answer: ServiceLock."""
+    """flock(LOCK_EX|LOCK_NB) on the service lock. Result: ServiceLock."""
 
 
 @frozen
 class ReleaseService:
-    """Close the service lock. No answer."""
+    """Close the service lock. No result."""
 
 
 @frozen
 class LookForUse:
-    """Look for links, regions and mounts of the cluster; of any when None. Answer: UseFound."""
+    """Look for links, regions and mounts of the cluster, or of any cluster if None. Result: UseFound."""
 
     cluster: str | None
 
 
 @frozen
 class AnswerShutdown:
-    """Answer the engine's shutdown question."""
+    """Reply to corosync's shutdown request."""
 
     question: int
     allow: bool
@@ -133,26 +133,26 @@ class AnswerShutdown:
 
 @frozen
 class Ready:
-    """Law 16 holds from here on."""
+    """Report that the daemon is ready (invariant 16)."""
 
 
 @frozen
 class NotReady:
-    """Law 16 does not hold; why, in a sentence."""
+    """Report that the daemon is not ready, and why (invariant 16)."""
 
     reason: str
 
 
 @frozen
 class WakeAt:
-    """Send Tick at this moment of the same clock; None: no wake-up. Replaces the one before."""
+    """Send Tick at this time on the state machine's clock, or never if None. Replaces the previous timer."""
 
     at: float | None
 
 
 @frozen
 class Exit:
-    """End the process, at once and without touching the tree."""
+    """Exit at once, without touching configfs."""
 
     code: int
 

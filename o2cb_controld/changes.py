@@ -1,31 +1,31 @@
-"""The change of one number: the node that stands becomes the one that is wanted.
+"""State machine that turns one node's existing configfs entry into the wanted one.
 
-What happens to a change, in this order:
+The transitions, in order:
 
-    bar         it may not be tried yet: the engine is away, or another node still has the name or the address
-    lock        it may be tried: ask for the number's lock, exclusively
-    pin         the lock is busy, or links stand: wait, and look again each second
-    list_links  the lock is ours: ask which links stand
-    release     nothing can be changed any more: give the lock back
-    change      no link stands: remove the directory that is in the way, or make the one that is wanted
-    refused     the kernel said no: give the lock back, and look again after a pause
-    made_room   it is removed: make what is wanted in its place, under the same lock
-    done        what is wanted stands: give the lock back
-    cancel      what stands was wanted again while the change waited
+    bar         it may not start yet: corosync is down, or another entry still has the name or address
+    lock        it may start: request the node-entry lock exclusively
+    pin         the lock is busy, or links exist: wait, and retry every second
+    list_links  the lock is held: list the links
+    release     the change is no longer needed or allowed: release the lock
+    change      no link exists: remove the obsolete directory, or create the wanted one
+    refused     the kernel returned an error: release the lock, and retry after a delay
+    made_room   the directory is removed: create its replacement under the same lock
+    done        the wanted entry exists: release the lock
+    cancel      the existing entry became wanted again while the change waited
 
-Rule 1: a node is changed only while its lock is held, and only after its links were listed under that lock and none was
-found. One of the two would not do:
+Rule 1: an entry is changed only while its lock is held, and only after a listing under that lock found no links.
+Neither check is enough alone:
 
-    A link that stood before ocfs2_controld was restarted has no lock behind it. A link that is about to be made has a
-    lock, and is not listed yet.
+    A link made before ocfs2_controld was restarted is not covered by a lock. A link that is about to be made has a
+    lock, but is not listed yet.
 
-Rule 2: each function asks anew what is needed. While A waits for the links to node B, B may be wanted again, and a
-moment later with another address.
+Rule 2: each function recomputes what is needed. While A waits for the links to node B to go, B may be wanted again, and
+a moment later with another address.
 
-Rule 3: while an answer is due, only that answer moves the change on.
+Rule 3: while a result is pending, only that result advances the change.
 
-A configured node with a new address is the same: its old identity has left the configuration, and goes once the kernel
-holds it for dead.
+A new address for a configured node is handled the same way: the old identity has left the configuration, and is removed
+once the kernel considers it dead.
 """
 
 from collections.abc import Callable
@@ -46,16 +46,16 @@ from o2cb_controld.topology import ORPHANS, Held, Make, Need, Nothing, Remove
 from protocol.ordering import Waiting
 
 LOOK_AGAIN = 1.0
-"""Seconds: what a lost hint costs at most."""
+"""Retry interval in seconds, and so the longest delay that a lost UNLOCKED can cause."""
 LOOK_AT_LEISURE = 600.0
-"""Seconds, where nobody waits for the change."""
+"""Retry interval in seconds when nothing is waiting for the change."""
 LONGEST_PAUSE = 5.0
-"""Seconds: the pauses after refusals of the kernel grow up to this."""
+"""Cap in seconds on the backoff after kernel errors."""
 LOCKED = Cause(Pin.LOCK)
 
 
 class Cue(Enum):
-    """What a change can be told."""
+    """The inputs of a change."""
 
     AGREES = "wanted and standing agree"
     DIFFERS = "they differ, and the change may be tried"
@@ -70,11 +70,11 @@ class Cue(Enum):
     FAILED = "refused"
 
 
-# What happens to a change.
+# Transitions.
 
 
 def bar(s: Step, number: int, *_: object) -> None:
-    """Not yet. What another node holds up is said once; what the engine holds up is said of all at once, elsewhere."""
+    """Defer the change. Log once if another entry blocks it; an outage of corosync is logged elsewhere, for all."""
     slot, need = s.slot(number), s.state.need(number)
     slot.phase, slot.cause = Node.BARRED, None
     if not isinstance(need, Held) or not s.state.acting:
@@ -87,21 +87,21 @@ def bar(s: Step, number: int, *_: object) -> None:
 
 
 def lock(s: Step, number: int, *_: object) -> None:
-    """Try for the exclusive lock."""
+    """Request the exclusive lock."""
     DRIVERS[s.state.driver].listing_links(s, number)
     s.slot(number).phase = Node.LOCKING
     s.do(TryLock(number))
 
 
 def pin(s: Step, number: int, _: Cue, cause: Cause) -> None:
-    """Wait for the lock or for the links, and say so once: in the log, and to those who may have them."""
+    """Wait for the lock or links to be released. Report that once, in the log and to the possible holders."""
     slot = s.slot(number)
     _unlock(s, number)
     if isinstance(s.state.need(number), Nothing):
         s.rest(number)
         s.do(log(Event.CHANGE_CANCELLED, number=number))
         return
-    # The lock may be busy with a grant that ocfs2_controld drops without a word: who has asked since then needs a look.
+    # ocfs2_controld may drop a grant without sending UNLOCKED, so retry soon if a newer request is waiting.
     asked = cause.pin is Pin.LOCK and any(r.identity.number == number for r in s.state.requests.values())
     unawaited = number in s.state.difference().renewed() and not asked
     if cause != slot.cause:
@@ -125,7 +125,7 @@ def list_links(s: Step, number: int, *_: object) -> None:
 
 
 def release(s: Step, number: int) -> None:
-    """Give the lock back: what stands is wanted again, or the change may not be made for now."""
+    """Release the lock: the existing entry is wanted again, or the change is not allowed for now."""
     s.do(Unlock(number))
     if isinstance(s.state.need(number), Nothing):
         s.rest(number)
@@ -136,7 +136,7 @@ def release(s: Step, number: int) -> None:
 
 
 def change(s: Step, number: int, *_: object) -> None:
-    """Change it, if the directory whose links were listed is still the one to change."""
+    """Remove or create the entry, if the directory whose links were listed is still the one to change."""
     slot, need = s.slot(number), s.state.need(number)
     if _directory(need) != slot.directory or not s.state.acting:
         list_links(s, number)
@@ -150,7 +150,7 @@ def change(s: Step, number: int, *_: object) -> None:
 
 
 def refused(s: Step, number: int, _: Cue, cause: Cause) -> None:
-    """The kernel said no. That is an answer: look again later, with growing pauses."""
+    """Handle a kernel error: release the lock and retry with backoff."""
     slot = s.slot(number)
     DRIVERS[s.state.driver].change_failed(s, number)
     _unlock(s, number)
@@ -162,12 +162,12 @@ def refused(s: Step, number: int, _: Cue, cause: Cause) -> None:
         )
     slot.pause = min(slot.pause * 2 or LOOK_AGAIN, LONGEST_PAUSE)
     slot.phase, slot.cause, slot.look_at = Node.REFUSED, cause, s.now + slot.pause
-    if cause.errno != EBUSY:  # the tree is not what we took it for
+    if cause.errno != EBUSY:  # our view of configfs is out of date
         s.do(ReadKernel(s.state.engine.cluster))
 
 
 def made_room(s: Step, number: int, *_: object) -> None:
-    """Make the node again in the same breath, if it is wanted; nobody can have linked it under our lock."""
+    """Recreate the entry at once if it is wanted; nobody can have linked it while the lock is held."""
     slot = s.slot(number)
     slot.cause, slot.pause = None, 0.0
     if isinstance(s.state.need(number), Make):
@@ -177,7 +177,7 @@ def made_room(s: Step, number: int, *_: object) -> None:
 
 
 def done(s: Step, number: int, *_: object) -> None:
-    """The change is made: give the lock back. If something else is wanted by now, begin again with the list."""
+    """Release the lock after a change. If something else is wanted by now, list the links again instead."""
     if isinstance(s.state.need(number), Nothing):
         s.rest(number)
         s.do(Unlock(number))
@@ -186,38 +186,38 @@ def done(s: Step, number: int, *_: object) -> None:
 
 
 def cancel(s: Step, number: int, *_: object) -> None:
-    """The engine wants again what stands. That is said if the change was."""
+    """Drop the change, because the existing entry is wanted again. Log that if the change was logged."""
     slot = s.state.slots[number]
     s.rest(number)
     if slot.cause is not None or slot.told:
         s.do(log(Event.CHANGE_CANCELLED, number=number))
 
 
-# Where nothing happens to it.
+# Inputs that cause no transition.
 
 
 def _stay(*_: object) -> None:
-    """As it is."""
+    """Do nothing."""
 
 
 def _stray(s: Step, number: int, cue: Cue, _: Cause) -> None:
-    """An answer that nobody waits for. A lock that came so is given back."""
+    """Log an unexpected result, and release the lock if it came with one."""
     if cue is Cue.TAKEN:
         s.do(Unlock(number))
     s.surprise(s.state.phase(number).name, f"{cue.name} of number {number}")
 
 
-# What the functions above share.
+# Helpers.
 
 
 def _unlock(s: Step, number: int) -> None:
-    """Give the lock back, unless it was only asked for."""
+    """Release the lock, unless it was only requested."""
     if s.state.phase(number) is not Node.LOCKING:
         s.do(Unlock(number))
 
 
 def _directory(need: Need) -> str | None:
-    """The directory that is to be removed or made."""
+    """Return the directory to remove or create."""
     match need:
         case Remove(name):
             return name
@@ -244,14 +244,14 @@ def _queued(state: State, number: int, cause: Cause) -> Log:
 
 Rule: TypeAlias = Callable[[Step, int, Cue, Cause], None]
 _FREE = (*AT_REST, Node.BARRED)
-"""No answer is due, and nothing was found in the way."""
+"""Phases with no pending result and no known obstacle."""
 
 NODE: Table[Node, Cue, Rule] = Table.of(
     "One number's change",
     Node,
     {
         Cue.AGREES: Row(_stay, dict.fromkeys((Node.BARRED, *KEPT_BACK), to(cancel, *AT_REST))),
-        # PINNED and REFUSED wait for LOOK: an event about something else is no reason to ask the kernel again.
+        # PINNED and REFUSED wait for LOOK, so that unrelated events do not cause kernel calls.
         Cue.DIFFERS: Row(_stay, dict.fromkeys(_FREE, to(lock, Node.LOCKING))),
         Cue.BARS: Row(_stay, dict.fromkeys((*_FREE, *KEPT_BACK), to(bar, Node.BARRED))),
         Cue.LOOK: Row(_stay, dict.fromkeys(KEPT_BACK, to(lock, Node.LOCKING))),
@@ -267,19 +267,19 @@ NODE: Table[Node, Cue, Rule] = Table.of(
 
 
 def dispatch(s: Step, number: int, cue: Cue, cause: Cause = LOCKED) -> None:
-    """Tell a number's change something.
+    """Pass an input to one node's change.
 
     Args:
         s: the step.
-        number: the node's, or ORPHANS.
-        cue: what.
-        cause: what is in the way, for BUSY, LINKED and FAILED.
+        number: the node number, or ORPHANS.
+        cue: the input.
+        cause: the obstacle, for BUSY, LINKED and FAILED.
     """
     NODE[s.state.phase(number), cue].rule(s, number, cue, cause)
 
 
 def handle_result(s: Step, answer: Answer) -> None:
-    """Take in an answer of the shell."""
+    """Handle the result of a kernel or lock operation."""
     match answer:
         case LockTaken(number):
             dispatch(s, number, Cue.TAKEN)
@@ -317,7 +317,7 @@ def _listed(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> N
 
 
 def reconcile(s: Step) -> None:
-    """Hold every number's wish against what stands, and set going what may go."""
+    """Compare each wanted entry with the existing one, and start the changes that may start."""
     difference, acting = s.state.difference(), s.state.acting
     slots = s.state.slots
     for number in sorted({*difference.differing(), *slots}):
@@ -332,7 +332,7 @@ def reconcile(s: Step) -> None:
 
 
 def hurry(s: Step) -> None:
-    """Somebody waits by now for what was to be looked at some time."""
+    """Bring forward the slow retries (LOOK_AT_LEISURE) of changes that something is now waiting for."""
     renewed = s.state.difference().renewed()
     for number, slot in s.state.slots.items():
         if slot.kept_back and slot.look_at > s.now + LONGEST_PAUSE and number not in renewed:
@@ -340,7 +340,7 @@ def hurry(s: Step) -> None:
 
 
 def look(s: Step) -> None:
-    """Look again at what is due."""
+    """Retry the blocked changes that are due."""
     for number, slot in sorted(s.state.slots.items()):
         if slot.kept_back and slot.look_at <= s.now:
             dispatch(s, number, Cue.LOOK)

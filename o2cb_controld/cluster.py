@@ -1,7 +1,7 @@
-"""Our cluster directory: found and adopted, or made; never another's.
+"""Adopts or creates this cluster's configfs directory. Another cluster's directory is never touched.
 
-At a start the kernel is the record: what stands in our own cluster is taken over as it is, and nothing is removed
-before the engine has told its first membership, or a daemon that starts faster than its engine would empty a live tree.
+At startup the kernel is the source of truth: existing entries of this cluster are adopted as they are. Nothing is
+removed before the first membership event, or a daemon that starts before corosync would remove entries in use.
 """
 
 from errno import EEXIST, ENOSPC
@@ -15,11 +15,11 @@ from o2cb_controld.events import ClusterRefused, KernelRead, KernelUnread
 from o2cb_controld.state import Ending, State, Step, Tree
 
 TRY_AGAIN = 1.0
-"""Seconds until the tree is tried again."""
+"""Seconds before a failed read or mkdir is retried."""
 
 
 def why_not(state: State, cluster: str) -> str:
-    """Why this daemon cannot serve a cluster of this name; "" if it can."""
+    """Return why this daemon cannot serve a cluster of this name, or "" if it can."""
     try:
         check_cluster_name(cluster, state.remedies)
     except O2cbError as e:
@@ -33,13 +33,13 @@ def why_not(state: State, cluster: str) -> str:
 
 
 def refuse_to_start(s: Step, cause: str) -> None:
-    """End with an error; the tree is left as it is."""
+    """Exit with an error and leave configfs as it is."""
     s.state.ending = Ending.ENDED
     s.do(log(Event.EXITING, "error", cause=cause), Exit(1))
 
 
 def read(s: Step, event: KernelRead) -> None:
-    """The tree as it stands, at start or after a surprise."""
+    """Handle the contents of configfs, read at startup or after an unexpected result."""
     state, cluster = s.state, s.state.engine.cluster
     if state.tree not in (Tree.READING, Tree.STANDS):
         return
@@ -59,7 +59,7 @@ def read(s: Step, event: KernelRead) -> None:
 
 
 def unread(s: Step, event: KernelUnread) -> None:
-    """The tree cannot be read: at start try again; later what is known stays true."""
+    """Handle a failed read: retry at startup, otherwise keep the known state."""
     if s.state.tree is Tree.READING:
         _try_later(s, event.errno, event.why)
     else:
@@ -67,7 +67,7 @@ def unread(s: Step, event: KernelUnread) -> None:
 
 
 def made(s: Step) -> None:
-    """It stands, empty."""
+    """Record that the cluster directory was created."""
     if s.state.tree is Tree.MAKING:
         s.state.tree, s.state.errno, s.state.retrying = Tree.STANDS, 0, False
         s.do(log(Event.CLUSTER_MADE, cluster=s.state.engine.cluster))
@@ -76,7 +76,7 @@ def made(s: Step) -> None:
 
 
 def refused(s: Step, event: ClusterRefused) -> None:
-    """It cannot be made."""
+    """Handle a failure to create the cluster directory."""
     cluster = s.state.engine.cluster
     if event.errno == EEXIST:
         s.state.tree = Tree.READING
@@ -88,7 +88,7 @@ def refused(s: Step, event: ClusterRefused) -> None:
 
 
 def due(s: Step) -> None:
-    """Try again what could not be read or made. Why it could not is told until the answer comes."""
+    """Retry a failed read or mkdir. Status keeps showing the last error until the result arrives."""
     if _failing(s.state) and s.state.retry_at <= s.now:
         cluster = s.state.engine.cluster
         s.state.retrying = True
@@ -96,7 +96,7 @@ def due(s: Step) -> None:
 
 
 def alarms(state: State) -> list[float]:
-    """When `due` has something to do."""
+    """Return the times at which `due` has work."""
     return [state.retry_at] if _failing(state) else []
 
 

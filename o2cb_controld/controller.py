@@ -1,9 +1,8 @@
-"""The mind of o2cb_controld: `step(state, now, event)` gives the next state and what to do.
+"""State machine of o2cb_controld: `step(state, now, event)` returns the next state and the actions to run.
 
-Pure: it opens nothing, sleeps never and asks no clock. The rules stand in four tables and their modules: one number's
-change (changes), one lock request (ledger), the end (ending), the cluster directory (cluster). Here they are put in
-order: first what the event says, then every number's wish against what stands, then the requests, then what an
-operator hears.
+It does no I/O and reads no clock. The rules are in four modules: changes (one node entry), lock_requests (one lock
+request), shutdown, and cluster (the cluster directory). This module runs them in order: handle the event, reconcile
+wanted and existing entries, answer requests, then report to the operator.
 """
 
 from libo2cb.engine.advice import advice
@@ -47,20 +46,20 @@ from o2cb_controld.topology import Nothing, unfit, wanted_nodes
 from protocol.frozen import FrozenMap, replace
 
 SETTLED = 1.0
-"""Seconds for which a reason must have stood before it is named: a change under way is none."""
+"""Seconds that a reason must persist before it is logged, so that a change in progress is not reported."""
 HOLDS_SERVICE = "ocfs2_controld has a filesystem mounted or joining: unmount it first"
 
 
 def step(state: State, now: float, event: ControllerEvent) -> tuple[State, tuple[Action, ...]]:
-    """Take in one event.
+    """Process one event.
 
     Args:
-        state: the state so far. It stays as it is.
+        state: the current state. It is not modified.
         now: seconds on a monotonic clock, the same as in WakeAt. math.inf in a search: every Tick is then due.
         event: what happened.
 
     Returns:
-        The next state, and the actions to carry out in their order.
+        The next state, and the actions to run in order.
     """
     if state.ending is Ending.ENDED:
         return state, ()
@@ -79,7 +78,7 @@ def step(state: State, now: float, event: ControllerEvent) -> tuple[State, tuple
     return s.state, tuple(s.actions)
 
 
-def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (one arm a word of the vocabulary)
+def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, PLR0915 (one case per event)
     match event:
         case EngineUp():
             _engine_up(s, event)
@@ -143,7 +142,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         return
     s.do(log(Event.ENGINE_UP, cluster=event.cluster, local=event.local))
     if not first and event.cluster != state.engine.cluster:
-        # Law 15: live mounts may need us, so we stay, and touch nothing of either cluster.
+        # Invariant 15: mounts may need this daemon, so it keeps running and touches neither cluster.
         mine = shown(state.engine.cluster)
         reason = f"it came back as cluster {shown(event.cluster)}; this daemon serves {mine} until it is restarted"
         state.engine = replace(state.engine, up=False, members=None, reason=reason, do=state.setup.begin_anew)
@@ -168,7 +167,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
 
 
 def _engine_down(s: Step, reason: str) -> None:
-    """Story 11: nothing is torn down under a live mount. What was wanted stays as it was, and no change begins."""
+    """Handle the loss of corosync. Mounts may be live, so the wanted entries are kept and no change begins."""
     state = s.state
     state.engine = replace(state.engine, up=False, members=None, quorate=False, ring=None, reason=reason, do="")
     state.wishes = tuple(w for w in state.wishes if w.signal)
@@ -181,12 +180,12 @@ def _configured(s: Step, event: Configured) -> None:
     _configure(s, event)
     old = {w.number: w.key for w in s.state.wanted}
     _update_wanted(s)
-    # The engine's configuration gave B another address while B lives: its kernel still has the old one.
+    # corosync.conf gave B a new address while B is running: its kernel still uses the old one.
     s.state.readdressed |= {w.number for w in s.state.wanted if w.key != old.get(w.number, w.key)}
 
 
 def _configure(s: Step, event: EngineUp | Configured) -> None:
-    """Take in the engine's configuration. What is wrong with it is named once, and again when something else is."""
+    """Store corosync's configuration, and log each problem in it when it first appears."""
     state, engine = s.state, s.state.engine
     notes = _notes(state, event)
     known = {*engine.configured, *unfit(engine.configured, state.port, state.remedies)}
@@ -227,18 +226,18 @@ def _members(s: Step, event: Members) -> None:
     )
     state = s.state
     if not state.engine.up:
-        if not state.engine.do:  # else it is up, and serves another cluster: see _engine_up
+        if not state.engine.do:  # otherwise it is up but serves another cluster: see _engine_up
             s.surprise("engine down", "a membership", "warning")
         return
     state.engine = replace(state.engine, members=event.members, quorate=event.quorate, ring=event.ring)
-    # Who left has ended its life, also when it is in members again: what comes back is new, and may be elsewhere.
+    # A node that left counts as rebooted, even if it is a member again, and may have a new address.
     state.readdressed -= {*event.left}
     DRIVERS[state.driver].nodes_joined(s, event.joined)
     _update_wanted(s)
 
 
 def _update_wanted(s: Step) -> None:
-    """What should stand, by configuration and membership."""
+    """Recompute the wanted entries from the nodelist and the membership."""
     state, engine = s.state, s.state.engine
     if engine.members is None:
         return
@@ -257,7 +256,7 @@ def _update_wanted(s: Step) -> None:
 
 
 def _forget_readdressed(s: Step) -> None:
-    """Whose change is made is a node like any other."""
+    """Stop tracking readdressed nodes whose entry now has the new address."""
     if s.state.readdressed:
         difference = s.state.difference()
         settled = (*difference.renamed(), *difference.renewed())
@@ -266,7 +265,7 @@ def _forget_readdressed(s: Step) -> None:
 
 
 def _readiness(s: Step) -> None:
-    """Law 16, said when it changes, or why it does not hold."""
+    """Report a change of readiness, or of the reason for not being ready (invariant 16)."""
     state, reason = s.state, unready(s.state)
     was, ready = state.ready, not reason
     if (ready, reason) == (was, state.unready):
@@ -282,7 +281,7 @@ def _readiness(s: Step) -> None:
 
 
 def _log_long_waits(s: Step) -> None:
-    """Law 17: what waits longer than five seconds is named, once for each reason."""
+    """Log each wait that exceeds `State.patience`, once per reason (invariant 17)."""
     waits: dict[str, WaitMemory] = {}
     for thing, found in waiting(s.state).items():
         reason = found.why
@@ -298,12 +297,12 @@ def _log_long_waits(s: Step) -> None:
 
 
 def _log_due_at(wait: WaitMemory, patience: float) -> float:
-    """When a wait is to be named: a new reason of an old wait only after it has stood for a moment."""
+    """Return when to log a wait. A new reason for an old wait must first persist for SETTLED."""
     return max(wait.since + patience, wait.changed + SETTLED)
 
 
 def _schedule_wakeup(s: Step) -> None:
-    """The next moment at which something is due. While nothing waits there is none."""
+    """Set the timer to the earliest deadline, or clear it if nothing is waiting."""
     state = s.state
     moments = [x.look_at for x in state.slots.values() if x.kept_back]
     moments += [r.again_at for r in state.requests.values() if r.phase is LockState.QUEUED and r.errno]

@@ -1,7 +1,7 @@
-"""What the mind of o2cb_controld can be told.
+"""The input events of o2cb_controld's state machine.
 
-The engine's events (libo2cb.engine.port) come in as they are. Answers to actions come in the order in which the actions
-were given: the shell carries out what touches the kernel and the lock files one at a time.
+Membership events (libo2cb.engine.port) are passed in unchanged. Results arrive in the order of their actions, because
+the event loop runs kernel and lock-file operations one at a time.
 """
 
 from typing import TypeAlias
@@ -14,11 +14,11 @@ from protocol.identity import Life, NodeIdentity, Ring
 
 @frozen
 class KernelRead:
-    """Answer to ReadKernel: what stands.
+    """Result of ReadKernel: the contents of configfs.
 
     Attributes:
         clusters: names of all clusters in the kernel, ours or not.
-        nodes: the node directories of our cluster, by name; none when it does not stand.
+        nodes: the node entries of our cluster, sorted by name; empty if the cluster does not exist.
     """
 
     clusters: tuple[str, ...]
@@ -27,11 +27,11 @@ class KernelRead:
 
 @frozen
 class KernelUnread:
-    """Answer to ReadKernel: the tree cannot be read.
+    """Result of ReadKernel: configfs cannot be read.
 
     Attributes:
-        errno: the kernel's answer.
-        why: the reason and what to do, where more is known than the errno.
+        errno: the kernel's error.
+        why: the reason and remedy, if more is known than the errno.
     """
 
     errno: int
@@ -40,43 +40,43 @@ class KernelUnread:
 
 @frozen
 class ClusterMade:
-    """Answer to MakeCluster: it stands."""
+    """Result of MakeCluster: the directory was created."""
 
 
 @frozen
 class ClusterRemoved:
-    """Answer to RemoveCluster: it is gone."""
+    """Result of RemoveCluster: the directory was removed."""
 
 
 @frozen
 class ClusterRefused:
-    """Answer to MakeCluster or RemoveCluster: the kernel said no."""
+    """Result of MakeCluster or RemoveCluster: the kernel returned an error."""
 
     errno: int
 
 
 @frozen
 class LockTaken:
-    """Answer to TryLock: this number's lock is held exclusively."""
+    """Result of TryLock: the node-entry lock is now held exclusively."""
 
     number: int
 
 
 @frozen
 class LockBusy:
-    """Answer to TryLock: somebody holds a granted descriptor, or one is on its way."""
+    """Result of TryLock: a granted descriptor is still open, or in transit."""
 
     number: int
 
 
 @frozen
 class LinksListed:
-    """Answer to ListLinks: the regions that link the node, listed under the exclusive lock.
+    """Result of ListLinks: the regions that link the node, listed under the exclusive lock.
 
     Attributes:
         number: the node.
         regions: those that link it; with the classic driver, those in which its heartbeat is seen.
-        blind: the classic driver cannot see who beats in these regions, so they count.
+        blind: the classic driver cannot see who heartbeats in these regions, so they count as in use.
     """
 
     number: int
@@ -86,7 +86,7 @@ class LinksListed:
 
 @frozen
 class Made:
-    """Answer to MakeNode: it stands complete."""
+    """Result of MakeNode: the entry exists and is complete."""
 
     number: int
     identity: NodeIdentity
@@ -95,7 +95,7 @@ class Made:
 
 @frozen
 class Removed:
-    """Answer to RemoveNode: the directory is gone (or was not there)."""
+    """Result of RemoveNode: the directory was removed, or did not exist."""
 
     number: int
     name: str
@@ -103,9 +103,9 @@ class Removed:
 
 @frozen
 class CallFailed:
-    """Answer to TryLock, ListLinks, MakeNode or RemoveNode: it failed with this errno.
+    """Result of TryLock, ListLinks, MakeNode or RemoveNode: it failed with this errno.
 
-    A failed TryLock holds no lock. A failed MakeNode has taken back what it made, as far as it could.
+    A failed TryLock holds no lock. A failed MakeNode has been rolled back as far as possible.
     """
 
     number: int
@@ -114,13 +114,13 @@ class CallFailed:
 
 @frozen
 class Asked:
-    """LOCK: a trusted connection asks for the lock of a node.
+    """LOCK: a trusted connection requests a node-entry lock.
 
     Attributes:
-        connection: names the connection in this run of the daemon; never used twice.
-        request: the asker's id of the request.
-        identity: what the joiner's own statement says.
-        ring: the asker's, where that counts (LOCKIN).
+        connection: the connection's id; never reused in one run of the daemon.
+        request: the id that the requester chose.
+        identity: the identity from the joining node's own state exchange message.
+        ring: the requester's ring id (LOCKIN only).
     """
 
     connection: int
@@ -131,7 +131,7 @@ class Asked:
 
 @frozen
 class Cancelled:
-    """CANCEL: the request is taken back. It may cross its answer."""
+    """CANCEL: the request is withdrawn. This may cross the reply."""
 
     connection: int
     request: int
@@ -139,7 +139,7 @@ class Cancelled:
 
 @frozen
 class ForgetAsked:
-    """FORGET: a lockspace is to start without this life, and its entry must go first."""
+    """FORGET: a lockspace is about to start without this boot of a node, whose entry must be removed first."""
 
     connection: int
     life: Life
@@ -148,7 +148,7 @@ class ForgetAsked:
 
 @frozen
 class HintUnlocked:
-    """UNLOCKED: the asker has closed this number's lock; look now."""
+    """UNLOCKED: the requester has closed this node's lock, so a blocked change can be retried now."""
 
     connection: int
     number: int
@@ -156,14 +156,14 @@ class HintUnlocked:
 
 @frozen
 class Closed:
-    """The connection is gone, and every grant that was not read with it."""
+    """The connection has closed, which releases every grant that was still unread."""
 
     connection: int
 
 
 @frozen
 class GrantSent:
-    """Answer to Grant: the descriptor is the stream's or the socket's; it goes out, or ends with the connection."""
+    """Result of Grant: the stream or socket owns the descriptor, and delivers it or closes it on disconnection."""
 
     connection: int
     request: int
@@ -171,7 +171,7 @@ class GrantSent:
 
 @frozen
 class GrantUndeliverable:
-    """Answer to Grant: no descriptor could be had (errno); the connection stands."""
+    """Result of Grant: no descriptor could be obtained (errno). The connection is still open."""
 
     connection: int
     request: int
@@ -180,23 +180,23 @@ class GrantUndeliverable:
 
 @frozen
 class Signal:
-    """A signal that asks this daemon to end, by name."""
+    """A termination signal, by name."""
 
     name: str
 
 
 @frozen
 class ServiceLock:
-    """Answer to ClaimService: whether the service lock is held exclusively now."""
+    """Result of ClaimService: whether the service lock is now held exclusively."""
 
     ok: bool
 
 
 @frozen
 class UseFound:
-    """Answer to LookForUse: what needs this daemon, each as the subject of a sentence ("A1B2 links n2").
+    """Result of LookForUse: what still needs this daemon, each as a phrase ("A1B2 links n2").
 
-    Links, regions and mounts of our cluster; of any cluster while ours is not known.
+    These are links, regions and mounts of our cluster, or of any cluster while ours is unknown.
     """
 
     uses: tuple[str, ...]
@@ -204,16 +204,16 @@ class UseFound:
 
 @frozen
 class Replace:
-    """REPLACE: a successor is about to start; leave at once and leave everything standing."""
+    """REPLACE: a successor is about to start; exit at once and leave the kernel as it is."""
 
 
 @frozen
 class Tick:
-    """The time that WakeAt named has come."""
+    """The timer set by WakeAt has expired."""
 
 
 Answer: TypeAlias = LockTaken | LockBusy | LinksListed | Made | Removed | CallFailed
-"""What is said of one number's change."""
+"""The result of an operation on one node entry."""
 
 ControllerEvent: TypeAlias = (
     MembershipEvent

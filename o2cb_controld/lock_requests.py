@@ -1,8 +1,8 @@
-"""The lock requests: who asks for which node, and what each is answered.
+"""State machine for requests for node-entry locks.
 
-A lock is granted for exactly one identity of a node: asked, wanted and standing must be one and the same, or A would
-link B's new life to B's old address. What was granted is not kept here as a fact to decide by: the kernel's flock knows
-it, and outlives both daemons.
+A lock is granted for exactly one identity of a node. The requested, wanted and existing identities must be equal, or A
+would link B's new boot to B's old address. No decision depends on a record of past grants: the kernel's flock is that
+record, and it outlives both daemons.
 """
 
 from collections.abc import Callable
@@ -26,9 +26,9 @@ from protocol.ordering import Queued
 from protocol.ordering import Refused as LockRefused
 
 MAX_REQUESTS = 4096
-"""Unfinished requests that one connection may have; 254 nodes in a handful of joins are far below."""
+"""Limit on unfinished requests per connection; far above 254 nodes in a handful of joins."""
 TRY_AGAIN = 1.0
-"""Seconds until a grant that found no descriptor is tried again."""
+"""Seconds before a grant that got no descriptor is retried."""
 
 
 @frozen
@@ -38,14 +38,14 @@ class Now:
 
 @frozen
 class Later:
-    """Not yet, and why."""
+    """The lock cannot be granted yet, and why."""
 
     reason: str
 
 
 @frozen
 class Never:
-    """It can never be granted, and why."""
+    """The lock can never be granted, and why."""
 
     errno: int
     reason: str
@@ -55,7 +55,7 @@ Verdict: TypeAlias = Now | Later | Never
 
 
 def verdict(state: State, asked: NodeIdentity) -> Verdict:
-    """What a request for this identity is answered at this moment."""
+    """Return the current verdict on a request for this identity."""
     if never := _impossible(state, asked):
         return never
     if not state.acting:
@@ -68,8 +68,8 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     if DRIVERS[state.driver].keeps_local(state, number) and not difference.stands(wanted):
         return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.begin_anew}")
     if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
-        # B's address was changed by a reload while B lives and is linked: its kernel still talks from the old one, and
-        # the change must wait until B has left its filesystems here. A further mount would make it wait for ever.
+        # A reload changed B's address while B is running and linked. Its kernel still uses the old address, so the
+        # change must wait until B has left the mount groups here. Another mount would make it wait forever.
         return Never(
             EBUSY,
             f"the address of {shown(asked.name)} was changed to {wanted.address}:{wanted.port} while it is in a group"
@@ -101,7 +101,7 @@ def _impossible(state: State, asked: NodeIdentity) -> Never | None:
 
 
 class Cue(Enum):
-    """What a request can be told."""
+    """The inputs of a request."""
 
     MAY = "it may be granted"
     WAIT = "not yet"
@@ -111,7 +111,7 @@ class Cue(Enum):
     UNSENT = "no descriptor could be had"
 
 
-# What follows for a request.
+# Transitions.
 
 
 def _grant(s: Step, r: Request, *_: object) -> None:
@@ -122,43 +122,43 @@ def _grant(s: Step, r: Request, *_: object) -> None:
 
 
 def _queue(s: Step, r: Request, _: Cue, reason: str, *__: object) -> None:
-    """Say why not yet; say it again only when the reason is another."""
+    """Send QUEUED with the reason, and repeat it only when the reason changes."""
     if r.phase is not LockState.QUEUED or r.reason != reason:
         _wait(s, r, reason)
 
 
 def _refuse(s: Step, r: Request, _: Cue, reason: str, errno: int) -> None:
-    """Say why never."""
+    """Refuse the request, with the reason."""
     s.drop(r)
     s.do(Say(r.connection, LockRefused(r.request, errno, reason)), _log(Event.LOCK_REFUSED, r, reason, errno))
 
 
 def _forget(s: Step, r: Request, *_: object) -> None:
-    """The asker took it back."""
+    """Discard a cancelled request."""
     s.drop(r)
     s.do(_log(Event.LOCK_CANCELLED, r))
 
 
 def _over(s: Step, r: Request, *_: object) -> None:
-    """Granted, and no more ours."""
+    """Finish a request whose grant was sent."""
     s.drop(r)
     s.state.granted |= {(r.connection, r.identity.number)}
     s.do(_log(Event.LOCK_GRANTED, r))
 
 
 def _try_later(s: Step, r: Request, _: Cue, __: str, errno: int) -> None:
-    """No descriptor was to be had: try again in a second."""
+    """Retry in a second, because no descriptor could be obtained."""
     r = s.request(r)
     r.errno, r.again_at = errno, s.now + TRY_AGAIN
     _wait(s, r, f"no descriptor for it could be had: {errno_words(errno)}; tried again each second", errno)
 
 
 def _stay(*_: object) -> None:
-    """As it is. A grant on its way holds the node still, so whatever the verdict is by now, it is right."""
+    """Do nothing. A grant in transit keeps the entry from changing, so it is valid whatever the verdict is now."""
 
 
 def _stray(s: Step, r: Request, cue: Cue, *_: object) -> None:
-    """An answer to a grant that was not given."""
+    """Log the result of a grant that was never issued."""
     s.surprise(r.phase.name, f"{cue.name} of request {r.request}")
 
 
@@ -183,7 +183,7 @@ REQUEST: Table[LockState, Cue, Rule] = Table.of(
         Cue.MAY: Row(_stay, dict.fromkeys(_OPEN, to(_grant, LockState.GRANTED))),
         Cue.WAIT: Row(_stay, dict.fromkeys(_OPEN, to(_queue, LockState.QUEUED))),
         Cue.NEVER: Row(_stay, dict.fromkeys(_OPEN, to(_refuse, LockState.GONE))),
-        # Story 14: the grant reaches an asker who no longer knows its request, and closes the descriptor.
+        # If CANCEL crosses the grant, the requester no longer knows the request and closes the descriptor.
         Cue.CANCEL: Row(_stay, dict.fromkeys((*_OPEN, LockState.GRANTED), to(_forget, LockState.GONE))),
         Cue.SENT: Row(_stray, {LockState.GRANTED: to(_over, LockState.GONE), LockState.GONE: to(_stay)}),
         Cue.UNSENT: Row(_stray, {LockState.GRANTED: to(_try_later, LockState.QUEUED), LockState.GONE: to(_stay)}),
@@ -192,7 +192,7 @@ REQUEST: Table[LockState, Cue, Rule] = Table.of(
 
 
 def ask(s: Step, asked: Asked) -> None:
-    """Take a request in; `answer_all` answers it."""
+    """Record a request; `answer_all` answers it."""
     requests, peer = s.state.requests, asked.connection
     if (peer, asked.request) in requests:
         _violated(s, peer, f"LOCK {asked.request} while that request is not answered yet")
@@ -212,20 +212,20 @@ def forget(s: Step, asked: ForgetAsked) -> None:
 
 
 def dispatch(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> None:
-    """Tell a request something.
+    """Pass an input to a request.
 
     Args:
         s: the step.
-        r: the request as it is.
-        cue: what.
-        reason: why, for WAIT and NEVER.
-        errno: why, for NEVER and UNSENT.
+        r: the request.
+        cue: the input.
+        reason: the explanation, for WAIT and NEVER.
+        errno: the error, for NEVER and UNSENT.
     """
     REQUEST[r.phase, cue].rule(s, r, cue, reason, errno)
 
 
 def handle_event(s: Step, event: Cancelled | GrantSent | GrantUndeliverable) -> None:
-    """What has become of a request. One that is over already needs to know nothing: CANCEL and the answer crossed."""
+    """Handle a CANCEL or a grant's result. If the request is finished, CANCEL crossed the reply: ignore it."""
     r = s.state.requests.get((event.connection, event.request))
     if r is None:
         return
@@ -239,7 +239,7 @@ def handle_event(s: Step, event: Cancelled | GrantSent | GrantUndeliverable) -> 
 
 
 def answer_all(s: Step) -> None:
-    """Hold every unfinished request against the present, in the order of asking."""
+    """Re-evaluate every unfinished request, in order of arrival."""
     for r in s.state.requests.values():
         if r.phase is not LockState.GRANTED:
             _answer(s, r)
@@ -255,7 +255,7 @@ def _answer(s: Step, r: Request) -> None:
         case Later(reason):
             slot = s.state.slots.get(r.identity.number)
             if r.phase is LockState.QUEUED and slot is not None and slot.in_flight:
-                reason = r.reason  # it is being looked at: the answer to that is the next reason
+                reason = r.reason  # an operation is in progress; its result gives the next reason
             dispatch(s, r, Cue.WAIT, reason)
         case Now() if r.errno and r.again_at > s.now:
             dispatch(s, r, Cue.WAIT, r.reason)
@@ -264,7 +264,7 @@ def _answer(s: Step, r: Request) -> None:
 
 
 def closed(s: Step, connection: int) -> None:
-    """The connection is gone; so are its requests, and whatever it held was closed by the kernel."""
+    """Discard a closed connection's requests and grants. The kernel has closed whatever it held."""
     state = s.state
     state.requests = Requests({key: r for key, r in state.requests.items() if r.connection != connection})
     DRIVERS[state.driver].connection_closed(s, connection)

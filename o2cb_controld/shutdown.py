@@ -1,10 +1,10 @@
-"""Whether and how this daemon ends (law 15, story 12).
+"""State machine for the shutdown of this daemon (invariant 15).
 
-A signal and the engine's question are one wish. It is granted only after the service lock was taken exclusively and,
-under it, nothing was found that needs us. The order matters:
+A signal and corosync's shutdown request are treated alike. Either is accepted only after the service lock was taken
+exclusively and a check under that lock found nothing that needs this daemon. The order matters:
 
-    ocfs2_controld on A was killed a moment ago: nobody holds the service lock, and A1B2 is still mounted. The look
-    finds it. Or it was just started, for a mount: it holds the lock before it makes its first link. The lock is busy.
+    ocfs2_controld on A was just killed: nobody holds the service lock, but A1B2 is still mounted. The check finds it.
+    Or it was just started for a mount: it takes the lock before it makes its first link, so the lock is busy.
 """
 
 from collections.abc import Callable
@@ -23,15 +23,15 @@ from o2cb_controld.status.reasons import of_cause
 from protocol.frozen import replace
 
 LONGEST = 20.0
-"""Seconds: a node that cannot be removed for so long makes us stay, with the reason (law 18)."""
+"""Seconds after which an entry that cannot be removed aborts the shutdown, with the reason (invariant 18)."""
 PROMISE = 10.0
-"""Seconds: the engine stops within this after a yes, or somebody else said no."""
+"""Seconds within which corosync stops after a yes, unless another client vetoed."""
 TRY_AGAIN = 1.0
-"""Seconds between two tries to remove the cluster."""
+"""Seconds between attempts to remove the cluster directory."""
 
 
 class Cue(Enum):
-    """What the ending can be told."""
+    """The inputs of the shutdown."""
 
     WISH = "somebody asks us to end"
     TAKEN = "the service lock is held"
@@ -46,46 +46,46 @@ class Cue(Enum):
     ENGINE_GONE = "the engine went away"
 
 
-# What follows for the ending.
+# Transitions.
 
 
 def _claim(s: Step, *_: object) -> None:
-    """Nobody may begin to need us while we look."""
+    """Request the service lock, so that no new user can appear during the check."""
     s.state.ending = Ending.CLAIMING
     s.do(ClaimService())
 
 
 def _busy(s: Step, _: Cue, reason: str) -> None:
-    """A group lives or joins."""
+    """Refuse to exit, because a mount group is active or joining."""
     _remain(s, reason)
 
 
 def _look(s: Step, *_: object) -> None:
-    """The lock is ours: look for whom needs us."""
+    """Check for users, now that the lock is held."""
     s.state.ending = Ending.INSPECTING
     look_for_use(s)
 
 
 def _needed(s: Step, _: Cue, reason: str) -> None:
-    """Links, regions or mounts stand, even if nobody holds the lock."""
+    """Refuse to exit, because links, regions or mounts exist although nobody held the lock."""
     s.do(ReleaseService())
     _remain(s, reason)
 
 
 def _free(s: Step, *_: object) -> None:
-    """Nobody needs us: the engine may stop; on a signal the nodes go, too."""
+    """Allow corosync to stop, since no user was found. After a signal, also remove the entries."""
     _agree(s)
     if not s.state.wishes:
         s.state.ending, s.state.give_up_at = Ending.PROMISED, s.now + PROMISE
     elif s.state.tree is Tree.STANDS:
         s.state.ending, s.state.give_up_at = Ending.EMPTYING, s.now + LONGEST
     else:
-        # Whose the tree is that may stand, is not known: it is left as it is.
+        # Any existing cluster directory may not be ours, so leave it alone.
         _end(s)
 
 
 def _agree(s: Step, *_: object) -> None:
-    """The engine may stop."""
+    """Accept corosync's pending shutdown requests."""
     for wish in s.state.wishes:
         if wish.question is not None:
             _answer(s, wish.question, "nothing here needs the engine", allow=True)
@@ -93,31 +93,31 @@ def _agree(s: Step, *_: object) -> None:
 
 
 def _lift(s: Step, *_: object) -> None:
-    """The engine has stopped, or will not: the service lock is free again."""
+    """Release the service lock, because corosync has stopped or is not going to."""
     s.state.ending = Ending.RUNNING
     s.do(ReleaseService())
 
 
 def _close(s: Step, *_: object) -> None:
-    """All nodes are gone, the local one last: the cluster goes."""
+    """Remove the cluster directory, now that the last entry (the local one) is gone."""
     s.state.ending = Ending.CLOSING
     s.do(RemoveCluster(s.state.engine.cluster))
 
 
 def _retry(s: Step, *_: object) -> None:
-    """Something stands in it that is not a node: try again until it takes too long."""
+    """Schedule a retry, until the timeout: the directory contains something other than a node."""
     s.state.retry_at = s.now + TRY_AGAIN
 
 
 def _closed(s: Step, *_: object) -> None:
-    """Done."""
+    """Exit, now that the cluster directory is removed."""
     s.state.tree, s.state.errno = Tree.GONE, 0
     s.do(log(Event.CLUSTER_REMOVED, cluster=s.state.engine.cluster))
     _end(s)
 
 
 def _late(s: Step, *_: object) -> None:
-    """Give up, stay, and make again what was removed."""
+    """Abandon the shutdown; the removed entries are then recreated."""
     state = s.state
     reasons = [
         f"node {shown(state.name_of(n))}: {of_cause(x.cause)}" for n, x in sorted(state.slots.items()) if x.cause
@@ -130,21 +130,21 @@ def _late(s: Step, *_: object) -> None:
 
 
 def _stay(*_: object) -> None:
-    """As it is. A further wish is noted, and answered with the first."""
+    """Do nothing. A further request to exit is recorded, and answered with the first."""
 
 
 def _stray(s: Step, cue: Cue, _: str) -> None:
-    """An answer to what was not asked. A lock that came so is given back."""
+    """Log an unexpected result, and release the lock if it came with one."""
     if cue is Cue.TAKEN:
         s.do(ReleaseService())
     s.surprise(s.state.ending.name, cue.name)
 
 
-# What the rules share.
+# Helpers.
 
 
 def _remain(s: Step, reason: str) -> None:
-    """Law 15: no quiet exit. Everybody who asked is told, counted, and nothing is remembered."""
+    """Refuse and discard all requests to exit, giving the reason and counting signals (invariant 15)."""
     if any(wish.signal == making_way.SIGNAL for wish in s.state.wishes):
         _make_way(s, reason)
         return
@@ -161,7 +161,7 @@ def _remain(s: Step, reason: str) -> None:
 
 
 def _make_way(s: Step, reason: str) -> None:
-    """We are needed, and the service manager will not watch us any longer: a successor has to come."""
+    """Exit for a successor: the daemon is still needed, but the service manager would no longer supervise it."""
     for wish in s.state.wishes:
         if wish.question is not None:
             _answer(s, wish.question, reason, allow=False)
@@ -171,7 +171,7 @@ def _make_way(s: Step, reason: str) -> None:
 
 
 def _answer(s: Step, question: int, reason: str, *, allow: bool) -> None:
-    """Answer the engine's question."""
+    """Reply to corosync's shutdown request."""
     level = "info" if allow else "warning"
     s.do(
         AnswerShutdown(question, allow, reason),
@@ -222,18 +222,18 @@ ENDING: Table[Ending, Cue, Rule] = Table.of(
 
 
 def dispatch(s: Step, cue: Cue, reason: str = "") -> None:
-    """Tell the ending something.
+    """Pass an input to the shutdown.
 
     Args:
         s: the step.
-        cue: what.
-        reason: why, for BUSY and NEEDED.
+        cue: the input.
+        reason: the explanation, for BUSY and NEEDED.
     """
     ENDING[s.state.ending, cue].rule(s, cue, reason)
 
 
 def request_exit(s: Step, wish: ExitRequest) -> None:
-    """A signal, or the engine's question. The same said again, before it was answered, is one wish."""
+    """Handle a signal or corosync's shutdown request. Repeats of an unanswered request count once."""
     if wish not in s.state.wishes:
         s.state.wishes += (wish,)
     dispatch(s, Cue.WISH)
@@ -245,12 +245,12 @@ def looks_unlocked(state: State) -> bool:
 
 
 def look_for_use(s: Step) -> None:
-    """Ask what needs us."""
+    """Start the check for users of this daemon."""
     s.do(LookForUse(None if s.state.tree is Tree.UNREAD else s.state.engine.cluster))
 
 
 def found(s: Step, uses: tuple[str, ...]) -> None:
-    """What LookForUse has found."""
+    """Handle the result of LookForUse."""
     if looks_unlocked(s.state):
         if not uses:
             _agree(s)
@@ -262,7 +262,7 @@ def found(s: Step, uses: tuple[str, ...]) -> None:
 
 
 def cluster_refused(s: Step, errno: int) -> None:
-    """The cluster cannot be removed; that it is gone already is as good."""
+    """Handle a failed removal of the cluster directory. ENOENT counts as success."""
     if errno == ENOENT:
         dispatch(s, Cue.REMOVED)
     else:
@@ -271,14 +271,14 @@ def cluster_refused(s: Step, errno: int) -> None:
 
 
 def advance(s: Step) -> None:
-    """What follows from the state alone: the last node is gone."""
+    """Advance the shutdown once the last entry is gone."""
     state = s.state
     if state.ending is Ending.EMPTYING and not state.standing and not any(x.in_flight for x in state.slots.values()):
         dispatch(s, Cue.EMPTY)
 
 
 def due(s: Step) -> None:
-    """What follows from the time alone."""
+    """Handle an expired timeout or retry timer."""
     state = s.state
     if _gives_up(state) and state.give_up_at <= s.now:
         dispatch(s, Cue.LATE)
@@ -288,7 +288,7 @@ def due(s: Step) -> None:
 
 
 def alarms(state: State) -> list[float]:
-    """When `due` has something to do."""
+    """Return the times at which `due` has work."""
     return [state.give_up_at] * _gives_up(state) + [state.retry_at] * _tries_again(state)
 
 

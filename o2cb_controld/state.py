@@ -1,11 +1,11 @@
-"""The state of the mind: small, equal when the future is equal; and a step that changes it.
+"""The state of the state machine, and the Step that modifies it.
 
-A step works on a copy of the state (libo2cb.daemon.machine). The State itself, the slots of numbers and the lock
-requests are changed there field by field. All other values are frozen, and put in place whole.
+A step works on a copy of the state (libo2cb.daemon.machine). State, Slot and Request are modified in place in that
+copy. All other values are frozen and replaced whole.
 
-An exhaustive search takes this state as a key, so what cannot change what is done later (moments, pauses, counters,
-what was said last) stands in fields that take no part in comparison. A search that gives math.inf as the time of every
-event finds each Tick due.
+The exhaustive search uses the state as a key, so two states with the same future must compare equal. Fields that cannot
+affect later decisions (times, delays, counters, the last message logged) are excluded from comparison. The search
+passes math.inf as the time of every event, which makes every Tick due.
 """
 
 from dataclasses import dataclass, field
@@ -27,7 +27,7 @@ from protocol.identity import NodeIdentity, Ring
 
 
 class Node(Enum):
-    """Where one number stands. Numbers in ABSENT and RIGHT have no slot."""
+    """The phase of one node entry. Entries in ABSENT and RIGHT have no slot."""
 
     ABSENT = "nothing wanted, nothing stands"
     RIGHT = "stands complete as wanted"
@@ -42,13 +42,13 @@ class Node(Enum):
 
 AT_REST = (Node.ABSENT, Node.RIGHT)
 IN_FLIGHT = (Node.LOCKING, Node.LOOKING, Node.REMOVING, Node.MAKING)
-"""An answer is due, and the lock is or may be held exclusively."""
+"""Phases in which a result is pending and the exclusive lock is or may be held."""
 KEPT_BACK = (Node.PINNED, Node.REFUSED)
-"""Something was found in the way, and is looked for again after a pause."""
+"""Phases in which the change is blocked, and is retried after a delay."""
 
 
 class Pin(Enum):
-    """What kept a change back when it was last looked at."""
+    """What blocked a change at its last attempt."""
 
     LOCK = "lock"
     LINK = "link"
@@ -63,9 +63,9 @@ class Cause:
     """Why a change is queued.
 
     Attributes:
-        pin: what holds it.
-        regions: for LINK, BEAT and BLIND, which regions.
-        errno: for KERNEL, its answer.
+        pin: what blocks it.
+        regions: the regions involved, for LINK, BEAT and BLIND.
+        errno: the kernel's error, for KERNEL.
     """
 
     pin: Pin
@@ -75,15 +75,15 @@ class Cause:
 
 @dataclass(slots=True, unsafe_hash=True)
 class Slot:
-    """What is known of a number whose change is queued or under way.
+    """A queued or running change of one node entry.
 
     Attributes:
-        phase: where it stands.
-        directory: the one whose links were asked for.
-        cause: the obstacle last found; kept while it is looked for again.
-        pause: seconds until the next look after a refusal.
-        look_at: when to look again.
-        told: the reason last told in WAITING, or logged.
+        phase: its current phase.
+        directory: the directory whose links were last listed.
+        cause: the last obstacle found; kept during a retry.
+        pause: retry delay in seconds after a kernel error.
+        look_at: when to retry.
+        told: the reason last logged or sent in WAITING.
     """
 
     phase: Node
@@ -95,17 +95,17 @@ class Slot:
 
     @property
     def in_flight(self) -> bool:
-        """Whether an answer is due."""
+        """Whether a result is pending."""
         return self.phase in IN_FLIGHT
 
     @property
     def kept_back(self) -> bool:
-        """Whether something was found in the way; it is looked for again at `look_at`."""
+        """Whether the change is blocked; it is retried at `look_at`."""
         return self.phase in KEPT_BACK
 
 
 class LockState(Enum):
-    """Where one LOCK request stands. Requests in GONE are not kept."""
+    """The phase of one LOCK request. Requests in GONE are not kept."""
 
     ASKED = "nothing answered yet"
     QUEUED = "QUEUED was answered"
@@ -115,18 +115,18 @@ class LockState(Enum):
 
 @dataclass(slots=True, unsafe_hash=True)
 class Request:
-    """A LOCK that is not finished.
+    """An unfinished LOCK request.
 
     Attributes:
-        connection: who asked.
-        request: its id there.
-        identity: the identity asked for.
-        phase: where it stands.
-        reason: the reason last told.
-        errno: why the last grant could not be sent, until it is tried again; 0 for none.
-        again_at: when to try to send again.
-        ring: the membership has to be as new as this, and is not yet (LOCKIN).
-        looked: the node's links are looked for, or were, since it was asked (with the driver dlm).
+        connection: the requester's connection.
+        request: its id on that connection.
+        identity: the node identity to lock.
+        phase: its current phase.
+        reason: the reason last sent in QUEUED.
+        errno: why the last grant could not be sent, until it is retried; otherwise 0.
+        again_at: when to retry the grant.
+        ring: the ring that the membership has yet to reach (LOCKIN).
+        looked: a listing of the node's links began after the request arrived (dlm driver).
     """
 
     connection: int
@@ -141,7 +141,7 @@ class Request:
 
 
 class Requests(FrozenMap[tuple[int, int], Request]):
-    """Requests by connection and id. Their order counts: they are answered in the order of asking."""
+    """Requests by connection and id. Order affects equality, because they are answered in order of arrival."""
 
     __slots__ = ()
 
@@ -153,21 +153,21 @@ class Requests(FrozenMap[tuple[int, int], Request]):
 
 @frozen
 class Engine:
-    """What the engine has said.
+    """What the membership layer (corosync, or the sandbox's) has reported.
 
     Attributes:
-        up: it answers.
+        up: it is responding.
         cluster: the cluster of its last EngineUp; "" before the first.
         local: this node's number; 0 before the first EngineUp.
-        configured: its configuration.
+        configured: its nodelist.
         members: the members; None from EngineUp until the first membership.
-        quorate: shown in status, decides nothing here.
-        ring: of the members. A LOCKIN waits for one as new as its own.
+        quorate: for status only; no decision here depends on it.
+        ring: the ring id of this membership. A LOCKIN waits for one at least as new as its own.
         reason: why it is not up.
-        notes: what an operator should know of its configuration.
-        renumbered: this node's number in the configuration, where the running engine has another one; else 0.
-        votes: how it counts them.
-        do: what an operator does while it is not up, where that is another thing than to start it.
+        notes: warnings about its configuration, for the operator.
+        renumbered: this node's number in the configuration, if the running corosync uses another; otherwise 0.
+        votes: how it counts votes.
+        do: the remedy while it is not up, if that is not simply to start it.
     """
 
     up: bool = False
@@ -185,7 +185,7 @@ class Engine:
 
 
 class Tree(Enum):
-    """Our cluster directory."""
+    """The state of this cluster's configfs directory."""
 
     UNREAD = "not read yet"
     READING = "being read for the first time"
@@ -195,7 +195,7 @@ class Tree(Enum):
 
 
 class Ending(Enum):
-    """Whether this daemon ends."""
+    """The phase of this daemon's shutdown."""
 
     RUNNING = "no"
     CLAIMING = "asked to; service lock asked for"
@@ -208,7 +208,7 @@ class Ending(Enum):
 
 @frozen
 class ExitRequest:
-    """Who asks this daemon to end: a signal by name, or the engine's question."""
+    """A request to exit: a signal by name, or corosync's shutdown request."""
 
     signal: str = ""
     question: int | None = None
@@ -216,13 +216,13 @@ class ExitRequest:
 
 @frozen
 class WaitMemory:
-    """Memory of something that waits, for law 17.
+    """The record of one wait, for invariant 17.
 
     Attributes:
-        since: since when.
-        reason: why, at present.
-        changed: since when that is the reason.
-        named: the sentence last logged; "" for none.
+        since: when the wait began.
+        reason: the current reason.
+        changed: when the reason last changed.
+        named: the reason last logged; "" if none.
     """
 
     since: float
@@ -233,7 +233,7 @@ class WaitMemory:
 
 @frozen
 class Totals:
-    """Counted for status."""
+    """Counters for status."""
 
     refused_signals: tuple[tuple[str, int], ...] = ()
     last_refusal: str = ""
@@ -243,35 +243,35 @@ class Totals:
 
 @dataclass(slots=True, unsafe_hash=True)
 class State:
-    """All that o2cb_controld knows.
+    """The complete state of o2cb_controld.
 
     Attributes:
         driver: kernel.driver of the configuration.
         port: the cluster's port.
         expected: the only cluster that the configuration allows; "" for any.
-        patience: seconds after which what waits is named.
-        fencing: fencing.kind of the configuration; "" where that is not ours (the classic driver).
-        setup: what is typed on this node; its engine is "" for one that no advice has to fit.
-        engine: what the engine has said.
-        tree: our cluster directory.
-        standing: its nodes, by name.
-        wanted: what should stand by the last membership, by number; kept while the engine is away.
-        readdressed: live members whose address a reload changed, until they die or the change is made.
-        slots: changes queued or under way, by number. A number without one is at rest.
-        requests: unfinished LOCKs, by connection and id, in the order of asking.
-        peers: connections that have spoken the ordering protocol.
-        ending: whether we end.
-        wishes: who asked for it and is not answered.
+        patience: seconds after which a wait is reported.
+        fencing: fencing.kind of the configuration; "" if these daemons do not fence (classic driver).
+        setup: the commands that remedies suggest on this node; its engine is "" if advice need not fit one.
+        engine: what the membership layer has reported.
+        tree: the state of the cluster directory.
+        standing: the node entries in it, sorted by name.
+        wanted: the entries that the last membership calls for, sorted by number; kept while corosync is down.
+        readdressed: running members whose address a reload changed, until they leave or the entry is updated.
+        slots: queued or running changes, by node number. A node without a slot has none.
+        requests: unfinished LOCKs, by connection and id, in order of arrival.
+        peers: connections that have used the ordering protocol.
+        ending: the shutdown phase.
+        wishes: unanswered requests to exit.
         lives: what the driver remembers of the entries; None if an entry serves every boot of its node.
-        errno: why the cluster cannot be made, read or removed, while it is tried again.
-        because: the same in a sentence, where more is known than the errno.
-        retrying: whether that is under way at this moment.
-        ready: law 16, as last said.
-        unready: why not, as last said.
-        granted: grants that were sent, by connection and number, until UNLOCKED or the connection's end: for status.
-        retry_at: when to try again what concerns the cluster directory.
-        give_up_at: when ending is given up.
-        waits: memory of what waits, by what it is: "removal of n3".
+        errno: why the cluster directory cannot be created, read or removed, while that is being retried.
+        because: an explanation of that error, if more is known than the errno.
+        retrying: whether a retry is in progress.
+        ready: readiness as last reported (invariant 16).
+        unready: the last reported reason for not being ready.
+        granted: grants sent, by connection and number, until UNLOCKED or disconnection; for status.
+        retry_at: when to retry the operation on the cluster directory.
+        give_up_at: when the shutdown is abandoned.
+        waits: the current waits, by subject, such as "removal of n3".
         alarm: the last WakeAt.
         totals: counters.
     """
@@ -307,23 +307,23 @@ class State:
 
     @property
     def acting(self) -> bool:
-        """Whether nodes may be changed: by a membership that is known, or because we end."""
+        """Whether entries may be changed: the membership is known, or the daemon is shutting down."""
         if self.tree is not Tree.STANDS:
             return False
         return self.ending is Ending.EMPTYING or (self.engine.up and self.engine.members is not None)
 
     @property
     def leaving(self) -> bool:
-        """Whether the nodes go, or are gone: nobody needs this daemon any more."""
+        """Whether the entries are being removed or are gone, because nothing needs this daemon any more."""
         return self.ending in (Ending.EMPTYING, Ending.CLOSING, Ending.ENDED)
 
     @property
     def remedies(self) -> Remedies:
-        """What an operator does about a value that cannot be used."""
+        """The remedies for invalid configuration values."""
         return remedies_for(self.setup.engine, self.setup.driver)
 
     def target(self) -> tuple[NodeIdentity, ...]:
-        """What should stand now: while we end nothing, but the local node until it stands alone (story 12)."""
+        """Return the entries that should exist now. At shutdown that is only the local one, until it is the last."""
         if not self.leaving:
             return self.wanted
         local = self.engine.local
@@ -331,15 +331,15 @@ class State:
         return () if alone else tuple(w for w in self.wanted if w.number == local)
 
     def difference(self) -> Difference:
-        """Target against standing."""
+        """Return the difference between the target and the existing entries."""
         return difference(self.target(), self.standing, self.engine.local, self.lives)
 
     def need(self, number: int) -> Need:
-        """What is to be done next for this number."""
+        """Return the next operation on this node's entry."""
         return self.difference().need(number)
 
     def phase(self, number: int) -> Node:
-        """Where this number stands."""
+        """Return the phase of this node's entry."""
         slot = self.slots.get(number)
         if slot is not None:
             return slot.phase
@@ -351,17 +351,17 @@ class State:
         return traits(self.driver).lockspaces
 
     def name_of(self, number: int) -> str:
-        """The name by which a person knows this number: by the engine's configuration, else by what stands."""
+        """Return a node's display name: from the nodelist, or else from its entry."""
         configured = (c.name for c in self.engine.configured if c.number == number)
         standing = (s.name for s in self.standing if number and s.number == number and not self._by_number)
         return next(configured, None) or next(standing, None) or f"nodeid {number}"
 
     def called(self, directory: str) -> str:
-        """A node as its directory is called; where directories are called by numbers, as a person knows it."""
+        """Return the display name of a directory: its own name, or the node's if directories are named by nodeid."""
         return self.name_of(int(directory)) if self._by_number else directory
 
     def known(self, identity: NodeIdentity) -> NodeIdentity:
-        """An identity for a person, likewise."""
+        """Return the identity with the node's display name, as in `called`."""
         return replace(identity, name=self.name_of(identity.number)) if self._by_number else identity
 
 
@@ -369,34 +369,34 @@ _NEW = Slot(Node.ABSENT)
 
 
 class Step(machine.Step[State, Action]):
-    """A step of this mind.
+    """One step of this state machine.
 
     Attributes:
-        linked: the node that is linked, by a look that this step has learned of; 0 for none.
+        linked: the node that a listing received in this step showed to be linked; 0 if none.
     """
 
     linked = 0
 
     def slot(self, number: int) -> Slot:
-        """A number's slot, to be changed; a new one where the number was at rest."""
+        """Return a node's slot for modification, creating it if there is none."""
         self.state.slots, slot = self.owned(self.state.slots, number, _NEW)
         return slot
 
     def rest(self, number: int) -> None:
-        """The number is at rest: nothing is kept of its change."""
+        """Discard a node's slot, because no change is pending."""
         self.state.slots = self.state.slots.without(number)
 
     def request(self, asked: Request) -> Request:
-        """This request, to be changed."""
+        """Return this request for modification."""
         self.state.requests, request = self.owned(self.state.requests, (asked.connection, asked.request), asked)
         return request
 
     def drop(self, asked: Request) -> None:
-        """This request is over."""
+        """Discard a finished request."""
         self.state.requests = self.state.requests.without((asked.connection, asked.request))
 
     def surprise(self, state: str, cause: str, level: str = "error") -> None:
-        """Something came that cannot come in this state: log it, and count it for status."""
+        """Log an event that should be impossible in this state, and count it for status."""
         totals = self.state.totals
         self.state.totals = replace(totals, surprises=totals.surprises + 1)
         self.do(log(Event.SURPRISE, level, state=state, cause=cause))

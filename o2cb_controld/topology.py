@@ -1,6 +1,6 @@
-"""What should stand, what stands, and the next step from one to the other, number by number.
+"""Compares the wanted node entries with the existing ones, and finds the next operation for each node.
 
-Pure: no state is kept here. The queue of changes is this difference, taken anew after each event, so it cannot be lost.
+There is no stored queue of changes that could be lost: the queue is this difference, recomputed after each event.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -15,21 +15,21 @@ from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import Life, NodeIdentity
 
 ORPHANS = 0
-"""The slot of directories that have no number yet and whose name nobody wants. No lock is ever granted for 0."""
+"""Slot for directories that have no number yet and an unwanted name. No lock is ever granted for 0."""
 
 
 @frozen
 class Nothing:
-    """What is wanted stands, or nothing is wanted and nothing stands."""
+    """No change is needed: the wanted entry exists, or none is wanted and none exists."""
 
 
 @frozen
 class Remove:
-    """This directory is in the way.
+    """This directory must be removed.
 
     Attributes:
         name: the directory.
-        again: the identity that takes its place, None when the node is to go.
+        again: the identity that replaces it; None if there is no replacement.
     """
 
     name: str
@@ -38,19 +38,19 @@ class Remove:
 
 @frozen
 class Make:
-    """Nothing of this number stands, and nothing is in its way."""
+    """The entry must be created, and nothing conflicts with it."""
 
     identity: NodeIdentity
 
 
 @frozen
 class Held:
-    """Another directory holds the name, or the address and port: it has to go first.
+    """Another directory has the name, or the address and port, and must be removed first.
 
     Attributes:
-        identity: what waits.
+        identity: the entry that is waiting.
         by: the other directory.
-        what: what it holds: "name n3", "10.0.0.3:7777".
+        what: the conflicting value: "the name n3", "the address 10.0.0.3:7777".
     """
 
     identity: NodeIdentity
@@ -64,7 +64,7 @@ NOTHING = Nothing()
 
 @frozen
 class Unfit:
-    """A configured node that o2cb cannot hold, why, and what to do."""
+    """A configured node that is invalid for o2cb, with the reason and the remedy."""
 
     number: int
     name: str
@@ -77,20 +77,20 @@ class Lives:
     """Which entries belong to the present boot of their node, for a driver whose entries serve one boot only.
 
     Attributes:
-        made: numbers whose entry this run has made, or is making, since the node's last arrival.
-        forgets: unanswered FORGETs by connection, life and lockspace: whether the entry was removed since.
+        made: nodes whose entry this run has created, or is creating, since the node last joined.
+        forgets: unanswered FORGETs by connection, boot and lockspace; True if the entry has been removed since.
     """
 
     made: frozenset[int] = frozenset()
     forgets: FrozenMap[tuple[int, Life, str], bool] = EMPTY
 
     def to_forget(self) -> frozenset[int]:
-        """Numbers whose entry has to go before a lockspace may start."""
+        """Return the nodes whose entry must be removed before a lockspace may start."""
         return frozenset(life.node for (_, life, _), gone in self.forgets.items() if not gone)
 
 
 def identity_of(node: ConfiguredNode, port: int) -> NodeIdentity:
-    """The identity that a configured node should have in the tree."""
+    """Return the identity that a configured node's entry should have."""
     return NodeIdentity(node.number, node.address, port, node.name)
 
 
@@ -102,15 +102,15 @@ def _refusal(identity: NodeIdentity, remedies: Remedies) -> O2cbError | None:
     return None
 
 
-@lru_cache(maxsize=256)  # each step asks it of the local node
+@lru_cache(maxsize=256)  # called for the local node on every step
 def why_unfit(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> str | None:
-    """Why o2cb cannot hold this node, and what to do, in a sentence; None if it can."""
+    """Return why this node is invalid for o2cb, with the remedy; None if it is valid."""
     refusal = _refusal(identity, remedies)
     return None if refusal is None else refusal.sentence()
 
 
 def unfit(nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = ANYWHERE) -> tuple[Unfit, ...]:
-    """The configured nodes that o2cb cannot hold. One of them never keeps another out."""
+    """Return the configured nodes that are invalid for o2cb. They do not affect the valid ones."""
     refused = ((n, _refusal(identity_of(n, port), remedies)) for n in nodes)
     return tuple(Unfit(n.number, n.name, f"{e.head()}: {e.why}", e.do) for n, e in refused if e is not None)
 
@@ -118,7 +118,7 @@ def unfit(nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = ANYWH
 def wanted_nodes(
     port: int, configured: Iterable[ConfiguredNode], numbers: Iterable[int], local: int
 ) -> tuple[NodeIdentity, ...]:
-    """The entries that the kernel should have, sorted by number.
+    """Return the entries that the kernel should have, sorted by number.
 
     Args:
         port: the cluster's port.
@@ -132,13 +132,13 @@ def wanted_nodes(
 
 
 class Difference:
-    """Wanted against standing.
+    """The difference between wanted and existing entries.
 
     Args:
-        wanted: identities that should stand, no two with one number.
-        standing: the directories of our cluster.
+        wanted: the identities that should exist, with unique numbers.
+        standing: the existing directories of our cluster.
         local: this node's number.
-        lives: of the entries, with the driver dlm.
+        lives: which entries belong to their node's current boot (dlm driver).
     """
 
     def __init__(
@@ -158,53 +158,53 @@ class Difference:
         self._orphans = sorted(s.name for s in self.standing if not s.number and s.name not in names)
         remote = self._by_number.keys() - {local}
         self.to_forget = lives.to_forget() & remote if lives is not None else frozenset[int]()
-        """Numbers whose directory has to go, whatever is wanted, before a lockspace starts."""
+        """Nodes whose directory must be removed before a lockspace starts, even if it is wanted."""
         self.old = self.to_forget | (remote - lives.made) if lives is not None else frozenset[int]()
-        """Numbers whose directory has to go, whatever is wanted."""
+        """Nodes whose directory must be removed, even if it is wanted."""
         self._needs: dict[int, Need] = {}
         self._differing: tuple[int, ...] | None = None
 
     def numbers(self) -> list[int]:
-        """Every number that has something to say, ascending; ORPHANS first."""
+        """Return every wanted or existing node number, ascending; ORPHANS first."""
         return sorted({*self.wanted, *self._by_number, *((ORPHANS,) if self._orphans else ())})
 
     def holder(self, number: int) -> StandingNode | None:
-        """The directory that stands with this number."""
+        """Return the existing directory with this number."""
         return self._by_number.get(number)
 
     def right(self, identity: NodeIdentity) -> bool:
-        """Whether this identity stands, complete, as itself, and its directory has its name."""
+        """Whether this identity has a complete, matching entry whose directory also has the right name."""
         return self.stands(identity) and self._by_number[identity.number].name == identity.name
 
     def stands(self, identity: NodeIdentity) -> bool:
         """Whether the kernel has this node, whatever the directory is called.
 
-        Only people read that name. A is called db1 in the configuration from now on, or by this version of the daemon.
-        It has filesystems mounted, and so the directory n1 cannot go: A may be linked there in others all the same.
+        The directory name is cosmetic. Suppose a new configuration, or a new version of the daemon, calls A db1. A has
+        filesystems mounted, so its directory n1 cannot be removed, yet A may still be linked into other filesystems.
         """
         s = self._by_number.get(identity.number)
         is_local = identity.number == self.local
         return s is not None and s.complete and s.identity.key == identity.key and s.local == is_local
 
     def differing(self) -> tuple[int, ...]:
-        """The numbers that need something, ascending; ORPHANS first."""
+        """Return the nodes that need a change, ascending; ORPHANS first."""
         if self._differing is None:
             self._differing = tuple(n for n in self.numbers() if not isinstance(self.need(n), Nothing))
         return self._differing
 
     def renamed(self) -> tuple[int, ...]:
-        """The numbers that need nothing but another name, for which nobody waits."""
+        """Return the nodes whose entry only needs renaming. Nothing waits for that."""
         return tuple(n for n in self._standing() if n not in self.old)
 
     def renewed(self) -> tuple[int, ...]:
-        """The numbers that need nothing but to be made anew, for which nobody waits."""
+        """Return the nodes whose entry only needs recreating, with nothing waiting for that."""
         return tuple(n for n in self._standing() if n in self.old and n not in self.to_forget)
 
     def _standing(self) -> Iterator[int]:
         return (n for n in self.differing() if (w := self.wanted.get(n)) is not None and self.stands(w))
 
     def need(self, number: int) -> Need:
-        """The next step of this number."""
+        """Return the next operation on this node's entry."""
         need = self._needs.get(number)
         if need is None:
             need = self._needs[number] = self._find(number)
@@ -221,8 +221,8 @@ class Difference:
             return NOTHING if is_right else Remove(s.name, w)
         if w is None:
             return NOTHING
-        # A was killed between mkdir and the number: its directory has our name and no number, and nobody else's lock
-        # could speak for it.
+        # A's daemon was killed between mkdir and writing the number. The directory has this node's name and no
+        # number, so no other node's lock covers it.
         if (s := self._by_name.get(w.name)) is not None:
             return Held(w, s.name, f"the name {w.name}") if s.number else Remove(s.name, w)
         if (s := self._by_endpoint.get((w.address, w.port))) is not None:
@@ -230,9 +230,9 @@ class Difference:
         return Make(w)
 
     def _named(self, wanted: NodeIdentity) -> NodeIdentity:
-        """By its address for as long as another node's directory has its name.
+        """Name the entry by its address while another node's directory has its name.
 
-        A was called b, and B was called a. Neither directory may be free to go, and nobody's mount waits for a name.
+        A was called b, and B was called a. Both directories may be in use, and a mount must not wait for a name.
         """
         holders = (self._by_name.get(name) for name in (wanted.name, wanted.address))
         is_free = [holder is None or holder.number in (0, wanted.number) for holder in holders]
@@ -245,9 +245,10 @@ _latest: dict[int | None, tuple[tuple[NodeIdentity, ...], tuple[StandingNode, ..
 def difference(
     wanted: tuple[NodeIdentity, ...], standing: tuple[StandingNode, ...], local: int | None, lives: Lives | None = None
 ) -> Difference:
-    """Wanted against standing. Of the same values as before it is the same object.
+    """Return the Difference, cached while the arguments are the same objects.
 
-    A step asks half a dozen times, and a death takes as many steps, in which most of 254 nodes stay what they are.
+    A step calls this half a dozen times, and a node failure takes as many steps, while most of up to 254 entries do not
+    change.
     """
     known = _latest.get(local)
     if known is None or known[0] is not wanted or known[1] is not standing or known[2] is not lives:

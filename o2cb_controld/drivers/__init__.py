@@ -13,4 +13,4 @@ DRIVERS: Final[dict[str, Driver]] = {
     "classic": ClassicDriver(),
     "sandbox": SandboxDriver(),
 }
-"""By kernel.driver."""
+"""The drivers, by the value of kernel.driver."""

@@ -3,8 +3,8 @@
 The regions in which a node heartbeats pin its entry, as links do with the other drivers:
 
     C is taken out of the configuration while it has F mounted, and the network between A and C is down as well. A's
-    kernel has closed its connection to C, so it would allow the rmdir and forget a node that writes to F. A's heartbeat
-    thread still sees C on F, so the change waits until C has unmounted or is silent.
+    kernel has closed its connection to C, so it would allow the rmdir and drop a node that writes to F. A's heartbeat
+    thread still sees C on F, so the change waits until C has unmounted or stopped heartbeating.
 """
 
 from collections.abc import Iterable

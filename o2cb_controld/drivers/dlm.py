@@ -1,28 +1,28 @@
-"""The driver "dlm": an entry in the kernel is made for one life of its node. All that this driver asks beyond others.
+"""The driver "dlm", in which a kernel entry is valid for only one boot of its node.
 
-fs/dlm takes a lost member for failed, and has its journal replayed, only if the member's entry is gone, or was made
-anew, when the lockspace starts. So an entry may have to go though it looks right, for one of two reasons:
+fs/dlm treats a departed member as failed, and has its journal replayed, only if the member's entry is gone or has been
+recreated when the lockspace starts. So an entry that looks correct may have to be removed, for one of two reasons:
 
-    to forget   ocfs2_controld is about to start a lockspace without a lost life, and has said FORGET.
-    to renew    this run did not make the entry since the node's last arrival: it may be that of an older life.
+    to forget   ocfs2_controld is about to start a lockspace without a failed boot, and has sent FORGET.
+    to renew    this run has not created the entry since the node last joined: it may be that of a previous boot.
 
-Either way it goes as every node does: under its lock, with no link standing. If the node is a member, it is made again.
+Either way it is removed like any entry: under its lock, with no links. If the node is a member, it is recreated.
 
 FORGET always removes the entry:
 
-    B dies and is back. ocfs2_controld of A has heard it, o2cb_controld has not: to it the entry is right. Were it to
-    answer at once, A's F would start on the old entry, and B's journal would never be replayed.
+    B fails and returns. A's ocfs2_controld has seen that, but its o2cb_controld has not, and considers the entry
+    correct. If it replied at once, F on A would start on the old entry, and B's journal would never be replayed.
 
-A lock is granted only from a membership as new as the asker's (LOCKIN), and not for an entry that is to be renewed:
+A lock needs a membership at least as new as the requester's (LOCKIN), and an entry that is not due for renewal:
 
-    B died and is back at the same address while o2cb_controld of A was down. The entry that it finds looks right.
+    B failed and returned at the same address while A's o2cb_controld was down. The entry that it finds looks correct.
 
-But where B is linked the entry is good, since nobody asks for a lock while a start without an older life is owed:
+But if B is linked, the entry is valid, because no lock is requested while a start without a previous boot is pending:
 
-    Both daemons of A restart while B runs in F. The entry cannot go, for F links it. B wants G, too, and would have to
-    leave F first.
+    Both of A's daemons restart while B is a member of F. The entry cannot be removed, because F links it. B wants to
+    join G too, and would otherwise have to leave F first.
 
-The links must be seen after the lock was asked for. What was seen earlier may have been those of the older life.
+The links must be listed after the lock request arrived. An earlier listing may show those of the previous boot.
 """
 
 from collections.abc import Iterable
@@ -39,7 +39,7 @@ from protocol.identity import NodeIdentity
 from protocol.ordering import Forgotten
 
 MAX_FORGETS: Final = 16_384
-"""Unanswered FORGETs that one connection may have: sixteen lost nodes in each of a thousand lockspaces."""
+"""Limit on unanswered FORGETs per connection: sixteen failed nodes in each of a thousand lockspaces."""
 
 
 class DlmDriver(Driver):
@@ -77,7 +77,7 @@ class DlmDriver(Driver):
         _mark_stale(s, _lives(s.state).made)
 
     def listing_links(self, s: Step, number: int) -> None:
-        """What is found counts for the locks that have been requested so far."""
+        """Mark the lock requests received so far as covered by this listing."""
         for r in s.state.requests.values():
             if r.identity.number == number and not r.looked:
                 s.request(r).looked = True

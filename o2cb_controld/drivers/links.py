@@ -12,9 +12,9 @@ class SandboxDriver(LinksDriver):
     """The same on a directory, where ENOENT does not mean that a module is missing."""
 
     def tree_problem(self, _state: State) -> str:
-        """The errno says it all."""
+        """Add nothing to the errno."""
         return ""
 
     def tree_remedy(self, _state: State) -> str:
-        """No module can help."""
+        """Suggest nothing, since no module can help."""
         return ""

@@ -1,22 +1,22 @@
-"""The shell of o2cb_controld: turns sockets, signals, timers and the engine into events, and actions into calls.
+"""Event loop of o2cb_controld: turns sockets, signals, timers and corosync into events, and actions into calls.
 
-What touches the kernel or the lock files is done by one thread, in the order in which the mind said it, and its answers
-are events like all others: an rmdir can wait in the kernel for a connection to end, and REPORT, LOCK and the engine's
-question must not wait with it. Why nothing is out of order by that:
+One worker thread runs the kernel and lock-file operations, in the order in which the state machine issued them, and
+their results are ordinary events. An rmdir can block in the kernel until a connection closes, and must not hold up
+REPORT, LOCK or corosync's shutdown request. Ordering is still preserved:
 
-    The change of n3 is over: the mind says Unlock 3, and Grant 3 to who waits for it. Both are the thread's, so the
-    shared lock is tried once the exclusive one is closed. n3 dies while its grant is still being made: the mind says
-    TryLock 3, which comes after the grant in the same line, finds the shared lock, and waits for it.
+    The change of n3 is finished: the state machine issues Unlock 3, then Grant 3 for a waiting request. Both run in the
+    worker, so the shared lock is tried after the exclusive one is closed. If n3 fails while the grant is pending,
+    TryLock 3 is queued behind the grant, finds the shared lock, and the change waits for its release.
 
-    rmdir of n3 does not return, and n3 is wanted again: until the answer comes its number is in flight in the mind,
-    which grants it to nobody and asks nothing more of it. Other numbers' actions wait in line behind the rmdir; what
-    waits is named.
+    The rmdir of n3 hangs, and n3 is wanted again: until the result arrives, the state machine treats n3 as in flight,
+    grants its lock to nobody and issues nothing more for it. Actions for other nodes queue behind the rmdir, and the
+    waits are reported.
 
-    The daemon is replaced meanwhile: what waits in line is given up, as by a kill, and the exclusive lock of n3 stays
-    held until the kernel lets go of this process. A successor finds it busy, and looks again each second.
+    The daemon is replaced meanwhile: queued actions are dropped, as if it were killed, and the exclusive lock of n3
+    stays held until the kernel lets this process exit. The successor finds the lock busy, and retries every second.
 
-A lock file itself never waits. So while nothing is in that line, locks are tried, granted and closed at once: it
-overtakes nothing, and n3, which died, goes one errand of a thread sooner.
+Lock-file operations never block, so while the worker is idle they run directly on the event loop. That reorders
+nothing, and saves a round trip to the thread before a failed node is removed.
 """
 
 import asyncio
@@ -48,17 +48,17 @@ from protocol import ordering
 from protocol.frozen import frozen, replace
 
 LAST_CALL_SECONDS: Final = 1.0
-"""How long the end waits for the kernel to come back from a call."""
+"""How long the exit waits for a pending kernel call."""
 
 
 @frozen
 class Ports:
-    """What the daemon works with.
+    """The daemon's interfaces to the outside.
 
     Attributes:
-        membership: the engine.
+        membership: the membership layer.
         hands: kernel, mount table and lock files.
-        trusted: uids whose ordering words are believed (law 14).
+        trusted: uids that may send ordering messages (invariant 14).
     """
 
     membership: MembershipPort
@@ -71,7 +71,7 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
 
     Args:
         config: the configuration.
-        ports: what it works with.
+        ports: its interfaces to the outside.
         logger: its log.
     """
 
@@ -95,15 +95,15 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
         self._manager = ServiceManager(lambda: headline(Shown(o2cb=self._documents.report())))
         self._serving: asyncio.Task[None] | None = None
 
-    # Its life.
+    # Startup and shutdown.
 
     async def open(self) -> None:
-        """Without its thread nothing can be done."""
+        """Start the worker thread, without which nothing works, and then listen."""
         await self._worker.do(lambda: None)
         self._peers.server.listen(park_as="ordering-socket")
 
     async def begin(self) -> None:
-        """Hear the engine."""
+        """Start serving queries and receiving membership events."""
         self._remarks = await troubles("fencing.command", self._fencing)
         self._serving = asyncio.create_task(self._documents.serve(), name="documents")
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
@@ -111,7 +111,7 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
         await self._ports.membership.start(self._of_engine)
 
     async def close(self) -> None:
-        """The locks are closed, unless the kernel is still at work under one: then they end with the process."""
+        """Shut down and close the locks. If a kernel call is still running, they stay held until the process exits."""
         if self._serving is not None:
             self._serving.cancel()
         self._manager.close()
@@ -120,12 +120,12 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
         self._worker.clear()
         await asyncio.wait({self._worker.do(self._ports.hands.close)}, timeout=LAST_CALL_SECONDS)
         self._worker.close()
-        await asyncio.sleep(0)  # the connections' last words
+        await asyncio.sleep(0)  # let the connections finish closing
 
     # Events.
 
     def signalled(self, name: str) -> told.ControllerEvent:
-        """A signal."""
+        """Return the event for a signal."""
         return told.Signal(name)
 
     def _of_engine(self, event: MembershipEvent) -> None:
@@ -139,21 +139,21 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
             self._manager.stir()
 
     async def take(self) -> list[told.ControllerEvent]:
-        """One at a time."""
+        """Return the next event; a step handles one at a time."""
         if len(self.inbox) > 1:
             self.stir()
         return [self.inbox.popleft()] if self.inbox else []
 
     def think(self, events: list[told.ControllerEvent], now: float) -> Iterable[do.Action]:
-        """One step of the mind."""
+        """Run one step of the state machine."""
         self._state, actions = step(self._state, now, events[0])
         self._manager.stir()
         return actions
 
     # Actions.
 
-    def perform(self, action: do.Action) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one arm an action)
-        """Carry out one action. What touches the kernel waits in its line, and nothing else waits for it."""
+    def perform(self, action: do.Action) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one case per action)
+        """Run one action. Kernel operations are queued for the worker, and nothing else waits for them."""
         match action:
             case Log():
                 self.logger.write(action)
@@ -173,7 +173,7 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
             case do.Ready():
                 self._manager.ready()
             case do.NotReady():
-                pass  # the status line says why
+                pass  # the status line shows the reason
             case do.WakeAt(at):
                 self.wake_at(at)
             case do.Exit(code):

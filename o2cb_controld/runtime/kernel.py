@@ -1,7 +1,7 @@
-"""The hands of o2cb_controld: carries out what touches the kernel tree and the lock files, one action at a time.
+"""Kernel executor of o2cb_controld: runs the actions on configfs and the lock files, one at a time.
 
-`carry_out` answers each action by at most one event and raises nothing that the system says: an error is an answer. It
-is called from one thread. `uses` and `links` only look, and may be called from any.
+`carry_out` returns at most one event per action, and turns system errors into events instead of raising them. It is
+called from one thread at a time. `uses` and `links` only read, and may be called from any thread.
 """
 
 import errno
@@ -30,11 +30,11 @@ KernelAction: TypeAlias = (
     | do.ReleaseService
     | do.LookForUse
 )
-"""The actions that are for the hands."""
+"""The actions that the kernel executor runs."""
 
 
 def named(action: KernelAction) -> str:
-    """A call to the kernel, for a person."""
+    """Describe a kernel call for status."""
     match action:
         case do.MakeNode(identity):
             return f"making of node {identity}"
@@ -50,7 +50,7 @@ class KernelExecutor:
     """Kernel tree, mount table and lock files of one node.
 
     Args:
-        tree: where the nodes stand.
+        tree: the node entries in configfs.
         mounts: the mount table.
         locks: the run directory's lock files.
     """
@@ -63,8 +63,8 @@ class KernelExecutor:
         self._exclusive: dict[int, Descriptor] = {}
         self._service: Descriptor | None = None
 
-    def carry_out(self, action: KernelAction) -> told.ControllerEvent | None:  # noqa: C901 (one arm an action)
-        """Carry out an action; the event that answers it, None where it has no answer."""
+    def carry_out(self, action: KernelAction) -> told.ControllerEvent | None:  # noqa: C901 (one case per action)
+        """Run an action. Return its result event, or None if it has none."""
         match action:
             case do.ReadKernel(cluster):
                 self._cluster = cluster
@@ -92,7 +92,7 @@ class KernelExecutor:
                 return self._change(action)
 
     def uses(self, cluster: str | None) -> tuple[str, ...]:
-        """Links, regions and mounts of the cluster; of any cluster when None. What cannot be read counts as used."""
+        """Return the links, regions and mounts of the cluster (of any if None). A read error counts as a use."""
         found: list[str] = []
         try:
             found += self.tree.uses(cluster)
@@ -104,7 +104,7 @@ class KernelExecutor:
         return tuple(found)
 
     def links(self, cluster: str) -> dict[str, tuple[str, ...]]:
-        """For status: which regions link which directory of the cluster; empty when that cannot be read."""
+        """Return the regions that link each node directory, for status; empty if they cannot be read."""
         links: dict[str, tuple[str, ...]] = {}
         try:
             for region, names in self.tree.links(cluster).items():
@@ -115,7 +115,7 @@ class KernelExecutor:
         return links
 
     def close(self) -> None:
-        """Close what is open; the locks go with it."""
+        """Close all descriptors, which releases the locks."""
         for held in (*self._exclusive.values(), *((self._service,) if self._service else ())):
             held.close()
         self._exclusive.clear()
@@ -157,13 +157,13 @@ class KernelExecutor:
                     self.tree.add_node(self._cluster, identity, local=local)
                     return told.Made(number, identity, local)
                 case do.RemoveNode(_, name):
-                    # The mind has had its links listed under this lock.
+                    # The state machine has listed the links under this lock.
                     self.tree.remove_node(self._cluster, name, unlinked=number in self._exclusive)
                     return told.Removed(number, name)
         except KernelRefusal as refusal:
             return told.CallFailed(number, refusal.errno)
         except O2cbError:
-            # A node that the tree cannot hold is never wanted; if it is, it is refused like any other.
+            # An invalid node is never wanted. If one gets here anyway, treat it like a kernel error.
             return told.CallFailed(number, errno.EINVAL)
 
 

@@ -1,4 +1,4 @@
-"""The ordering socket: records of connections as events, and the mind's answers as records."""
+"""Server of the ordering socket: turns incoming records into events, and sends the state machine's replies."""
 
 import errno
 from collections.abc import Callable, Sized
@@ -17,30 +17,30 @@ from protocol import client, ordering
 from protocol.framing import BadMessage
 
 MAX_EVENTS: Final = 65_536
-"""Events that may wait for the mind; who says one more is told so, and closed. The engine's are always taken."""
+"""Limit on queued events. A peer that exceeds it gets EBUSY and is closed; membership events are always accepted."""
 
 
 class EventSink(Protocol):
-    """Who is told."""
+    """The receiver of events."""
 
     logger: Logger
 
     @property
     def inbox(self) -> Sized:
-        """What waits for the mind."""
+        """The events queued for the state machine."""
 
     def tell(self, event: told.ControllerEvent) -> None:
-        """An event."""
+        """Queue an event."""
 
 
 class Peers:
-    """Whoever speaks to us on the ordering socket.
+    """The clients of the ordering socket.
 
     Args:
-        sockets: the configuration's part on sockets.
-        trusted: uids whose ordering words are believed (law 14).
-        mind: who is told.
-        documents: answers what only asks.
+        sockets: the sockets section of the configuration.
+        trusted: uids that may send ordering messages (invariant 14).
+        mind: receives the events.
+        documents: answers read-only queries.
     """
 
     def __init__(self, sockets: Sockets, trusted: frozenset[int], mind: EventSink, documents: Documents) -> None:
@@ -51,13 +51,13 @@ class Peers:
         documents.server = self.server
 
     def say(self, connection: int, record: bytes, lock: Descriptor | None = None) -> bool:
-        """Send a record, with a lock or without, if the connection is still there; whether it is."""
+        """Send a record, optionally with a lock. Return whether the connection was still open."""
         to = self.server.connections.get(connection)
         if to is not None and to.open:
-            to.send(record, lock)  # it closes the lock once that is sent, or never can be
+            to.send(record, lock)  # closes the lock once it is sent, or can no longer be
             return True
         if lock is not None:
-            lock.close()  # Closed is on its way, or was told
+            lock.close()  # Closed has been or will be posted
         return False
 
     def grant(self, grant: Grant, take: Callable[[], Descriptor | None]) -> None:
@@ -73,20 +73,20 @@ class Peers:
             self._mind.tell(told.GrantSent(grant.connection, grant.request))
 
     def drop(self, connection: int, why: str) -> None:
-        """Say why, and close."""
+        """Send the reason, and close the connection."""
         if (to := self.server.connections.get(connection)) is not None:
             to.send(client.status(errno.EINVAL, why))
             to.close_after_flush()
 
     def opened(self, connection: Connection) -> None:
-        """Nothing: a connection is somebody once it speaks."""
+        """Do nothing: a connection matters only once it sends a request."""
 
     def closed(self, connection: Connection) -> None:
-        """Its requests are void."""
+        """Post Closed, which discards the connection's requests."""
         self._mind.tell(told.Closed(connection.id))
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
-        """One record; every one is answered or acted on."""
+        """Handle one record. Every record is either answered or acted on."""
         if descriptor is not None:
             descriptor.close()
         try:
@@ -97,7 +97,7 @@ class Peers:
         trusted = connection.uid in self._trusted
         if isinstance(message, client.Report) or (trusted and isinstance(message, client.Dump)):
             if not trusted:
-                self.server.throttle.charge(self._documents.last_cost)  # the answer is made later, in a task
+                self.server.throttle.charge(self._documents.last_cost)  # the reply is built later, in a task
             if not self._documents.ask(connection, message):
                 self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
                 why = f"{MAX_WAITING} of your questions wait already; send the next when one is answered"

@@ -1,9 +1,9 @@
-"""REPORT and DUMP, answered also while the kernel does not answer.
+"""Answers REPORT and DUMP, even while a kernel call hangs.
 
-Each connection has one question answered, then the next connection has its turn:
+Connections are served round-robin, one query at a time:
 
-    A program of any user sends REPORT after REPORT, faster than one is made. Root asks once what A waits for, and is
-    told within a moment.
+    An unprivileged program sends REPORTs faster than they can be built. Root asks once what A is waiting for, and still
+    gets a prompt reply.
 """
 
 import asyncio
@@ -31,20 +31,20 @@ from protocol import client
 from protocol.framing import to_text
 
 SILENT_SECONDS: Final = 5.0
-"""A call to the kernel that takes longer is named in status (law 17)."""
+"""Seconds after which a pending kernel call is shown in status (invariant 17)."""
 LOOK_SECONDS: Final = 1.0
-"""How long a REPORT waits for a look at the kernel, before it tells what was seen last."""
+"""How long a REPORT waits for a read of the kernel's state before it uses the previous one."""
 MAX_WAITING: Final = 64
-"""Questions of one connection that may wait."""
+"""Limit on queued queries per connection."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What the kernel showed when it was last looked at.
+    """The kernel's state when it was last read.
 
     Attributes:
         links: regions by node name.
-        uses: what would keep the daemon from ending.
+        uses: what would keep the daemon from exiting.
     """
 
     links: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -55,22 +55,22 @@ Asked: TypeAlias = client.Report | client.Dump
 
 
 class Documents:
-    """Makes and sends them.
+    """Builds and sends the replies to REPORT and DUMP.
 
-    A listing waits in the kernel behind an rmdir of the same directory, so the look is made in a thread of its own. One
-    that does not return is waited for once, and the documents then say what was seen before.
+    A listing blocks in the kernel behind an rmdir in the same directory, so it runs in its own thread. If it hangs,
+    only the first report waits for it, and reports use the previous result.
 
     Args:
-        hands: looks at the kernel.
+        hands: reads the kernel's state.
         logger: the log.
-        worker: the thread in which the mind's calls to the kernel are made.
-        state: gives the mind's present state.
-        now: the mind's clock.
+        worker: the thread that makes the state machine's kernel calls.
+        state: returns the current state.
+        now: the state machine's clock.
 
     Attributes:
-        server: the ordering socket's.
+        server: the server of the ordering socket.
         last_cost: seconds of processor time that the last REPORT took.
-        cuts: those of the DLM's link, each with when it was first seen.
+        cuts: failures of the corosync link that the DLM uses, each with when it was first seen.
     """
 
     server: RecordServer
@@ -99,7 +99,7 @@ class Documents:
         self._seen = Seen()
 
     def ask(self, connection: Connection, asked: Asked) -> bool:
-        """Answer when its turn comes; False when MAX_WAITING of this connection wait already."""
+        """Queue a query. Return False if this connection already has MAX_WAITING queued."""
         line = self._asked.setdefault(connection, deque())
         if len(line) >= MAX_WAITING:
             return False
@@ -109,7 +109,7 @@ class Documents:
         return True
 
     def note_cuts(self, cuts: frozenset[Cut]) -> bool:
-        """Take in the cuts, for status and log; whether they are others. The mind decides nothing by them."""
+        """Record failed links, for status and log only. Return whether the set has changed."""
         known = self.cuts
         for cut in sorted(cuts - known.keys()):
             what, why, remedy = about_cut(self._state().name_of(cut.node), cut.link, cut.address)
@@ -118,7 +118,7 @@ class Documents:
         return cuts != known.keys()
 
     def report(self) -> schema.O2cbReport:
-        """The answer to REPORT, as a model."""
+        """Return the reply to REPORT, as a model."""
         call = self._worker.under_way
         facts = Facts(
             process=self._process,
@@ -133,7 +133,7 @@ class Documents:
         return build(self._state(), self._now(), facts)
 
     async def serve(self) -> None:
-        """Answer until cancelled."""
+        """Answer queries until cancelled."""
         try:
             while True:
                 connection = await self._turns.get()
@@ -148,13 +148,13 @@ class Documents:
             self._looker.close()
 
     async def _answer(self, connection: Connection, asked: Asked) -> bool:
-        """Answer one question; whether the connection still takes answers."""
+        """Answer one query. Return whether the connection still accepts replies."""
         began = time.process_time()
         if isinstance(asked, client.Report):
             await self._look_at(self._state().engine.cluster)
         try:
             return self._send(connection, asked)
-        except Exception as error:  # noqa: BLE001 (our own mistake must not hurt who asks next)
+        except Exception as error:  # noqa: BLE001 (a bug here must not affect the next client)
             connection.close_after_flush()
             context = {"message": f"{asked.word} could not be answered", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
@@ -174,6 +174,6 @@ class Documents:
             self._look = self._looker.do(lambda: Seen(self._hands.links(cluster), self._hands.uses(cluster or None)))
         await asyncio.wait({self._look}, timeout=0 if overdue else LOOK_SECONDS)
         if self._look.done():
-            with contextlib.suppress(OSError):  # no thread is to be had: what was seen last is told
+            with contextlib.suppress(OSError):  # no thread could be started: report the previous result
                 self._seen = self._look.result()
             self._look = None

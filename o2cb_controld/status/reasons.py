@@ -1,4 +1,4 @@
-"""The sentences: what is queued, and why (law 17). One wording for status, log, QUEUED and WAITING."""
+"""Describes what is queued and why (invariant 17). Status, log, QUEUED and WAITING share this wording."""
 
 from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY
 
@@ -12,7 +12,7 @@ BEING_CHANGED = "it is being changed"
 
 
 def standing_back(state: State) -> str:
-    """Why no node may be changed at present; "" when nodes may."""
+    """Return why no entry may be changed at present, or "" if entries may be changed."""
     if state.acting:
         return ""
     if not state.engine.up:
@@ -26,7 +26,7 @@ def standing_back(state: State) -> str:
 
 
 def of_cause(cause: Cause) -> str:
-    """What the last look at a change found."""
+    """Describe what blocked the last attempt at a change."""
     if cause.pin is Pin.LOCK:
         return "ocfs2_controld holds its lock for a filesystem"
     if cause.pin is Pin.LINK:
@@ -51,7 +51,7 @@ def of_cause(cause: Cause) -> str:
 
 
 def what(state: State, number: int, need: Need) -> str:
-    """The change, as a noun. A node goes by its name in the configuration, which its directory may not have."""
+    """Describe the change as a noun phrase, using the node's configured name, which its directory may not have."""
     match need:
         case Remove(directory, None):
             return f"removal of {shown(state.name_of(number) if number != ORPHANS else directory)}"
@@ -69,7 +69,7 @@ def what(state: State, number: int, need: Need) -> str:
 
 
 def why(state: State, number: int, need: Need) -> str:
-    """Why this change is not made yet."""
+    """Return why this change has not been made yet."""
     if isinstance(need, Nothing):
         return ""
     if back := standing_back(state):
@@ -84,13 +84,13 @@ def why(state: State, number: int, need: Need) -> str:
 
 
 def holder_stays(state: State, need: Held) -> bool:
-    """Whether the node that has the name or the address is wanted as it stands: then nobody makes room."""
+    """Whether the entry that has the name or address is wanted as it is, so that the conflict will persist."""
     holder = next((s for s in state.standing if s.name == need.by), None)
     return holder is not None and any(holder.complete and w == holder.identity for w in state.wanted)
 
 
 def this_node(state: State) -> str:
-    """Why this node can have no place in the tree; "" when it can."""
+    """Return why the local node cannot have an entry, or "" if it can."""
     engine = state.engine
     if engine.renumbered:
         return (
@@ -104,9 +104,9 @@ def this_node(state: State) -> str:
 
 
 def strangers(state: State) -> tuple[int, ...]:
-    """Members that the engine's configuration does not have, besides this node: one that was taken out is soon gone.
+    """Return the other members that are not in the nodelist. A node that was removed from it soon leaves.
 
-    Where this node itself was renumbered, all others were most likely too, and each says so by itself.
+    If this node was renumbered, the others most likely were too, and each reports that itself.
     """
     engine = state.engine
     known = {engine.local, *(c.number for c in engine.configured)}
@@ -116,15 +116,15 @@ def strangers(state: State) -> tuple[int, ...]:
 
 
 def lock_of(asked: Request) -> str:
-    """A lock request, as a noun."""
+    """Describe a lock request as a noun phrase."""
     return f"lock of {shown(asked.identity.name)} for request {asked.request} of connection {asked.connection}"
 
 
 def unready(state: State) -> str:
-    """Why law 16 does not hold; "" when it does.
+    """Return why the daemon is not ready, or "" if it is (invariant 16).
 
-    A change that is queued and named does not count, or a restart with a queue would wait for ocfs2_controld, which
-    waits for us. For the local node it does.
+    A queued change with a known reason does not count, except for the local node. Otherwise a restart with queued
+    changes would wait for ocfs2_controld, which waits for this daemon.
     """
     if state.leaving:
         return "this daemon is ending"
@@ -139,11 +139,11 @@ def unready(state: State) -> str:
     for number in sorted({*difference.differing(), *state.slots}):
         need, slot = difference.need(number), state.slots.get(number)
         if isinstance(need, Nothing):
-            # n3 leaves and is back before the answer to its rmdir: what stands and what is wanted agree, for a moment.
+            # n3 left and returned before its rmdir completed, so wanted and existing entries agree for a moment.
             passes = slot is None or slot.phase not in (Node.REMOVING, Node.MAKING)
         elif isinstance(need, Held):
-            # n2 was made while n3, which is to have the same address, was being looked at: n3 is held from here on,
-            # and named as such when the look is over.
+            # n2 was created while the links of n3, which needs the same address, were being listed. n3 is now
+            # blocked, and is reported as such once the listing is done.
             passes = slot is None or not slot.in_flight
         else:
             passes = slot is not None and slot.cause is not None

@@ -1,7 +1,7 @@
-"""What a person does about what waits; nothing where it passes by itself (law 17). The reasons are in reasons.py.
+"""The operator's remedy for each wait; none if it ends by itself (invariant 17). The reasons are in reasons.py.
 
-A change that waits for a link, or for the lock of a filesystem, waits for that filesystem: ocfs2_controld says what to
-do about it.
+A change that is blocked by a filesystem's link or lock is waiting for that filesystem, so ocfs2_controld supplies the
+remedy.
 """
 
 from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY
@@ -18,26 +18,26 @@ _NO_RELOAD: Final = "a reload renumbers no running node"
 
 
 def for_tree(state: State) -> str:
-    """What to do while the tree cannot be read or made. What to do about the engine, status knows."""
+    """Return the remedy while the cluster directory cannot be read or created. Status covers corosync itself."""
     if not state.engine.up or state.tree is Tree.STANDS or not state.errno:
         return ""
     return DRIVERS[state.driver].tree_remedy(state) or state.setup.for_errno(state.errno)
 
 
 def for_this_node(state: State) -> str:
-    """What to do when this node can have no place in the tree (see reasons.this_node)."""
+    """Return the remedy when the local node cannot have an entry (see reasons.this_node)."""
     engine = state.engine
     if engine.renumbered:
         return f"unmount here, then systemctl restart corosync: {_NO_RELOAD}"
     if any(c.number == engine.local for c in engine.configured):
-        return ""  # the node itself is shown, with what does not fit
+        return ""  # status lists the node itself, with what is invalid
     return (
         "add it to the cluster engine's configuration on all nodes, then restart the cluster engine here; or stop that"
     )
 
 
 def for_stranger(number: int) -> str:
-    """What to do about a member that the configuration does not have."""
+    """Return the remedy for a member that is not in the nodelist."""
     return (
         "see that the cluster engine's configuration is the same on all nodes; where it has another number for node"
         f" {number} by now, unmount there and restart the cluster engine: {_NO_RELOAD}"
@@ -45,7 +45,7 @@ def for_stranger(number: int) -> str:
 
 
 def for_change(state: State, number: int, need: Need) -> str:
-    """What to do about a change that waits."""
+    """Return the remedy for a queued change."""
     if isinstance(need, Nothing) or not state.acting:
         return ""
     if isinstance(need, Held):
@@ -54,7 +54,7 @@ def for_change(state: State, number: int, need: Need) -> str:
         give = f"give {name} (number {number}) another {what} in the cluster engine's configuration"
         if not holder_stays(state, need):
             return ""
-        # The engine knows better where the address comes from: from its configuration, or from /etc/hosts.
+        # Prefer the membership layer's remedy: it knows whether the address is from corosync.conf or /etc/hosts.
         return next((c.do for c in state.engine.configured if c.number == number and what == "address"), "") or give
     slot = state.slots.get(number)
     if slot is None or slot.cause is None:
@@ -90,7 +90,7 @@ def _for_cause(state: State, number: int, cause: Cause, name: str) -> str:
 
 
 def for_good(state: State, number: int) -> str:
-    """What to do about a change that still waits after a minute, though it should have passed by itself.
+    """Return the remedy for a change that should have completed by itself, but still waits after a minute.
 
     The kernel keeps a node while it has a connection to it, which ends with the idle timeout, 30 s by default.
     """

@@ -1,4 +1,4 @@
-"""What o2cb_controld answers to REPORT: a function of the mind's state and a few facts of the shell."""
+"""Builds o2cb_controld's reply to REPORT from the state and a few facts that the event loop supplies."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -22,17 +22,17 @@ Tree = Literal["ok", "missing", "incomplete", "differs", "unwanted", "unfit"]
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the mind does not know.
+    """What the report needs beyond the state machine's state.
 
     Attributes:
         process: this run of the daemon.
         made: when the report is made, seconds since the epoch.
         links: regions by node name, as the kernel shows them now.
-        uses: what would keep the daemon from ending now.
-        peers: connections by id, as a person knows them: "ocfs2_controld pid 4711".
-        violations: of connections, by kind.
-        silent: a call from which the kernel has not returned for long, and since how many seconds; None for none.
-        cuts: those of the DLM's link, each with when it was first seen, on the mind's clock.
+        uses: what would keep the daemon from exiting now.
+        peers: display names by connection id, such as "ocfs2_controld pid 4711".
+        violations: counts of protocol violations by connections, by kind.
+        silent: a kernel call that hangs, and for how many seconds; None if there is none.
+        cuts: failures of the corosync link that the DLM uses, each with when it was first seen, on the clock of `now`.
     """
 
     process: DaemonRun
@@ -46,12 +46,12 @@ class Facts:
 
 
 def build(state: State, now: float, facts: Facts) -> O2cbReport:
-    """The report.
+    """Build the report.
 
     Args:
-        state: the mind's state.
-        now: on the mind's clock.
-        facts: from the shell.
+        state: the state machine's state.
+        now: the time on the state machine's clock.
+        facts: what the event loop adds.
     """
     engine = state.engine
     members = engine.members or ()
@@ -102,7 +102,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
 
 
 def _old_names(state: State, difference: Difference) -> Iterator[str]:
-    """What the kernel still calls otherwise, as its own log does. Nobody waits for that, so it is no finding."""
+    """Yield a note for each node that the kernel and its log still know by an old name. This blocks nothing."""
     for number in difference.renamed():
         if (standing := difference.holder(number)) is not None:
             name = shown(state.name_of(number))
@@ -111,7 +111,7 @@ def _old_names(state: State, difference: Difference) -> Iterator[str]:
 
 
 def _for_engine(state: State) -> str:
-    """What to do while the engine is away; or while it has no quorum, which with disk heartbeat concerns nobody."""
+    """Return the remedy while corosync is down or inquorate. Quorum is irrelevant with disk heartbeat."""
     engine = state.engine
     if not engine.up:
         return engine.do or state.setup.start_engine
@@ -214,6 +214,6 @@ def _identity(i: NodeIdentity) -> Identity:
 
 
 def _seconds(state: State, now: float, thing: str) -> float:
-    """For how long this has been waiting."""
+    """Return how long this has been waiting."""
     wait = state.waits.get(thing)
     return now - wait.since if wait is not None else 0.0

@@ -1,4 +1,4 @@
-"""All that waits in o2cb_controld: what, why, and what a person does about it (law 17). For log and status alike."""
+"""The waits of o2cb_controld, each with its reason and remedy (invariant 17). Used by both log and status."""
 
 from typing import Final
 
@@ -10,17 +10,17 @@ from protocol.frozen import frozen
 
 TREE: Final = "the node tree"
 FOR_GOOD: Final = 60.0
-"""Seconds after which what should pass by itself is taken for stuck."""
+"""Seconds after which a wait that should end by itself is considered stuck."""
 
 
 @frozen
 class Wait:
-    """Something that waits.
+    """One wait.
 
     Attributes:
-        why: what for.
-        do: what a person does about it; empty where it goes on by itself.
-        late: the same, when it still waits after FOR_GOOD.
+        why: what it waits for.
+        do: the remedy; empty if the wait ends by itself.
+        late: the remedy if it lasts longer than FOR_GOOD.
         node: number of the node that is to be changed; 0 for none.
     """
 
@@ -30,25 +30,25 @@ class Wait:
     node: int = 0
 
     def remedy(self, seconds: float) -> str:
-        """What to do after it has waited for so long."""
+        """Return the remedy for a wait of this duration."""
         return self.do or (self.late if seconds >= FOR_GOOD else "")
 
     @property
     def cause(self) -> str:
-        """Why, and what to do, as the log says it."""
+        """The reason and remedy, formatted for the log."""
         if self.do:
             return f"{self.why}; do: {self.do}"
         return f"{self.why}; do, if it lasts: {self.late}" if self.late else self.why
 
 
 def with_remedy(state: State, reason: str) -> str:
-    """A reason for which this daemon is not ready, and what to do about it, as the log says it."""
+    """Return a reason for not being ready with its remedy, formatted for the log."""
     do = next((w.do for w in waiting(state).values() if w.do and w.why in reason), "")
     return f"{reason}; do: {do}" if do else reason
 
 
 def waiting(state: State) -> dict[str, Wait]:
-    """All that waits, by what it is."""
+    """Return all current waits, by subject."""
     found: dict[str, Wait] = {}
     if (back := standing_back(state)) and state.ending is not Ending.CLOSING:
         found[TREE] = Wait(back, remedies.for_tree(state))
@@ -62,7 +62,7 @@ def waiting(state: State) -> dict[str, Wait]:
     renewed = difference.renewed()
     for number in difference.differing():
         if number in renewed:
-            continue  # whoever needs it new waits with a request, or with a START
+            continue  # whatever needs the new entry shows up as a waiting lock request or START
         need = difference.need(number)
         do, late = remedies.for_change(state, number, need), remedies.for_good(state, number)
         found[what(state, number, need)] = Wait(why(state, number, need), do, late, 0 if number == ORPHANS else number)
