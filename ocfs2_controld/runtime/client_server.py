@@ -1,8 +1,8 @@
-"""The clients' socket: its connections and records as events, and the mind's answers as records.
+"""Server of the client socket: turns connections and records into events, and sends the state machine's replies.
 
-Records of one connection are dealt with in their order. A MOUNT is told when it is known what its device is: finding
-that out may wait without limit, for a device that does not answer, and then that connection waits, and no other. What
-only asks is answered here, once the mind has dealt with all that the same client has said before.
+Each connection's records are handled in order. A MOUNT is passed on once its device is identified. That can block
+indefinitely on an unresponsive device, and then holds up only that connection. Read-only queries are answered here,
+after the state machine has handled the same client's earlier requests.
 """
 
 import asyncio
@@ -29,19 +29,19 @@ from protocol import client
 from protocol.framing import BadMessage
 
 MOST_WAITING: Final = 64
-"""Records of one connection that may wait for the mind. A client that waits for its answers never has two."""
+"""Limit on queued records per connection. A client that waits for each reply never has two."""
 FLUSH_SECONDS: Final = 2.0
-"""For the clients to have read their last answers when the daemon ends."""
+"""How long clients get to read their last replies when the daemon exits."""
 
 Request: TypeAlias = told.ClientRequest | told.BadClientRequest
 ClientEvent: TypeAlias = told.ClientOpened | told.ClientRequest | told.BadClientRequest | told.ClientClosed
 
 
 def _reading_of(mount: client.Mount) -> client.Mount | None:
-    """The MOUNT that a client meant whose device leads nowhere: its path has blanks, and the grammar cut it.
+    """Return the intended MOUNT if the parser split a device path that contains spaces; otherwise None.
 
-    A says `ocfs2_hb_ctl -S -d "/srv/my disk" backup`: that reads as device "/srv/my" and service "disk backup", and A's
-    MRESULT will say "backup". The volume itself tells: the first path that holds the UUID of this MOUNT is meant.
+    A runs `ocfs2_hb_ctl -S -d "/srv/my disk" backup`. That parses as device "/srv/my" and service "disk backup", but
+    A's MRESULT will name "backup". The superblock decides: the first path that holds this MOUNT's UUID is used.
     """
     words = mount.service.split(" ")
     for n in range(1, len(words)):
@@ -54,13 +54,13 @@ def _reading_of(mount: client.Mount) -> client.Mount | None:
 
 @dataclass(slots=True)
 class _Line:
-    """The requests of one connection, in their order.
+    """The request queue of one connection.
 
     Attributes:
-        connection: whose.
-        requests: those that nobody has dealt with yet.
-        told: how many the mind has been told and has not dealt with.
-        looking: the device of the first one is being looked at.
+        connection: the connection.
+        requests: those not yet answered or passed on.
+        told: how many were passed to the state machine and are not handled yet.
+        looking: the first request's device is being identified.
     """
 
     connection: Connection
@@ -74,12 +74,12 @@ class Clients:
 
     Args:
         name: the socket.
-        trusted: uids that may change anything (law 14).
-        max_per_uid: connections of one uid.
-        tell: takes events, in order.
-        answer: answers what only asks, at any time.
-        note: takes lines for the log.
-        refusal: errno and sentence while no MOUNT can be served whatever its device is. It may wait: it is for threads.
+        trusted: uids that may change anything (invariant 14).
+        max_per_uid: limit on connections per uid.
+        tell: receives events, in order.
+        answer: answers read-only queries, at any time.
+        note: receives log entries.
+        refusal: returns errno and reason while no MOUNT of any device can be served. May block, so runs in a thread.
     """
 
     def __init__(
@@ -104,7 +104,7 @@ class Clients:
         self._all_gone = asyncio.Event()
 
     def taken(self, events: Iterable[told.Event]) -> None:
-        """The mind has dealt with these: what stood behind them in line may go on."""
+        """Note that the state machine has handled these events, and resume the requests queued behind them."""
         for event in events:
             if isinstance(event, told.ClientRequest | told.BadClientRequest) and event.connection in self._lines:
                 line = self._lines[event.connection]
@@ -113,11 +113,11 @@ class Clients:
                     self._go_on(line)
 
     def status(self, connection: int, code: int, text: str) -> None:
-        """Answer STATUS. What cannot be delivered is told as the connection's end."""
+        """Reply with STATUS. A failed delivery is reported as a closed connection."""
         self._send(connection, [client.status(code, text)])
 
     async def finish(self) -> None:
-        """Read nothing more, send what waits, for two seconds at most, and close the socket."""
+        """Stop reading, flush replies for at most FLUSH_SECONDS, and close the socket."""
         for task in self._lookups:
             task.cancel()
         for connection in list(self.server.connections.values()):
@@ -127,10 +127,10 @@ class Clients:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._all_gone.wait(), FLUSH_SECONDS)
         self.server.close()
-        await asyncio.sleep(0)  # the connections' own last words
+        await asyncio.sleep(0)  # let the connections finish closing
 
     def opened(self, connection: Connection) -> None:
-        """For the server."""
+        """Callback of RecordServer."""
         started = float(connection.process.started) if connection.process is not None else 0.0
         trusted = connection.uid in self._trusted
         peer = told.Peer(connection.pid, connection.uid, started, connection.program, trusted)
@@ -138,14 +138,14 @@ class Clients:
         self._tell(told.ClientOpened(connection.id, peer))
 
     def closed(self, connection: Connection) -> None:
-        """For the server. What still waited for a device is not told any more: nobody waits for its answer."""
+        """Callback of RecordServer. Requests still waiting for a device are dropped: nobody awaits their reply."""
         self._lines.pop(connection.id, None)
         self._tell(told.ClientClosed(connection.id))
         if not self.server.connections:
             self._all_gone.set()
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
-        """For the server."""
+        """Callback of RecordServer."""
         if descriptor is not None:
             descriptor.close()
         line = self._lines[connection.id]
@@ -163,7 +163,7 @@ class Clients:
         self._go_on(line)
 
     def _go_on(self, line: "_Line") -> None:
-        """Deal with what stands in line, as far as nothing has to be waited for."""
+        """Process queued requests until one has to wait."""
         connection = line.connection
         while line.requests and not line.looking:
             request = line.requests[0]
@@ -191,7 +191,7 @@ class Clients:
         self._tell(request)
 
     async def _look(self, line: "_Line", mount: client.Mount) -> None:
-        """Tell of a MOUNT once its device is known."""
+        """Pass on a MOUNT once its device is identified."""
         connection = line.connection.id
         try:
             mount, found = await in_thread(partial(self._look_at, mount), "device")

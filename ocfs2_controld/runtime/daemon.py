@@ -1,7 +1,7 @@
-"""The shell of ocfs2_controld: what happens becomes events, and actions become calls (doing.py).
+"""Event loop of ocfs2_controld: turns inputs into events, and actions into calls (executor.py).
 
-The mind is told all that has happened since its last step, in order. What the actions of a step have led to in the
-kernel is told first in the next one, together.
+Each step of the state machine receives all events since the last step, in order. The results of a step's kernel calls
+come first in the next step, together.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ class Daemon(Shell[told.Event, Deed]):
 
     Args:
         config: the configuration.
-        ports: what it works with.
+        ports: its interfaces to the outside.
         logger: its log; its origin names boot and incarnation.
         plugins: the plugin registry.
     """
@@ -81,16 +81,19 @@ class Daemon(Shell[told.Event, Deed]):
         self._plugins = PluginHost(plugins, config, logger, self.tell, ports.membership.evict)
         self._questions.extend_report = self._plugins.extend_report
 
-    # Its life.
+    # Startup and shutdown.
 
     async def open(self) -> None:
-        """The mount table first: taken for empty, what cannot be read would get live groups torn down."""
+        """Read the mount table and the kernel's state, then listen.
+
+        An unreadable mount table fails the start: treating it as empty would tear down active mount groups.
+        """
         mounts = await self._mounted.look()
-        # Before the regions are listed: a probe that was killed has left one.
+        # Probe before listing the regions, because a probe that was killed leaves one behind.
         refused = await self._worker.do(self._refusal)
         await self._ports.driver.open(self.tell, self.stir)
         stands = await found(self._worker, self._ports.driver, self._ports.volumes)
-        # The name before the engine: a second daemon must not get as far as the channel, as this node's other.
+        # Bind before connecting to corosync, so that a second daemon on this node never joins the CPG group.
         self._clients.server.listen(park_as="client-socket")
         self._ports.volumes.watch(asyncio.get_running_loop(), self._mounts_stirred)
         if refused is not None:
@@ -100,13 +103,13 @@ class Daemon(Shell[told.Event, Deed]):
         self._result(stands)
 
     async def begin(self) -> None:
-        """Hear engine, channel and o2cb_controld."""
+        """Connect to the membership layer, the CPG group and o2cb_controld."""
         await self._ports.membership.start(self._of_engine)
         await self._voice.start()
         self._neighbour.start()
 
     async def close(self) -> None:
-        """Clients have their last answers first."""
+        """Shut down, sending the clients their last replies first."""
         self._manager.close()
         self._errands.close()
         await self._clients.finish()
@@ -120,19 +123,19 @@ class Daemon(Shell[told.Event, Deed]):
         self._doing.release_service()
 
     def _refusal(self) -> tuple[int, str] | None:
-        """Why no MOUNT can be served; for threads, and kept for status."""
+        """Return why no MOUNT can be served, and keep that for status. May block, so call it in a thread."""
         self._questions.unserved = self._ports.driver.refusal()
         return self._questions.unserved
 
     # Events.
 
     def signalled(self, name: str) -> told.Event:
-        """A signal."""
+        """Return the event for a signal."""
         return told.SignalReceived(name)
 
     def _of_client(self, event: told.Event) -> None:
         if isinstance(event, told.ClientOpened):
-            self.inbox.append(event)  # nothing follows from it until the client says something
+            self.inbox.append(event)  # needs no step until the client sends a request
         else:
             self.tell(event)
 
@@ -148,12 +151,12 @@ class Daemon(Shell[told.Event, Deed]):
         self._results.append(event)
         self.stir()
 
-    # The mind's steps.
+    # Steps of the state machine.
 
     async def take(self) -> list[told.Event]:
-        """Results first, then the mount table where it has changed, then all others.
+        """Return the next step's events: results first, then the mount table if it has changed, then the rest.
 
-        No more than one of them comes with a descriptor, so that it is known whose the mind speaks of.
+        At most one of them carries a descriptor, so it is clear which one the step's actions refer to.
         """
         results, self._results = self._results, []
         events: list[told.Event] = []
@@ -167,7 +170,7 @@ class Daemon(Shell[told.Event, Deed]):
         return [*results, *await self._mounted.news(events), *events, *waits]
 
     def think(self, events: list[told.Event], now: float) -> Iterable[Deed]:
-        """One step of the mind."""
+        """Run one step of the state machine."""
         self._state, actions = step(self._state, now, events)
         self._questions.look(now)
         self._plugins.update(self._state)
@@ -175,9 +178,9 @@ class Daemon(Shell[told.Event, Deed]):
         self._clients.taken(events)
         self._manager.stir()
         self._neighbour.drop()
-        # By the time of the step: timers that expire while its actions run still fire.
+        # Use the step's own time, so that timers that expire while its actions run still fire.
         self.wake_at(next_wake(self._state, now))
 
     def perform(self, action: Deed) -> Awaitable[None] | None:
-        """Carry out one action."""
+        """Run one action."""
         return self._doing.perform(self._state, action)

@@ -1,4 +1,4 @@
-"""The actions of the mind, carried out in their order."""
+"""Runs the state machine's actions in order."""
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from errno import EAGAIN
@@ -25,7 +25,7 @@ from protocol.frozen import frozen
 
 @frozen
 class KernelCalls:
-    """Calls to the kernel's tree that follow each other: one errand of the thread."""
+    """Consecutive kernel calls, run as one job of the worker thread."""
 
     calls: tuple[do.CallKernel, ...]
 
@@ -34,7 +34,7 @@ Deed: TypeAlias = do.Action | KernelCalls
 
 
 def errands(actions: Iterable[do.Action]) -> Iterator[Deed]:
-    """The actions, with calls to the kernel together. Log lines need not wait for them: they say decisions."""
+    """Yield the actions with consecutive kernel calls batched. Log entries record decisions, so they may overtake."""
     calls: list[do.CallKernel] = []
     for action in actions:
         if isinstance(action, do.CallKernel):
@@ -50,7 +50,7 @@ def errands(actions: Iterable[do.Action]) -> Iterator[Deed]:
 
 @frozen
 class Parts:
-    """The parts of the shell that do what the mind wants."""
+    """The components of the event loop that execute actions."""
 
     worker: Worker
     clients: Clients
@@ -62,14 +62,14 @@ class Parts:
 
 
 class Doing:
-    """Carries out actions.
+    """Dispatches each action to the component that executes it.
 
     Args:
-        ports: what the daemon works with.
-        parts: the parts of the shell.
+        ports: the daemon's interfaces to the outside.
+        parts: the components of the event loop.
         logger: the log.
-        result: takes what an action has led to, for the next step.
-        exit_with: ends the daemon after this step, with this code.
+        result: receives an action's result, for the next step.
+        exit_with: makes the daemon exit with this code after the current step.
     """
 
     def __init__(
@@ -87,8 +87,8 @@ class Doing:
         self._exit_with = exit_with
         self._service: Descriptor | None = None
 
-    def perform(self, state: State, action: Deed) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one arm an action)
-        """Carry out one action; what is returned has to be waited for before the next."""
+    def perform(self, state: State, action: Deed) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one case per action)
+        """Run one action. If an awaitable is returned, it must be awaited before the next action."""
         ports, parts = self._ports, self._parts
         match action:
             case Log():
@@ -136,13 +136,13 @@ class Doing:
                 self._logger.write(log(Logged.EXITING, "info" if code in (0, MADE_WAY) else "error", cause=why))
                 self._exit_with(code)
             case do.CallKernel():
-                raise AssertionError(action)  # they come as KernelCalls
+                raise AssertionError(action)  # batched into KernelCalls by `errands`
         return None
 
     async def _call_kernel(self, cluster: str, calls: tuple[do.CallKernel, ...]) -> None:
         try:
             done = await self._parts.worker.do(lambda: self._ports.driver.carry_out(cluster, calls))
-        except OSError as error:  # no thread: tried again, as after any refusal
+        except OSError as error:  # no thread could be started: retried like any kernel error
             code = error.errno or EAGAIN
             done = [told.KernelDone(c.call, c.fs, c.number, code, str(error)) for c in calls]
         for each in done:
@@ -157,7 +157,7 @@ class Doing:
         return self._service is not None
 
     def release_service(self) -> None:
-        """o2cb_controld may end, as far as this daemon is concerned."""
+        """Release the service lock, so that this daemon no longer keeps o2cb_controld from exiting."""
         if self._service is not None:
             self._service.close()
             self._service = None

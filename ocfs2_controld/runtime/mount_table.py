@@ -1,4 +1,4 @@
-"""Devices and the mount table as the mind speaks of them: by UUID. What is here may wait: it is for threads."""
+"""Devices and the mount table by filesystem UUID, for the state machine. Lookups may block, so run in threads."""
 
 import asyncio
 import contextlib
@@ -26,16 +26,16 @@ PARTITIONS: Final = Path("/proc/partitions")
 SYS_CLASS_BLOCK: Final = Path("/sys/class/block")
 _RESULTS_OF_USE: Final = (client.Unmount, client.MountResult)
 LOOKUP_SECONDS: Final = 1.0
-"""How long the superblock of a mounted device may take before the table is told without it."""
+"""How long to wait for a mounted device's superblock before the table is reported without that device."""
 
 
 @frozen
 class Looked:
-    """What a MOUNT's device path leads to.
+    """The result of resolving a MOUNT's device path.
 
     Attributes:
-        device: the device's identity as text; None when the path leads nowhere.
-        problem: then errno and sentence.
+        device: the device's identity as a string; None if the path cannot be resolved.
+        problem: errno and reason in that case.
         label: the volume's label; empty where it has none or cannot be read.
     """
 
@@ -45,7 +45,7 @@ class Looked:
 
 
 def look(path: str) -> Looked:
-    """Find out what a device path leads to."""
+    """Resolve a device path."""
     try:
         device = identify(path)
     except NoDevice as error:
@@ -61,14 +61,14 @@ class Volumes(Protocol):
     """The mount table by UUID."""
 
     def mounts(self) -> FrozenMap[str, tuple[str, ...]]:
-        """UUID to mount points; without local volumes, which one node mounts alone and which need no group.
+        """Return mount points by UUID. Local (single-node) volumes need no mount group and are left out.
 
         Raises:
-            O2cbError: the table cannot be read. It is not to be taken for empty.
+            O2cbError: the table cannot be read. It must not be treated as empty.
         """
 
     def sources(self) -> FrozenMap[str, tuple[str, str]]:
-        """UUID to device path and label, of what is mounted: what clients of an earlier run of the daemon had said.
+        """Return device path and label by UUID for all mounts, which clients gave to an earlier run of the daemon.
 
         Raises:
             O2cbError: the table cannot be read.
@@ -80,14 +80,14 @@ class Volumes(Protocol):
         Args:
             fs: the filesystem.
             path: its device as a client named it; empty when none did.
-            device: what that path led to, as `look` said; empty when unknown.
+            device: what `look` resolved that path to; empty if unknown.
         """
 
     def watch(self, loop: asyncio.AbstractEventLoop, changed: Callable[[], None]) -> None:
-        """Call back on the loop after every change. For the loop itself, like the next."""
+        """Call back on the event loop after every change. This and `has_changed` are called from the loop."""
 
     def has_changed(self) -> bool:
-        """Whether the table may be another than when this was last asked; see MountTable."""
+        """Whether the table may have changed since the last call; see MountTable."""
 
     def close(self) -> None:
         """Stop watching."""
@@ -115,18 +115,18 @@ class SandboxVolumes:
         self.close = table.close
 
     def mounts(self) -> FrozenMap[str, tuple[str, ...]]:
-        """UUID to mount points, without local volumes."""
+        """Return mount points by UUID, without local volumes."""
         entries = self._table.entries()
         known = self._local
         self._local = {e.identity: known[e.identity] if e.identity in known else _is_local(e.device) for e in entries}
         return _by_uuid((e.uuid, e.mount_point) for e in entries if not self._local[e.identity])
 
     def sources(self) -> FrozenMap[str, tuple[str, str]]:
-        """UUID to device path and label."""
+        """Return device path and label by UUID."""
         return FrozenMap({e.uuid.upper(): (e.device, look(e.device).label) for e in self._table.entries()})
 
     def busy(self, fs: str, path: str, device: str) -> DeviceAnswer:  # noqa: ARG002 (the table answers without path)
-        """By the table, and by what is held."""
+        """Check the mount table and the sandbox's device holders."""
         try:
             point = next((e.mount_point for e in self._table.entries() if e.uuid.upper() == fs), None)
             if point is not None:
@@ -141,7 +141,7 @@ class SandboxVolumes:
 
 
 def block_devices(partitions: Path = PARTITIONS, sys_class: Path = SYS_CLASS_BLOCK) -> list[str]:
-    """Paths of the block devices of this machine, without those on which others lie (a disk below a multipath device).
+    """Return this machine's block devices, except those with holders (such as a disk below a multipath device).
 
     Raises:
         OSError: /proc cannot be read.
@@ -158,15 +158,15 @@ def _has_holders(holders: Path) -> bool:
 
 
 class KernelVolumes:
-    """A mount table that knows devices alone: the superblocks say which filesystem they are.
+    """The kernel's mount table, which lists only devices; their superblocks identify the filesystems.
 
-    A superblock is read once for each device, in a thread of its own: A's path to its storage is dead, and a read of it
-    never returns. B's mounts and stops must not wait for that. The table is told without A after a second, and told
-    again, by the watcher's callback, should A answer after all.
+    Each device's superblock is read once, in its own thread. If the storage path of volume A is dead, the read never
+    returns, and mounts and stops of volume B must not wait for it. The table is reported without A after a second, and
+    again through the watcher's callback if A responds after all.
 
     Args:
         table: the mount table.
-        devices: the devices among which a filesystem is looked for when nobody knows its path any more.
+        devices: returns the devices to search for a filesystem whose path is no longer known.
     """
 
     def __init__(self, table: MountTable, devices: Callable[[], list[str]] = block_devices) -> None:
@@ -177,23 +177,23 @@ class KernelVolumes:
         self._changed: Callable[[], None] = lambda: None
 
     def mounts(self) -> FrozenMap[str, tuple[str, ...]]:
-        """UUID to mount points; without local volumes, and without the mounts whose device does not answer."""
+        """Return mount points by UUID, without local volumes and unresponsive devices."""
         table = self._table.mounts()
         for gone in self._known.keys() - {m.device for m in table}:
-            del self._known[gone]  # another volume may be behind that number next time
+            del self._known[gone]  # the device number may be reused for another volume
         for mount in table:
             if mount.device not in self._known:
                 self._known[mount.device] = self._read(mount.source)
         return _by_uuid((uuid, m.mount_point) for m in table if (uuid := self._wait(self._known[m.device])[0]))
 
     def sources(self) -> FrozenMap[str, tuple[str, str]]:
-        """UUID to device path and label; without the mounts whose device does not answer."""
+        """Return device path and label by UUID, without unresponsive devices."""
         self.mounts()
         found = [(self._wait(self._known[m.device]), m.source) for m in self._table.mounts() if m.device in self._known]
         return FrozenMap({uuid.upper(): (path, label) for (uuid, label), path in found if uuid})
 
     def busy(self, fs: str, path: str, device: str) -> DeviceAnswer:
-        """By an exclusive open; where nobody can say, the device is not called free."""
+        """Check with an exclusive open. If the result is uncertain, the device is not reported as free."""
         try:
             if not path:
                 return self._search(fs)
@@ -212,7 +212,7 @@ class KernelVolumes:
             return DeviceAnswer(fs, free=False, why=error.sentence())
 
     def _search(self, fs: str) -> DeviceAnswer:
-        """By the superblocks: A was restarted, and the client that had named the device is long gone."""
+        """Find the device by superblock: the daemon was restarted, and the client that named the device is gone."""
         try:
             bearing = [path for path in self._devices() if _uuid_of(path).upper() == fs]
         except OSError as error:
@@ -254,12 +254,12 @@ class KernelVolumes:
 
 
 def volumes_of(table: KernelMounts | SandboxMounts) -> Volumes:
-    """The volumes of a mount table: the sandbox's knows their UUIDs, the kernel's knows devices."""
+    """Return the Volumes for a mount table: the sandbox's lists UUIDs, the kernel's only devices."""
     return SandboxVolumes(table) if isinstance(table, SandboxMounts) else KernelVolumes(table)
 
 
 def _uuid_of(path: str) -> str:
-    """The UUID of the volume at a path; empty when there is none."""
+    """Return the UUID of the volume at a path; empty if there is none."""
     try:
         return read_superblock(path).uuid
     except O2cbError:
@@ -267,7 +267,7 @@ def _uuid_of(path: str) -> str:
 
 
 def _clustered(path: str) -> tuple[str, str]:
-    """UUID and label of the volume at a path; both empty when there is none, or one that needs no group."""
+    """Return UUID and label of the volume at a path; both empty if there is none, or it is a local volume."""
     try:
         volume = read_superblock(path)
     except O2cbError:
@@ -276,7 +276,7 @@ def _clustered(path: str) -> tuple[str, str]:
 
 
 def _is_local(path: str) -> bool:
-    """Whether one node mounts the volume at a path alone."""
+    """Whether the volume at a path is a local (single-node) volume."""
     try:
         return read_superblock(path).local
     except O2cbError:
@@ -284,13 +284,13 @@ def _is_local(path: str) -> bool:
 
 
 class Mounted:
-    """The mount table, as the mind is told it.
+    """Reports the mount table to the state machine.
 
     Args:
         volumes: the table.
-        read: makes a call that may wait, off the event loop.
-        note: takes lines for the log.
-        sources: whether devices and labels are told with a new mount.
+        read: runs a blocking call off the event loop.
+        note: receives log entries.
+        sources: whether to report devices and labels along with a new mount.
     """
 
     def __init__(
@@ -302,7 +302,7 @@ class Mounted:
         sources: bool = False,
     ) -> None:
         self._sources = sources
-        self.changed = True  # it may have been, before it was watched
+        self.changed = True  # it may have changed before the watch began
         self._volumes = volumes
         self._read = read
         self._note = note
@@ -310,10 +310,10 @@ class Mounted:
         self._told: FrozenMap[str, tuple[str, ...]] = EMPTY
 
     async def look(self) -> told.MountsRead:
-        """The table, to be told.
+        """Read the table and return it as an event.
 
         Raises:
-            O2cbError, OSError: it cannot be read. It is not to be taken for empty.
+            O2cbError, OSError: it cannot be read. It must not be treated as empty.
         """
         table = await self._read(self._table)
         self._told = table.mounts
@@ -325,15 +325,15 @@ class Mounted:
         return told.MountsRead(mounts, self._volumes.sources() if new else EMPTY)
 
     async def news(self, events: list[told.Event]) -> list[told.Event]:
-        """The table, if it is another than was told last and has to be told before these events.
+        """Return the table as an event if it has changed and must be delivered before these events.
 
-        A's client mounts, says MRESULT and ends: were its end told before the mount is, A would look unmounted. That
-        the watcher has said nothing is no answer, since it may be told of the mount after MRESULT has come.
+        A's client mounts, sends MRESULT and exits. If its exit were delivered before the mount, A would look unmounted.
+        Silence from the watcher proves nothing, since its notification may arrive after MRESULT.
         """
         if not self.changed and not (any(map(_ends_use, events)) and (self._unread or self._volumes.has_changed())):
             return []
         self.changed = False
-        self._volumes.has_changed()  # whatever came before it is seen by the look that follows
+        self._volumes.has_changed()  # clear the flag: the read below sees every earlier change
         self._unread = True
         before = self._told
         try:
@@ -346,7 +346,7 @@ class Mounted:
 
 
 def _ends_use(event: told.Event) -> bool:
-    """Whether the mind judges this event by the mount table."""
+    """Whether the state machine consults the mount table for this event."""
     if isinstance(event, told.ClientRequest):
         return isinstance(event.message, _RESULTS_OF_USE)
     return isinstance(event, told.ClientClosed)

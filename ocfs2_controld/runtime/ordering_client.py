@@ -1,4 +1,4 @@
-"""The connection with o2cb_controld, and the locks that came over it: descriptors, kept for as long as they hold."""
+"""The client of o2cb_controld. It holds the granted node-entry locks by keeping their descriptors open."""
 
 import asyncio
 import errno
@@ -17,10 +17,10 @@ from protocol.framing import BadMessage
 from protocol.ordering import Locked, OrderingMessage
 
 MOST_CAME: Final = 1024
-"""Grants that may wait for the mind; it never has more than some 250 requests open."""
+"""Limit on grants queued for the state machine, which never has more than about 250 requests open."""
 
 AGAIN_SECONDS: Final = 1.0
-"""Before the mind hears of a grant that came without its descriptor."""
+"""Delay before a grant that arrived without its descriptor is passed to the state machine."""
 
 
 class Neighbour:
@@ -28,9 +28,9 @@ class Neighbour:
 
     Args:
         name: the socket.
-        trusted: uids of which its server is believed.
-        tell: takes events, in order. A step of the mind is told at most one that came with a descriptor.
-        note: takes lines for the log.
+        trusted: uids that the server may have.
+        tell: receives events, in order. A step of the state machine gets at most one that carries a descriptor.
+        note: receives log entries.
     """
 
     def __init__(
@@ -43,23 +43,23 @@ class Neighbour:
         self.client = RecordClient(self, name, trusted=trusted)
         self._tell = tell
         self._note = note
-        self._came: deque[Descriptor] = deque()  # with what was told, and the mind has not been given yet
-        self._judged: Descriptor | None = None  # with what the mind speaks of in this step
+        self._came: deque[Descriptor] = deque()  # of events that are still queued
+        self._judged: Descriptor | None = None  # of the event in the current step
         self._kept: dict[tuple[int, str, int], Descriptor] = {}
 
     def start(self) -> None:
-        """Connect, and connect again whenever that ends."""
+        """Connect, and reconnect whenever the connection ends."""
         self.client.start()
 
     def say(self, message: OrderingMessage) -> None:
-        """Send. Without a connection it is lost: the mind asks again when there is one."""
+        """Send a message. Without a connection it is dropped; the state machine repeats it after reconnecting."""
         self.client.send(ordering.encode(message))
 
     def taken(self) -> None:
-        """The mind is given the next event that came with a descriptor: `keep` and `drop` are about that one now.
+        """Advance to the next event that carries a descriptor: `keep` and `drop` now refer to that one.
 
-        While the actions of a step are carried out the next grant may come in. A's lock is being kept, B's comes: to
-        close "what is left" by then would close B's, and give C's to B.
+        The next grant may arrive while a step's actions run. If B's lock arrived while A's was being stored, closing
+        all remaining descriptors afterwards would close B's, and C's would then be taken for B's.
         """
         self.drop()
         self._judged = self._came.popleft() if self._came else None
@@ -83,7 +83,7 @@ class Neighbour:
             self._kept.pop(key).close()
 
     def close(self) -> None:
-        """End the connection and give up all locks."""
+        """Close the connection and release all locks."""
         self.client.close()
         self.drop()
         for lock in (*self._came, *self._kept.values()):
@@ -92,19 +92,19 @@ class Neighbour:
         self._kept.clear()
 
     def connected(self) -> None:
-        """For the client."""
+        """Callback of RecordClient."""
         self._tell(OrderingUp())
 
     def disconnected(self, cause: StreamEnd) -> None:
-        """For the client."""
+        """Callback of RecordClient."""
         self._tell(OrderingDown(f"the connection with o2cb_controld ended: {cause}"))
 
     def unreachable(self, reason: str) -> None:
-        """For the client."""
+        """Callback of RecordClient."""
         self._tell(OrderingDown(f"o2cb_controld cannot be reached: {reason}"))
 
     def record(self, text: bytes, descriptor: Descriptor | None) -> None:
-        """For the client. A descriptor means something beside LOCKED only."""
+        """Handle a record from RecordClient. A descriptor is meaningful only with LOCKED."""
         try:
             message = ordering.parse(text)
         except BadMessage as error:
@@ -113,7 +113,7 @@ class Neighbour:
         granted = isinstance(message, Locked) and descriptor is not None
         if descriptor is not None:
             if granted and len(self._came) >= MOST_CAME:
-                # As if it had come without: the mind asks again, if it still wants it.
+                # Treat it as a grant without a descriptor: the state machine asks again if it still needs the lock.
                 cause = f"{MOST_CAME} grants wait already; one more is given back"
                 self._note(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
                 granted = False
@@ -127,9 +127,9 @@ class Neighbour:
             self._tell(OrderingReceived(message, granted))
 
     def _came_alone(self, message: Locked) -> None:
-        """A grant without its descriptor: the kernel drops one that this process has no number for.
+        """Handle a grant without its descriptor, which the kernel drops if this process has run out of them.
 
-        The mind asks again. At once that would be hundreds of times a second, for as long as there is none.
+        The state machine asks again. Without a delay it would do so hundreds of times a second during the shortage.
         """
         cause = f"a lock came without its descriptor: this process may have none left; {shortage(errno.EMFILE)}"
         self._note(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))

@@ -1,4 +1,4 @@
-"""What the daemon works with, and what its mind has of the configuration."""
+"""The daemon's interfaces to the outside, and the state machine's view of the configuration."""
 
 import os
 import time
@@ -19,15 +19,15 @@ from protocol.handshake import standard
 
 @frozen
 class Ports:
-    """What the daemon works with.
+    """The daemon's interfaces to the outside.
 
     Attributes:
-        membership: the engine's membership.
-        channel: the engine's channel.
+        membership: corosync's membership and quorum.
+        channel: the CPG group.
         driver: the kernel driver.
         volumes: the mount table.
         locks: the run directory's lock files.
-        trusted: uids of clients and servers that are believed (law 14).
+        trusted: uids of trusted clients and servers (invariant 14).
     """
 
     membership: MembershipPort
@@ -39,7 +39,7 @@ class Ports:
 
 
 def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
-    """What the mind has of the configuration."""
+    """Return the state machine's settings from the configuration."""
     return Settings(
         boot=logger.origin.boot,
         incarnation=logger.origin.incarnation,

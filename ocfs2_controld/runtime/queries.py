@@ -1,6 +1,6 @@
-"""What only asks: lists, REPORT and DUMP, answered beside the mind, from its present state.
+"""Answers read-only queries (lists, REPORT and DUMP) from the current state, outside the state machine.
 
-So they are answered also while the mind waits for a kernel that does not answer: that is when people ask.
+They therefore work while the state machine waits for a hung kernel call, which is when operators need them.
 """
 
 import os
@@ -43,20 +43,20 @@ Question: TypeAlias = ListFs | ListMounts | ListClusters | Report | Dump
 
 
 def asks(message: object) -> TypeGuard[Question]:
-    """Whether a client's message changes nothing."""
+    """Whether a client's message is a read-only query."""
     return isinstance(message, Question)
 
 
 @frozen
 class NoList:
-    """Why there is no such list."""
+    """The error reply to a list query."""
 
     code: int
     why: str
 
 
 def listing(state: State, question: ListFs | ListMounts | ListClusters) -> tuple[str, ...] | NoList:
-    """The items of a list."""
+    """Return the items of a list, or the error."""
     ours = state.engine.cluster
     match question:
         case ListClusters():
@@ -79,13 +79,13 @@ class _Counts(Protocol):
 
 
 class Sightings:
-    """Since when things are seen, on the mind's clock: for status, which the mind decides nothing by.
+    """When things were first seen, on the state machine's clock. For status only; no decision depends on it.
 
     Attributes:
-        daemons: node to when the present run of its daemon was first seen in a change.
-        joiners: filesystem and life to when its wish to join was first seen.
-        failures: life to how often its fence has failed: who acts takes back that it has begun.
-        barred: since when joins are barred; None while they are not.
+        daemons: by node, when the current run of its daemon was first seen in a membership change.
+        joiners: by filesystem and boot, when the join request was first seen.
+        failures: by boot, how often its fence has failed, counted by the fencing node's retractions of its start.
+        barred: since when joins are blocked; None while they are not.
     """
 
     def __init__(self) -> None:
@@ -97,7 +97,7 @@ class Sightings:
         self._table: GroupTable | None = None
 
     def look(self, state: State, now: float) -> None:
-        """Take in a state. Costs nothing while neither table nor members change."""
+        """Update from a state. Costs nothing while neither the group table nor the members change."""
         if state.barred is None:
             self.barred = None
         elif self.barred is None:
@@ -123,17 +123,17 @@ class Sightings:
 
 
 class Questions:
-    """Answers them, with what the mind does not know: facts of this process, and since when things are seen.
+    """Answers queries, adding what the state machine does not know: process facts, and when things were first seen.
 
     Args:
         driver: the kernel driver.
         logger: the log.
-        state: gives the mind's present state.
-        now: the mind's clock.
+        state: returns the current state.
+        now: the state machine's clock.
 
     Attributes:
-        unserved: errno and sentence while this kernel can serve no MOUNT.
-        sockets: count broken rules of connections.
+        unserved: errno and reason while this kernel cannot serve any MOUNT.
+        sockets: the sockets whose protocol violations are reported.
         extend_report: adds the plugins' facts to a report.
     """
 
@@ -152,17 +152,17 @@ class Questions:
         self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
 
     def look(self, now: float) -> None:
-        """The mind has made a step."""
+        """Update the sightings after a step of the state machine."""
         self._sightings.look(self._state(), now)
 
     def heard(self, entry: Log) -> None:
-        """The mind has said a line for the log."""
+        """Count a log entry of the state machine."""
         self._tally.count(entry, self._now())
         if entry.event is Event.SIGNAL_REFUSED:
             self._signals[str(dict(entry.fields).get("signal"))] += 1
 
     def answer(self, question: Question) -> Iterable[bytes]:
-        """The records that answer."""
+        """Return the records of the reply."""
         if isinstance(question, Dump):
             return document(to_text(self._logger.ring.text()))
         if isinstance(question, Report):
@@ -173,7 +173,7 @@ class Questions:
         return items(to_text(cut(to_bytes(item), MAX_ITEM)) for item in found)
 
     def report(self) -> schema.Ocfs2Report:
-        """The answer to REPORT, as a model."""
+        """Return the reply to REPORT, as a model."""
         broken = sum((socket.violations for socket in self.sockets), Counter[Violation]())
         facts = Facts(
             process=self._process,

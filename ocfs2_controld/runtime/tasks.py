@@ -1,4 +1,4 @@
-"""What takes its time: looking whether a device is free, fencing, and the reset of this node. Answered by events."""
+"""Background jobs: checking whether a device is free, fencing, and self-fencing. Results are posted as events."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -26,11 +26,11 @@ from ocfs2_controld.core.votes import rests_on_device
 from ocfs2_controld.runtime.mount_table import Volumes
 
 POWER_OFF_SECONDS: Final = 5.0
-"""From one try of a reset to the next."""
+"""Interval between attempts to reset this node."""
 
 
 def _without_device_vote() -> FenceResult | None:
-    """The failed attempt of a partition whose quorum comes from lowered expected votes, not from the quorum device."""
+    """Return a failed attempt if this partition's quorum may rest on lowered expected votes, not the quorum device."""
     voted = quorum_device.nodes_with_vote()
     if voted:
         return None
@@ -39,13 +39,13 @@ def _without_device_vote() -> FenceResult | None:
 
 
 class Errands:
-    """Slow work, each in a task of its own. From the running loop.
+    """Runs each slow job in its own task. Must be called from the running event loop.
 
     Args:
         volumes: the mount table.
         config: the configuration.
         logger: the log.
-        tell: takes the answers.
+        tell: receives the results.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class Errands:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def close(self) -> None:
-        """Wait for no answer any more. Threads end with the process, and a fence command goes on."""
+        """Cancel all tasks. Their threads end with the process, and a running fence command continues."""
         for task in self._tasks:
             task.cancel()
 
@@ -72,7 +72,7 @@ class Errands:
         self._begin(self._fence(fence, context, check_vote=not requested and rests_on_device(engine)))
 
     def leave(self, channel: ChannelPort) -> None:
-        """Leave the engine's channel."""
+        """Leave the CPG group."""
         self._begin(channel.close())
 
     def power_off(self, kernel: KernelPort, why: str) -> None:
@@ -80,7 +80,7 @@ class Errands:
         self._begin(self._power_off(kernel, why))
 
     async def keep_refs(self, worker: Worker, driver: DriverPort, fs: str, count: int) -> None:
-        """Have the kernel count who holds a region by hand."""
+        """Store the count of a region's manual references in the kernel."""
         try:
             await worker.do(lambda: driver.keep_refs(fs, count))
         except (O2cbError, OSError) as error:
@@ -100,7 +100,7 @@ class Errands:
         self._tell(answer)
 
     async def _fence(self, fence: RunFence, context: FenceContext, *, check_vote: bool) -> None:
-        """Always answered: a fence that never ends would keep its volumes frozen."""
+        """Run the fence and always post a result: a fence that never ends would keep its volumes frozen."""
         target = Target(fence.name, fence.life.node, fence.address, fence.life.boot)
         if not fence.name:
             why = f"the cluster engine's configuration has no node of number {target.number} any more"
@@ -129,7 +129,7 @@ class Errands:
         self._tell(FenceDone(fence.life.node, outcome.proved, outcome.summary))
 
     async def _power_off(self, kernel: KernelPort, why: str) -> None:
-        """Until it has worked nothing else will do: others write what this node still believes to be its own."""
+        """Retry the reset until it works: other nodes are writing to what this node still considers its own."""
         while True:
             try:
                 await in_thread(self._logger.flush, "flush")
@@ -142,10 +142,10 @@ class Errands:
 
 
 async def found(worker: Worker, driver: DriverPort, volumes: Volumes) -> KernelFound:
-    """What an earlier run has left in the kernel, and who uses it.
+    """Return what an earlier run has left in the kernel, and who uses it.
 
     Raises:
-        O2cbError, OSError: it cannot be read. It is not to be taken for nothing.
+        O2cbError, OSError: it cannot be read. It must not be treated as empty.
     """
     regions = await worker.do(driver.found)
     if not regions.regions and not regions.lockspaces:

@@ -1,4 +1,4 @@
-"""The channel as the mind hears and speaks it: envelopes, whole, in the place of pieces of bytes."""
+"""CPG transport: splits outgoing envelopes into fragments, and reassembles incoming ones for the state machine."""
 
 from collections.abc import Callable
 from typing import Final, TypeAlias
@@ -8,19 +8,19 @@ from ocfs2_controld.core.events import BadMessageDelivered, MessageDelivered
 from protocol.group import Assembler, BadEnvelope, Envelope, ViewMember, encode
 
 MOST_EVENTS: Final = 100_000
-"""Events that may wait for the mind."""
+"""Limit on events queued for the state machine."""
 
 ChannelSaid: TypeAlias = ChannelMembers | ChannelRing | ChannelDown | MessageDelivered | BadMessageDelivered
 
 
 class Voice:
-    """One daemon on the channel.
+    """This daemon's end of the CPG group.
 
     Args:
-        port: the channel.
-        tell: takes events, in the channel's order.
-        waiting: how many events the mind has not taken yet.
-        abandon: begins to close the port, when those are too many.
+        port: the CPG group.
+        tell: receives events, in delivery order.
+        waiting: returns how many events are queued for the state machine.
+        abandon: starts closing the port, when too many are queued.
     """
 
     def __init__(
@@ -39,17 +39,17 @@ class Voice:
         self._serial = 0
 
     async def start(self) -> None:
-        """Join the channel."""
+        """Join the CPG group."""
         await self._port.start(self._hear)
 
     def say(self, envelope: Envelope) -> None:
-        """Multicast an envelope, in as many pieces as it takes."""
+        """Multicast an envelope, in as many fragments as it takes."""
         self._serial += 1
         for piece in encode(envelope, self._serial):
             self._port.send(piece)
 
     async def leave(self) -> None:
-        """Leave the channel, after all that was said. May be called twice."""
+        """Leave the CPG group once all messages are sent. May be called twice."""
         await self._port.close()
 
     def _hear(self, event: ChannelEvent) -> None:
@@ -72,10 +72,10 @@ class Voice:
         self._tell(event)
 
     def _give_up(self) -> None:
-        """Leave the channel for good: for the others a daemon that is away, whose node they fence in time (law 8).
+        """Leave the CPG group for good. Peers see a failed daemon, and fence this node in time (invariant 8).
 
-        A's kernel call never returns, and the cluster goes on. No word may be left out, or A's table would be another;
-        and A cannot keep them all.
+        A kernel call on A never returns, and the cluster carries on. A cannot skip a message, or its group table would
+        diverge, and it cannot queue them all.
         """
         self._assemblers.clear()
         self._abandoned = True

@@ -1,4 +1,4 @@
-"""Why a lost node is not being fenced although there is quorum, and what an operator does about it. Pure."""
+"""Explains why a failed node is not being fenced despite quorum, and what the operator can do. No I/O."""
 
 import shlex
 
@@ -20,7 +20,7 @@ class Held:
 
 
 def held(state: State, life: Life, now: float) -> Held | None:
-    """What holds the fence of this life back; None if it is under way, or waits only for its usual turn."""
+    """Return what holds back the fence of this boot; None if it is in progress or only awaits its normal turn."""
     name, obstacle = state.engine.name(life.node), state.fencing.fence_obstacle
     if obstacle is not None and state.fencing.self_fenced:
         return Held(obstacle.why, obstacle.do)
@@ -28,7 +28,7 @@ def held(state: State, life: Life, now: float) -> Held | None:
         return None
     manual = state.settings.fencing is FencingKind.MANUAL
     hold = state.hold_on(life.node)
-    # The join delay has sentences of its own, and never delays the request for an acknowledgement.
+    # The join delay has its own messages, and never delays the request for an acknowledgement.
     join_delay = hold is not None and hold.cause is HoldCause.QUORUM_REGAINED and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
         return Held(_hold_reason(state, life, hold, now))

@@ -1,6 +1,6 @@
-"""Sentences for people: what a group, a mount or a lock waits for, and what to do. Pure functions of the state.
+"""Describes what a mount group, a mount or a lock is waiting for. Pure functions of the state.
 
-Law 17: whatever waits longer than five seconds names what it waits for, in status and log.
+Invariant 17: any wait longer than five seconds is explained in status and in the log.
 """
 
 import re
@@ -19,25 +19,25 @@ from protocol.identity import Life
 
 
 def title(state: State, fs: str) -> str:
-    """A filesystem's name for people: its label, or the beginning of its UUID; of another lockspace its name."""
+    """Return a filesystem's display name: its label or the start of its UUID. Other lockspaces use their name."""
     return state.local(fs).label or (fs[:8] if re.fullmatch("[0-9A-F]{32}", fs) else shown(fs))
 
 
 def wrong_cluster(volume: str, ours: str) -> str:
-    """The refusal of a volume of another cluster."""
+    """Return the error message for a volume of another cluster."""
     return f"Invalid cluster name: the volume is of cluster {volume}, this node of {ours}"
 
 
 def named(state: State, life: Life) -> str:
-    """A node's name for people, by one of its lives."""
+    """Return the display name of the node that this boot belongs to."""
     return called(state, life.node)
 
 
 def called(state: State, number: int) -> str:
-    """A node's name for people: by this node's configuration, also where the node itself says another.
+    """Return a node's display name from the local configuration, even if the node calls itself something else.
 
-    It is the name that a fence command is given and `fence ack` takes, so it is the one that is shown. Nodes of two
-    versions, or with two files, may call a third one differently; between them a node goes by its number.
+    This is the name that fence commands receive and `fence ack` accepts. Nodes with different versions or configuration
+    files may name a third node differently, so between nodes it is identified by number.
     """
     here = state.present.get(number)
     if here is not None and state.engine.known(number) is None:
@@ -46,12 +46,12 @@ def called(state: State, number: int) -> str:
 
 
 def names(state: State, lives: tuple[Life, ...]) -> str:
-    """Names of several nodes, each once."""
+    """Return the names of these nodes, each once."""
     return ", ".join(dict.fromkeys(named(state, x) for x in lives))
 
 
 def collection_wait(state: State) -> str:
-    """Why no change is complete; empty when one is."""
+    """Return why the membership change is not complete; empty if it is."""
     channel = state.channel
     if not state.engine.up:
         return f"the cluster engine: {state.engine.why}"
@@ -72,24 +72,24 @@ def collection_wait(state: State) -> str:
 
 
 def unready(state: State) -> str:
-    """Why this daemon is not ready; empty when it is (law 16)."""
+    """Return why this daemon is not ready; empty if it is (invariant 16)."""
     if state.table is None:
         return collection_wait(state) or "the first change is not complete yet"
     return "" if state.locks.connected else state.locks.why
 
 
 def unheard(state: State, now: float) -> float | None:
-    """For how many seconds the engine has owed this node its own words, once that is too long to be on the way.
+    """Return how long this node's own messages have gone undelivered, or None if that is not yet unusual.
 
-    An engine that hangs says nothing at all. A asks to mount, and nothing is the matter with the group as A knows it:
-    what A said has not come back is all that A can see of the hang, and that B and C have lost A long ago.
+    A hung corosync reports nothing. A asks to mount, and the mount group looks healthy to A. The undelivered message is
+    A's only sign of the hang, and of B and C having dropped A long ago.
     """
     silent = now - state.said_at
     return silent if state.said and silent >= state.settings.naming_seconds else None
 
 
 def detection_wait(state: State, silent: float) -> str:
-    """Why corosync may rightly have delivered nothing for so many seconds; empty once that is too long for it."""
+    """Return why a healthy corosync may deliver nothing for this long; empty once it is too long."""
     limit = state.engine.detection
     if silent >= limit:
         return ""
@@ -97,27 +97,27 @@ def detection_wait(state: State, silent: float) -> str:
 
 
 def one_a_node(lives: Iterable[Life]) -> tuple[Life, ...]:
-    """One life of each node: of several the last one. A life that was seen speaks before one that was not.
+    """Return one boot per node, the last of several. A known boot takes precedence over an unknown one.
 
-    B dies beside A, in a cluster where either has quorum alone. A asks for B's known life, and for whatever else B may
-    have been meanwhile. For an operator that is one node to switch off.
+    B fails in a cluster where either A or B has quorum alone. A needs a fence for B's known boot, and for any later
+    boot that it has not seen. To the operator that is one node to power off.
     """
     return tuple(x for _, x in sorted({x.node: x for x in lives}.items()))
 
 
 def unfenced(state: State, lost: Iterable[Life]) -> tuple[Life, ...]:
-    """Which of these lives' fences are still owed, one a node."""
+    """Return those of these boots that are not fenced yet, one per node."""
     return one_a_node(x for x in lost if state.table is None or x not in state.table.fenced)
 
 
 def who_fences(state: State, life: Life) -> int:
-    """Whose device acts on this life, or will; 0 for nobody's."""
+    """Return the node that is fencing this boot, or will; 0 if none."""
     by = state.table.begun.get(life, NOBODY) if state.table is not None else NOBODY
     return state.fencer if by == NOBODY else by.node
 
 
 def fence_wait(state: State, life: Life, now: float) -> str:
-    """Why a lost life is not fenced yet."""
+    """Return why a failed boot is not fenced yet."""
     name = named(state, life)
     silent = f"ocfs2_controld on {name} does not answer, and {name} may still write"
     unseen = silent if life.unknown else f"{name} is lost"
@@ -155,19 +155,19 @@ def _own_fence_wait(fence: Fence, life: Life, name: str, unseen: str, now: float
 
 
 def away_waits(state: State, g: Group, now: float) -> str:
-    """Why a group waits for members whose daemons are away; empty when none is."""
+    """Return why a mount group waits for members whose daemons are not responding; empty if there are none."""
     return "; ".join(away_wait(state, x, now) for x in g.away)
 
 
 def away_wait(state: State, life: Life, now: float) -> str:
-    """Why a member whose daemon is away is waited for."""
+    """Describe the wait for a member whose daemon is not responding."""
     since = state.away.get(life.node, now)
     left = max(0.0, since + state.settings.grace_seconds - now)
     return f"ocfs2_controld on {named(state, life)} silent for {now - since:.0f} s; the node is fenced in {left:.0f} s"
 
 
 def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
-    """The conditions of this group's START, in their order."""
+    """Return the conditions of this mount group's START, in order."""
     g = state.group(fs)
     engine, channel = state.engine, state.channel
     silent = collection_wait(state)
@@ -187,7 +187,7 @@ def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
 
 
 def _group_fence_wait(state: State, fs: str, life: Life, now: float) -> str:
-    """Say also why a mounted volume waits for a node that was no member of it, and may have been fenced before."""
+    """Like `fence_wait`, but also explain why a mounted volume waits for a non-member that may have been fenced."""
     why = fence_wait(state, life, now)
     if life.unknown and state.driver.rules.members_know_writers and state.local(fs).usage is Usage.USED:
         name = named(state, life)
@@ -207,7 +207,7 @@ def _local_conditions(state: State, fs: str) -> Iterator[Condition]:
 
 
 def previous_boot_wait(state: State, lives: Iterable[Life]) -> str:
-    """Which recovery keeps one of these nodes from being linked; empty if none does."""
+    """Return the recovery that keeps one of these nodes from being linked; empty if none does."""
     for life in lives:
         if other := state.driver.link_blocked_by(state, life):
             return f"the recovery of {title(state, other)} from an older life of {named(state, life)}"
@@ -215,7 +215,7 @@ def previous_boot_wait(state: State, lives: Iterable[Life]) -> str:
 
 
 def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
-    """Why a node's lock is not held yet."""
+    """Return why a node-entry lock is not held yet."""
     locks = state.locks
     if not locks.connected:
         return locks.why
@@ -227,7 +227,7 @@ def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
 
 
 def group_wait(state: State, fs: str, now: float) -> str:
-    """What a group's change waits for, or would; empty when it waits for nothing."""
+    """Return what a mount group's change waits for, or would wait for; empty if nothing."""
     g = state.group(fs)
     if silent := collection_wait(state):
         return silent
@@ -251,7 +251,7 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
 
 
 def _cluster_wait(state: State, now: float) -> str:
-    """What every join waits for."""
+    """Return the cluster-wide obstacle that every join waits for, if any."""
     obstacle = state.fencing.join_obstacle
     if obstacle is not None and state.fencing.self_fenced:
         return obstacle.why
@@ -269,7 +269,7 @@ def _cluster_wait(state: State, now: float) -> str:
 
 
 def admission_wait(state: State, fs: str, now: float) -> str:
-    """What a join of this lockspace would wait for inside the kernel; empty when it would go through."""
+    """Return what a join of this lockspace would wait for inside the kernel; empty if it would succeed."""
     if why := _cluster_wait(state, now) or unready(state):
         return why
     g = state.group(fs)
@@ -281,7 +281,7 @@ def admission_wait(state: State, fs: str, now: float) -> str:
 
 
 def why_mount_waits(state: State, fs: str, now: float) -> str:
-    """What a MOUNT of this filesystem waits for."""
+    """Return what a MOUNT of this filesystem waits for."""
     local, g = state.local(fs), state.group(fs)
     if local.usage is Usage.RELEASING:
         return f"the device is still in use after its unmount: {local.busy or 'not known yet by whom'}"

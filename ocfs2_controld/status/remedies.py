@@ -1,4 +1,4 @@
-"""What an operator does about what waits; nothing where it passes by itself. The reasons are in explain.py. Pure."""
+"""The operator's remedy for each wait; none if it ends by itself. The reasons are in reasons.py. No I/O."""
 
 from typing import Final
 
@@ -15,7 +15,7 @@ AS_SAID: Final = "what the reason names"
 
 
 def for_engine(state: State) -> str:
-    """While the engine is away, or has no quorum."""
+    """Return the remedy while corosync is down or inquorate."""
     engine = state.engine
     if not engine.up:
         return engine.do or state.settings.setup.start_engine
@@ -26,7 +26,7 @@ def for_engine(state: State) -> str:
 
 
 def for_channel(state: State, now: float) -> str:
-    """While no change is complete (explain.collection_wait). Whoever does not answer is expelled in time."""
+    """Return the remedy for `reasons.collection_wait`. A daemon that does not respond is expelled in time."""
     channel = state.channel
     if not state.engine.up:
         return for_engine(state)
@@ -38,18 +38,18 @@ def for_channel(state: State, now: float) -> str:
 
 
 def for_silence(state: State, seconds: float) -> str:
-    """While corosync delivers nothing. A healthy one does that until it has removed a failed node."""
+    """Return the remedy while corosync delivers nothing, which is normal until it has removed a failed node."""
     return "" if detection_wait(state, seconds) else state.settings.setup.revive_engine
 
 
 def for_fence(state: State, life: Life, now: float) -> str:
-    """While a lost life is not fenced."""
+    """Return the remedy while a failed boot is not fenced."""
     if (reason := held(state, life, now)) is not None:
         return reason.do
     if not state.good:
         return for_engine(state)
     if life.unknown and state.barred is not None:
-        return ""  # it may be well, under another lock manager's daemon
+        return ""  # it may be healthy, and running another lock manager's daemon
     fence = state.fences.get(life)
     failed = fence is not None and fence.phase is FencePhase.FAILED
     if failed or state.settings.fencing is FencingKind.MANUAL:
@@ -58,7 +58,7 @@ def for_fence(state: State, life: Life, now: float) -> str:
 
 
 def for_group(state: State, fs: str, now: float) -> str:
-    """While a group's START, or a join, waits."""
+    """Return the remedy while a mount group's START or a join waits."""
     if do := for_channel(state, now):
         return do
     if (silent := unheard(state, now)) is not None:
@@ -82,15 +82,15 @@ def for_group(state: State, fs: str, now: float) -> str:
 
 
 def for_refusal(state: State, fs: str) -> str:
-    """While the kernel refuses what is done with a filesystem's region."""
+    """Return the remedy while the kernel refuses an operation on a filesystem's region."""
     refusal = state.local(fs).refusal
     return "" if refusal is None else state.settings.setup.for_errno(refusal[1])
 
 
 def _elsewhere(state: State, identity: NodeIdentity) -> str:
-    """What to do about a node whose lock waits since it says another address of itself than is configured here.
+    """Return the remedy when a lock waits because the node reports a different address than is configured here.
 
-    A and B read the name db1 in their nodelists, and their resolvers answer differently.
+    For example, A and B both have the name db1 in their nodelists, but resolve it differently.
     """
     here = state.engine.node(identity.number)
     if here is None or here.address == identity.address or identity.key in state.locks.held:

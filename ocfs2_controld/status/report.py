@@ -1,4 +1,4 @@
-"""What ocfs2_controld answers to REPORT: a function of the mind's state and a few facts of the shell."""
+"""Builds ocfs2_controld's reply to REPORT from the state and a few facts that the event loop supplies."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -65,26 +65,26 @@ _CONDITIONS: Final[dict[str, Literal["ring", "quorum", "fencing", "stopped", "lo
     "stopped": "stopped",
     "locks": "locks",
 }
-"""The conditions of the schema. A refusal of the kernel is none of them: it stands in waits_for."""
+"""The START conditions that the schema knows. A kernel error is not one of them, and appears in waits_for."""
 _COLLECTING: Final = "----"
-"""In place of a change's name while there is none."""
+"""Placeholder for the id of a membership change that has none yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the mind does not know.
+    """What the report needs beyond the state machine's state.
 
     Attributes:
         process: this run of the daemon.
         driver: the kernel driver.
         made: when the report is made, seconds since the epoch.
         signals: how often each signal was refused.
-        violations: broken rules of connections, by kind.
-        daemons: node to when the present run of its daemon was first seen, on the mind's clock.
-        joiners: filesystem and life to when its wish to join was first seen, likewise.
-        failures: life to how often its fence has failed, as all nodes hear.
-        notes: what an operator should know of this kernel.
-        barred: since when joins are barred, on the mind's clock; None while they are not.
+        violations: counts of protocol violations by connections, by kind.
+        daemons: by node, when the current run of its daemon was first seen, on the state machine's clock.
+        joiners: by filesystem and boot, when the join request was first seen, on the same clock.
+        failures: by boot, how often its fence has failed, as announced to all nodes.
+        notes: warnings about this kernel, for the operator.
+        barred: since when joins are blocked, on the same clock; None while they are not.
     """
 
     process: DaemonRun
@@ -100,12 +100,12 @@ class Facts:
 
 
 def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
-    """The report.
+    """Build the report.
 
     Args:
-        state: the mind's state.
-        now: on the mind's clock.
-        facts: from the shell.
+        state: the state machine's state.
+        now: the time on the state machine's clock.
+        facts: what the event loop adds.
     """
     engine = state.engine
     return Ocfs2Report(
@@ -147,7 +147,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
 
 
 def _bar(state: State, seconds: float) -> JoinBar | None:
-    if state.barred is None or state.barred.why == NOT_LOOKED:  # that the engine is away, status says anyway
+    if state.barred is None or state.barred.why == NOT_LOOKED:  # status already shows that corosync is down
         return None
     lasting = state.barred.sure or seconds >= state.settings.naming_seconds
     return JoinBar(why=state.barred.why, seconds=seconds, lasting=lasting)
@@ -166,7 +166,7 @@ def _survives_restart(state: State) -> bool:
 
 
 def life_text(life: Life) -> str:
-    """A life as reports name it: whole, since an operator's acknowledgement repeats it."""
+    """Format a boot for reports, unabbreviated because an operator's acknowledgement repeats it."""
     return f"{life.node}/{life.boot}"
 
 
@@ -293,7 +293,7 @@ def _member_phase(state: State, g: TableGroup, life: Life, local: Local | None) 
 
 
 def _has_stopped(state: State, g: TableGroup, life: Life) -> bool:
-    """Whether it has stopped for a recovery: it makes its statement after its STOPs, or owes a word of its own."""
+    """Whether a member has stopped for recovery, as shown by its state exchange (sent after its STOPs) or Stopped."""
     if state.channel.change is not None:
         return life.node in state.present and life not in g.unstopped
     return any(m.node == life.node for m in state.channel.statements)
@@ -388,7 +388,7 @@ def _lost(state: State, life: Life, now: float, facts: Facts) -> Lost:
         error = fence.text if fence.phase is FencePhase.FAILED else None
         due = max(0.0, fence.due - now) if fence.phase in (FencePhase.FAILED, FencePhase.WAITING) else None
     elif actor and table is not None:
-        # Another node acts. All hear when it begins, and that it has failed, but not over what.
+        # Another node is fencing. All nodes learn that an attempt began or failed, but not why.
         failures, acts = facts.failures.get(life, 0), life in table.begun
         attempts = failures + acts
         error = f"the log of {state.engine.name(actor)} says why" if failures and not acts else None
@@ -414,7 +414,7 @@ def _peers(state: State, now: float, facts: Facts) -> tuple[PeerDaemon, ...]:
 
 
 def _peer(state: State, number: int, now: float, facts: Facts) -> PeerDaemon:
-    """A peer is at least as old as we have known its run; that also limits the error when the nodes' clocks differ."""
+    """Describe a peer. Its uptime is at least the time since we first saw it, which limits errors from clock skew."""
     mine = number == state.engine.local
     here = state.present.get(number)
     away = state.away.get(number)

@@ -1,4 +1,4 @@
-"""All that waits in ocfs2_controld: what, why, and what an operator does about it (law 17). Pure."""
+"""The waits of ocfs2_controld, each with its reason and remedy (invariant 17). No I/O."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -29,20 +29,20 @@ from protocol.frozen import FrozenMap, frozen
 from protocol.group import Phase
 
 ASKING: Final = "cman"
-"""The cluster stack of the volumes with which the programs of ocfs2-tools always say MOUNT (docs/other-drivers.md)."""
+"""The cluster stack for whose volumes ocfs2-tools always sends MOUNT (docs/other-drivers.md)."""
 MOUNT_SECONDS: Final = 60.0
-"""A mount(2) that takes longer does more than to replay a journal."""
+"""A mount(2) that takes longer than this is doing more than replaying a journal."""
 
 
 @frozen
 class Wait:
-    """Something that waits.
+    """One wait.
 
     Attributes:
-        what: what waits, or what is not done yet; the same text as long as it is the same wait.
+        what: the subject of the wait; the string stays the same for as long as the wait lasts.
         since: when it began.
         why: what it waits for.
-        do: what an operator can do; empty when it goes on by itself.
+        do: the remedy; empty if the wait ends by itself.
         fs: the filesystem, or empty.
         node: the node waited for, or 0.
     """
@@ -56,7 +56,7 @@ class Wait:
 
 
 def waiting_since(state: State) -> Iterator[float]:
-    """When each thing that waits now began to: what `waits` tells, without the sentences, which take time to make."""
+    """Yield the start time of each wait. Cheaper than `waits`, because it formats no messages."""
     if state.channel.change is None or not state.engine.up:
         yield state.channel.since
     if state.said:
@@ -79,7 +79,7 @@ def waiting_since(state: State) -> Iterator[float]:
 
 
 def waits(state: State, now: float) -> tuple[Wait, ...]:
-    """Everything that waits now, whatever for."""
+    """Return all current waits."""
     return (
         *_of_the_engine(state, now),
         *_fences(state, now),
@@ -121,7 +121,7 @@ def _evictions(state: State, now: float) -> Iterator[Wait]:
 
 
 def _away(state: State, now: float) -> Iterator[Wait]:
-    """Daemons without which groups of this node run on. Nobody feels it yet; after the grace time their nodes go."""
+    """Yield absent peer daemons of running groups. I/O continues, but their nodes are fenced after the grace time."""
     groups = (state.group(fs) for fs in state.locals) if state.away else ()
     for life in sorted({x for g in groups if g.phase is Phase.RUN and state.me in g.members for x in g.away}):
         what, since = f"ocfs2_controld on {named(state, life)} is not back yet", state.away.get(life.node, now)
@@ -153,7 +153,7 @@ def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterato
 
 
 def _mounters(state: State, now: float) -> Iterator[Wait]:
-    """Without `fs`, for this node has no part in the group yet. Of several clients of one filesystem, the first."""
+    """Yield the first pending mount of each filesystem. `fs` is unset: this node is not in the group yet."""
     first = {mount.fs: mount for mount in reversed([*state.driver.pending_mounts(state)])}
     for fs, mount in sorted(first.items()):
         what = f"MOUNT of {mount.label or title(state, fs)}"
@@ -161,7 +161,7 @@ def _mounters(state: State, now: float) -> Iterator[Wait]:
 
 
 def _strays(state: State) -> Iterator[Wait]:
-    """Without `fs`: status would pass over it for what else is the matter with the group that others have of it."""
+    """Yield mounts that no client requested. `fs` is unset, or status would hide them behind the group's problems."""
     for fs, since in sorted(state.strays.items()):
         points = ", ".join(shown(point) for point in state.mounts.get(fs, ()))
         why = f"{fs} is mounted, and no client has asked for it: other nodes do not hear when this node dies"
@@ -170,10 +170,10 @@ def _strays(state: State) -> Iterator[Wait]:
 
 
 def log_long_waits(s: Step) -> None:
-    """Whatever waits longer than five seconds says why, once for each reason (law 17).
+    """Log each wait longer than five seconds, once per reason (invariant 17).
 
-    A wait is known by when it began, too: A has no quorum and says so, has it again for a second, and loses it. No
-    Tick came between, and the second wait has the words of the first; it is another one, and is said.
+    A wait is also identified by its start time. A loses quorum and logs that, regains it for a second, and loses it
+    again with no Tick in between. The second wait has the same text as the first, but is new and is logged.
     """
     patience = s.state.settings.naming_seconds
     if not s.state.named and not any(s.now - since >= patience for since in waiting_since(s.state)):
