@@ -1,4 +1,4 @@
-"""What the mind wants done. The shell does it in this order, and tells what came of it as events."""
+"""Actions that the state machine returns. The event loop runs them in order, and reports their results as events."""
 
 from typing import TypeAlias
 
@@ -12,24 +12,24 @@ from protocol.ordering import OrderingMessage
 
 @frozen
 class Multicast:
-    """Say this on the channel."""
+    """Multicast an envelope to the CPG group."""
 
     envelope: Envelope
 
 
 @frozen
 class LeaveChannel:
-    """Leave the channel for good."""
+    """Leave the CPG group permanently."""
 
 
 @frozen
 class CallKernel:
-    """Change the kernel's tree; answered by KernelDone.
+    """Make a kernel call; answered by KernelDone.
 
     Attributes:
-        call: which.
-        fs: the region.
-        number: the node's, for LINK and UNLINK; for ANSWER the errno, 0 for yes.
+        call: the operation.
+        fs: the filesystem.
+        number: the nodeid for LINK and UNLINK; for ANSWER the errno, 0 for success.
         recover: for UNLINK: have the node's journal replayed, even if the node has not failed.
     """
 
@@ -57,14 +57,14 @@ class SendOrdering:
 
 @frozen
 class KeepLock:
-    """Keep the descriptor that came with the message just told, as the lock of this identity."""
+    """Keep the descriptor that came with the current message, as the node-entry lock of this identity."""
 
     key: tuple[int, str, int]
 
 
 @frozen
 class DropLock:
-    """Close the descriptor that came with the message just told: nobody asks for it any more."""
+    """Close the descriptor that came with the current message, because that lock is no longer needed."""
 
 
 @frozen
@@ -81,12 +81,12 @@ class HoldService:
 
 @frozen
 class ReleaseService:
-    """Give the service lock back."""
+    """Release the service lock."""
 
 
 @frozen
 class CheckDevice:
-    """Find out whether anybody still uses the device; answered by DeviceAnswer.
+    """Check whether the device is still in use; answered by DeviceAnswer.
 
     Attributes:
         fs: the filesystem.
@@ -99,11 +99,11 @@ class CheckDevice:
 
 @frozen
 class KeepRefs:
-    """Have the kernel count those who hold a region by hand, for a later run of the daemon.
+    """Store the number of manual references to a region in the kernel, for a later run of the daemon.
 
     Attributes:
         fs: the region.
-        count: how many there are.
+        count: the number of references.
     """
 
     fs: str
@@ -112,7 +112,7 @@ class KeepRefs:
 
 @frozen
 class WatchProcess:
-    """Tell when this process ends."""
+    """Post ProcessEnded when this process exits."""
 
     pid: int
     started: float
@@ -120,13 +120,13 @@ class WatchProcess:
 
 @frozen
 class RunFence:
-    """Switch a node off and verify it; answered by FenceDone.
+    """Fence a node and verify the result; answered by FenceDone.
 
     Attributes:
-        life: what is to end.
-        name: the node's by the configuration; empty when that does not have it any more. Then nothing is switched off:
-            a name that was made up may be another machine's.
-        address: likewise.
+        life: the boot to fence.
+        name: the node's configured name; empty if it is no longer configured. Nothing is powered off then, because a
+            made-up name could belong to another machine.
+        address: its configured address, or empty in the same case.
     """
 
     life: Life
@@ -136,7 +136,7 @@ class RunFence:
 
 @frozen
 class Evict:
-    """Have the engine evict a node. That is no fence: the node may still write. Best effort; nothing answers it."""
+    """Have corosync evict a node; best effort, with no answer. This is not a fence: the node may still write."""
 
     node: int
     why: str
@@ -144,7 +144,7 @@ class Evict:
 
 @frozen
 class AnswerShutdown:
-    """Answer the engine's question."""
+    """Answer corosync's shutdown request."""
 
     question: int
     allow: bool
@@ -153,14 +153,14 @@ class AnswerShutdown:
 
 @frozen
 class Reset:
-    """Reset this node at once (law 9)."""
+    """Reset this node at once (invariant 9)."""
 
     why: str
 
 
 @frozen
 class Exit:
-    """End the daemon, after what was said before has gone out."""
+    """Exit the daemon once earlier messages have been sent."""
 
     code: int
     why: str

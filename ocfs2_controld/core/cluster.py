@@ -11,32 +11,32 @@ from protocol.group import Statement, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring
 
 LockKey: TypeAlias = tuple[int, str, int]
-"""Number, address and port: what a lock is granted for."""
+"""Nodeid, address and port: what a node-entry lock is granted for."""
 
 
 @frozen
 class Engine:
-    """What the membership port has told.
+    """The state of the membership layer (corosync), as its events have reported it.
 
     Attributes:
-        up: it answers.
+        up: it is reachable.
         why: why not.
         cluster: the cluster's name.
-        local: this node's number.
+        local: this node's nodeid.
         nodes: the configured nodes.
-        former: nodes that have left the configuration, by number, as they stood in it last.
-        two_node: quorum is granted to either of two nodes alone: only a fence decides a cut.
-        notes: what an operator should know of the configuration.
-        ring: the ring that the rest is said of; None before the first word.
+        former: the last entries of nodes that were removed from the configuration, by nodeid.
+        two_node: either of two nodes has quorum alone, so only a fence resolves a partition.
+        notes: warnings about the configuration, for the operator.
+        ring: the ring that the following fields describe; None before the first membership event.
         quorate: whether that ring has quorum.
-        members: who is in it.
-        left_at: node to the ring in which it last left a part of the cluster that had quorum.
-        appeared: node to when it last joined.
-        gone_at: node to when it last left, as long as it is gone.
+        members: the nodes in that ring.
+        left_at: by node, the ring in which it last left a quorate partition.
+        appeared: by node, when it last joined.
+        gone_at: by absent node, when it left.
         quorate_since: when quorum was last gained; None without quorum.
-        votes: how it counts them.
-        detection: the seconds that it may need to remove a failed node; 0 if that is not known.
-        do: what an operator does while it is not up, where that is another thing than to start it.
+        votes: the vote configuration.
+        detection: how many seconds corosync may need to remove a failed node; 0 if unknown.
+        do: the operator's remedy while it is not up, unless that is simply to start it.
     """
 
     up: bool = False
@@ -59,34 +59,34 @@ class Engine:
     do: str = ""
 
     def node(self, number: int) -> ConfiguredNode | None:
-        """The configured node of this number."""
+        """Return the configured node with this nodeid."""
         return next((n for n in self.nodes if n.number == number), None)
 
     def known(self, number: int) -> ConfiguredNode | None:
-        """The node of this number, as it is or as it was last configured.
+        """Return the node's current configuration entry, or its last one if it has been removed.
 
-        B is dead. Before it is fenced it gets another address, for which it leaves the configuration for a moment; or
-        it leaves for good. Its fence goes by the name that the power switch knows.
+        B is dead. Before it is fenced, it is removed from the configuration, permanently or to change its address. The
+        fence still needs the name that the power switch knows.
         """
         return self.node(number) or self.former.get(number)
 
     def name(self, number: int) -> str:
-        """A node's name for people."""
+        """Return a node's display name."""
         node = self.known(number)
         return f"nodeid {number}" if node is None else node.name  # not "node 3": a machine may be called node3
 
 
 @frozen
 class Present:
-    """A member of the present change, by its own statement.
+    """A member of the current membership change, as its own Statement describes it.
 
     Attributes:
-        member: its daemon on the channel.
-        life: its node's.
-        identity: as the others lock and link it.
+        member: its daemon in the CPG group.
+        life: its node's boot.
+        identity: the identity under which the others lock and link it.
         incarnation: this run of its daemon.
-        program: its program's version, for people; empty where it does not say.
-        started: when its daemon started, in seconds since the epoch; 0 if it does not say. Only shown.
+        program: its software version, for display; empty if not sent.
+        started: when its daemon started, in seconds since the epoch, for display; 0 if not sent.
     """
 
     member: ViewMember
@@ -99,23 +99,23 @@ class Present:
 
 @frozen
 class Channel:
-    """The channel's view, and the collection or change that it is in.
+    """The view of the CPG group, and its state exchange or completed membership change.
 
     Attributes:
-        ring: the channel's ring; None while it is unknown (after a NODEDOWN, until the next totem callback).
-        members: the channel's members.
-        expelled: those of them that were expelled from this view.
-        ignoring: those of the expelled that pass over it if they have a table: nobody who has one has said it.
-        statements: those of this view so far.
-        early: those that came while the ring was unknown, by sender.
-        told: our own was said for this view.
-        change: the name of the complete change; None while we collect.
-        refused: members whose handshake blocks do not fit: the change cannot be completed with them.
-        doubt: we were in a ring without which the others could have had a quorum.
+        ring: the CPG ring; None while it is unknown (after a NODEDOWN, until the next totem callback).
+        members: the members of the CPG group.
+        expelled: the members that were expelled from this view.
+        ignoring: those that were expelled by a daemon without a table. They ignore it if they have a table.
+        statements: the Statements received for this view so far.
+        early: Statements that arrived while the ring was unknown, by sender.
+        told: our own Statement was sent for this view.
+        change: the name of the completed change; None during the state exchange.
+        refused: members with incompatible handshake blocks. The change cannot complete while they are in the view.
+        doubt: we were in a ring whose absent nodes could have had quorum.
         minority: this ring has no majority, and none of its changes is complete yet.
-        count: statements said so far; makes nonces.
-        since: when this collection began.
-        why: why the engine admits this daemon to no channel; empty while it does.
+        count: the number of Statements sent, used for nonces.
+        since: when this state exchange began.
+        why: why corosync does not let this daemon join the CPG group; empty if it does.
     """
 
     ring: Ring | None = None
@@ -136,17 +136,17 @@ class Channel:
 
 @frozen
 class Locks:
-    """Our side of the ordering protocol.
+    """The node-entry locks: this daemon's side of the ordering protocol with o2cb_controld.
 
     Attributes:
-        connected: with o2cb_controld.
+        connected: we are connected to o2cb_controld.
         why: why not.
         held: locks whose descriptor we keep.
-        asked: request id to what it asks for.
+        asked: the identities of open requests, by request id.
         queued: why o2cb_controld cannot grant yet.
-        refused: errno and sentence of what it never will.
-        following: the next request id. Ids are not used again, so that an old answer is never taken for a new one.
-        waiting: number to why o2cb_controld has a change queued behind us.
+        refused: errno and reason of the locks that it has refused.
+        following: the next request id. Ids are never reused, so an old answer cannot be mistaken for a new one.
+        waiting: by nodeid, why o2cb_controld has a change queued behind our lock.
     """
 
     connected: bool = False
@@ -160,26 +160,26 @@ class Locks:
 
 
 class FencePhase(Enum):
-    """Where the fencing of a node stands, on the node that acts."""
+    """The progress of a fence, on the node that performs it."""
 
-    WAITING = auto()  # not begun: a delay, or an operator
-    ANNOUNCED = auto()  # said to all that it begins; the device acts when this node has heard that itself
-    RUNNING = auto()  # the device acts
-    FAILED = auto()  # it could not; tried again later
-    DONE = auto()  # verified; to be said until it is heard
+    WAITING = auto()  # not begun: waiting for a delay or for an operator
+    ANNOUNCED = auto()  # FenceBegun was multicast; the device is called once this node has received it
+    RUNNING = auto()  # the device is working
+    FAILED = auto()  # the attempt failed and will be retried
+    DONE = auto()  # verified; the result is multicast until it is delivered
 
 
 @dataclass(slots=True, unsafe_hash=True)
 class Fence:
-    """The fencing of one lost life.
+    """The fence of one lost boot.
 
     Attributes:
-        phase: where it stands.
-        attempts: how often the device was asked.
-        text: what it last said, or the proof.
-        due: when it is tried (again).
+        phase: its progress.
+        attempts: how often the device was called.
+        text: the device's last error, or the proof of success.
+        due: when the next attempt is due.
         since: when it was first needed.
-        requested: an operator has asked for the present attempt.
+        requested: an operator has requested the current attempt.
         connection: the operator's client, until it is answered.
     """
 
@@ -194,12 +194,12 @@ class Fence:
 
 @frozen
 class Eviction:
-    """A node that has to go, and that the engine is to evict unless it goes by itself.
+    """A node that must leave. corosync is asked to evict it unless it leaves by itself.
 
     Attributes:
-        due: when the engine is asked, or asked again.
-        why: for people.
-        daemon: it is enough that its daemon leaves the channel; else the node has to leave the engine.
+        due: when corosync is next asked.
+        why: the reason, for display.
+        daemon: it is enough that its daemon leaves the CPG group; otherwise the node must leave the cluster.
     """
 
     due: float
@@ -209,7 +209,7 @@ class Eviction:
 
 @frozen
 class Comeback:
-    """A daemon that has joined the CPG group again: since when it had been away, and when it first sent a statement."""
+    """A daemon that has rejoined the CPG group: when it went down, and when it first sent a Statement again."""
 
     away_since: float
     stated_at: float | None = None

@@ -29,8 +29,9 @@ class Rules:
         stop_freezes: the kernel itself has a running and a stopped state, which outlive the daemon.
         replays_fenced: a fenced member stays lost even if it reappears, because its journal must be replayed.
         keeps_unseen_members: rule `unseen` (group/reconcile.py) holds even beside daemons older than protocol 1.2.
-        locks_per_boot: a node-entry lock is valid for one boot of the node, not for as long as its address is.
-        members_know_writers: nobody can write without every member's kernel, or its fence (rules `member` and `sole`).
+        locks_per_boot: a node-entry lock is valid for one boot of the node, not for as long as it keeps its address.
+        members_know_writers: no node can write unless each member's kernel has admitted it, or that member is fenced
+            (rules `member` and `sole`).
         always_acknowledges: joins are acknowledged (group/echo.py) even beside daemons older than protocol 1.3.
     """
 
@@ -59,7 +60,7 @@ class Condition:
 
 @frozen
 class PendingMount:
-    """A MOUNT that waits before this node has any part in the group: its label, when it came, and when it times out."""
+    """A MOUNT that is waiting before its join has begun: its label, arrival time and deadline."""
 
     fs: str
     label: str
@@ -83,7 +84,7 @@ class Driver(ABC):
 
     @abstractmethod
     def handle(self, s: "Step", event: Event) -> bool:
-        """Handle an event of the kernel, or another that only the driver understands; False if it does not."""
+        """Handle a kernel event, or another driver-specific one. Return False if the driver does not handle it."""
 
     @abstractmethod
     def mount_event(self, s: "Step", event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
@@ -91,7 +92,7 @@ class Driver(ABC):
 
     @abstractmethod
     def mount_points_changed(self, s: "Step", fs: str, before: tuple[str, ...], table: MountsRead) -> None:
-        """The mount table shows a filesystem at other mount points than before."""
+        """Handle a change of a filesystem's mount points in the mount table."""
 
     @abstractmethod
     def give_up_join_by(self, s: "Step", fs: str, deadline: float) -> None:
@@ -106,7 +107,7 @@ class Driver(ABC):
         """Called before the changed groups are settled."""
 
     def after_locks(self, s: "Step") -> None:
-        """Called whenever node-entry locks have been requested or released for them."""
+        """Called each time node-entry locks have been requested or released for those groups."""
 
     @abstractmethod
     def settle(self, s: "Step") -> None:
@@ -125,7 +126,7 @@ class Driver(ABC):
         """Do what can be done for a START whose conditions may not be met yet."""
 
     def may_start(self, s: "Step", fs: str, g: Group) -> bool:
-        """Whether to bring the links into line with a START whose conditions are met."""
+        """Whether to update the kernel's member entries for a START whose conditions are met."""
         return True
 
     def link_blocked_by(self, state: "State", life: Life) -> str:
@@ -147,7 +148,7 @@ class Driver(ABC):
         return Leave(fs)
 
     def member_left(self, s: "Step", node: int, message: Leave | Withdraw) -> None:
-        """A node has left a group, or taken its join back."""
+        """Note that a node has left a group or withdrawn its join."""
 
     def needs_recovery(self, state: "State", fs: str, node: int) -> bool:
         """Whether the kernel has to be told to replay the journal of a node that is being unlinked."""
@@ -156,7 +157,7 @@ class Driver(ABC):
     # Status.
 
     def warnings(self, state: "State") -> Iterable[str]:
-        """What an operator should know, a sentence each."""
+        """Warnings for the operator, one sentence each."""
         return ()
 
     def conditions(self, state: "State", fs: str) -> Iterable[Condition]:
@@ -172,5 +173,5 @@ class Driver(ABC):
         return ()
 
     def refused_joins(self, state: "State") -> tuple[RefusedJoin, ...]:
-        """The kernel's joins that were refused lately, oldest first."""
+        """The kernel's recently refused joins, oldest first."""
         return ()

@@ -1,4 +1,4 @@
-"""What the mind is told. Time comes with each step, never from a clock."""
+"""The events that the state machine handles. The time is passed with each step and never read from a clock."""
 
 from enum import Enum, auto
 from typing import TypeAlias
@@ -23,13 +23,13 @@ from protocol.ordering import OrderingMessage
 
 
 class Call(Enum):
-    """A call to the kernel's tree."""
+    """A kernel call. A region is a heartbeat region or a lockspace; a link is one of its member entries."""
 
     MAKE_REGION = auto()
     REMOVE_REGION = auto()
     LINK = auto()
     UNLINK = auto()
-    # With the driver dlm (dlm/hands.py):
+    # Only with the dlm driver:
     STOP = auto()
     START = auto()
     ANSWER = auto()
@@ -37,7 +37,7 @@ class Call(Enum):
 
 @frozen
 class MessageDelivered:
-    """An envelope in the channel's order."""
+    """An envelope that the CPG group has delivered, in its total order."""
 
     sender: ViewMember
     envelope: Envelope
@@ -45,7 +45,7 @@ class MessageDelivered:
 
 @frozen
 class BadMessageDelivered:
-    """Bytes in the channel's order that nobody understands."""
+    """A CPG message that could not be decoded, in the same total order."""
 
     sender: ViewMember
     why: str
@@ -53,10 +53,10 @@ class BadMessageDelivered:
 
 @frozen
 class Tool:
-    """A tool that works on a volume: fsck.ocfs2 and its like.
+    """A tool that works on a volume, such as fsck.ocfs2.
 
     Attributes:
-        service: its program, which is also its service.
+        service: its program name, which is also its service name.
         pid: its process.
         started: start time of the process.
     """
@@ -68,15 +68,15 @@ class Tool:
 
 @frozen
 class KernelFound:
-    """What the kernel's tree shows when the daemon starts, before anything else.
+    """The kernel's state when the daemon starts. This is the first event.
 
     Attributes:
-        regions: UUID to the numbers of the nodes that it links.
-        local: this node as it stands in the tree; None when it does not.
-        sources: UUID to device path and label, of those that are mounted.
-        hands: UUID to how many hold it by hand, as the kernel counts.
-        tools: UUID to the tools that have its device open.
-        lockspaces: with the driver dlm, in place of regions.
+        regions: by UUID, the nodeids that the region links.
+        local: this node's configfs entry; None if there is none.
+        sources: by UUID, the device path and label of each mounted volume.
+        hands: by UUID, the number of manual references stored in the kernel.
+        tools: by UUID, the tools that have its device open.
+        lockspaces: used instead of `regions` by the dlm driver.
     """
 
     regions: FrozenMap[str, tuple[int, ...]]
@@ -89,7 +89,7 @@ class KernelFound:
 
 @frozen
 class LockspaceWaits:
-    """The kernel waits for an answer to a join or a leave. May be told again until it is answered, never after.
+    """The kernel waits for an answer to a join or a leave. May be repeated until it is answered, never after.
 
     Attributes:
         clean: it is a leave, and known not to be a withdraw of GFS2.
@@ -102,14 +102,14 @@ class LockspaceWaits:
 
 @frozen
 class KernelDone:
-    """A call to the kernel's tree has returned.
+    """A kernel call has returned.
 
     Attributes:
-        call: which one.
-        fs: the region.
-        number: the node's, for LINK and UNLINK.
-        errno: 0 when it was done.
-        why: the refusal, for people.
+        call: the operation.
+        fs: the filesystem.
+        number: the nodeid, for LINK and UNLINK.
+        errno: 0 on success.
+        why: the error text.
     """
 
     call: Call
@@ -121,11 +121,11 @@ class KernelDone:
 
 @frozen
 class MountsRead:
-    """The mount table, whole.
+    """The complete mount table.
 
     Attributes:
-        mounts: UUID to the mount points of this filesystem, where it has any.
-        sources: UUID to device path and label; with the driver dlm, where no client need have named them.
+        mounts: by UUID, the mount points of each mounted filesystem.
+        sources: by UUID, device path and label. Used by the dlm driver, where no client may have named them.
     """
 
     mounts: FrozenMap[str, tuple[str, ...]]
@@ -134,14 +134,14 @@ class MountsRead:
 
 @frozen
 class Peer:
-    """Who is at the other end of a client's connection.
+    """The process at the other end of a client connection.
 
     Attributes:
         pid: its process; 0 when unknown.
         uid: its user.
-        started: start time of the process, so that a reused pid is not taken for it.
+        started: start time of the process, to detect a reused pid.
         program: its name, for the log.
-        trusted: whether it may change anything (law 14).
+        trusted: whether it may change anything (invariant 14).
     """
 
     pid: int
@@ -164,10 +164,10 @@ class ClientRequest:
     """A client's request.
 
     Attributes:
-        connection: whose.
-        message: what.
-        device: what its device path names, for MOUNT; None when that could not be found out.
-        problem: errno and sentence of that failure.
+        connection: the client.
+        message: the request.
+        device: for MOUNT, the device that its path resolves to; None if the lookup failed.
+        problem: errno and text of that failure.
         label: the volume's label, where it could be read.
     """
 
@@ -180,7 +180,7 @@ class ClientRequest:
 
 @frozen
 class BadClientRequest:
-    """A record that is no request: the code and the sentence to answer."""
+    """A record that is not a valid request, with the code and text to answer it with."""
 
     connection: int
     code: int
@@ -189,14 +189,14 @@ class BadClientRequest:
 
 @frozen
 class ClientClosed:
-    """A client's connection has ended, or an answer could not be delivered on it. Comes once."""
+    """A client's connection has closed, or an answer could not be delivered on it. Posted once."""
 
     connection: int
 
 
 @frozen
 class ProcessEnded:
-    """A watched process is no more."""
+    """A watched process has exited."""
 
     pid: int
     started: float
@@ -204,12 +204,12 @@ class ProcessEnded:
 
 @frozen
 class DeviceAnswer:
-    """Whether anybody still uses the device of a filesystem that was unmounted.
+    """Whether the device of an unmounted filesystem is still in use.
 
     Attributes:
         fs: the filesystem.
-        free: nobody does.
-        why: who or what does, for people.
+        free: it is not in use.
+        why: what uses it, for display.
     """
 
     fs: str
@@ -219,22 +219,22 @@ class DeviceAnswer:
 
 @frozen
 class OrderingUp:
-    """Connected with o2cb_controld."""
+    """The connection to o2cb_controld is up."""
 
 
 @frozen
 class OrderingDown:
-    """No connection with o2cb_controld; what was asked of it is forgotten there."""
+    """The connection to o2cb_controld is down, and it has dropped our open requests."""
 
     why: str
 
 
 @frozen
 class OrderingReceived:
-    """A message of o2cb_controld.
+    """A message from o2cb_controld.
 
     Attributes:
-        message: what.
+        message: the message.
         descriptor: whether a descriptor came with it.
     """
 
@@ -244,7 +244,7 @@ class OrderingReceived:
 
 @frozen
 class ServiceAnswer:
-    """Whether the service lock is held now. It is not while o2cb_controld ends."""
+    """Whether the service lock was taken. It is refused while o2cb_controld is exiting."""
 
     held: bool
 
@@ -256,7 +256,7 @@ class FenceDone:
     Attributes:
         number: the target's nodeid.
         proof: what the attempt has established.
-        text: what the method reported, for people.
+        text: what the method reported, for display.
     """
 
     number: int
@@ -271,7 +271,7 @@ class SelfFenced:
     Only a successful read of the disk may lead to this event. It is final for this boot.
 
     Attributes:
-        why: what the disk shows, for people.
+        why: what the disk shows, for display.
     """
 
     why: str
@@ -281,11 +281,11 @@ class SelfFenced:
 class FencingReadiness:
     """Whether a fence method is ready on this node. While one is not, the node joins no mount group.
 
-    Mount groups that already run go on.
+    Mount groups that are already running continue.
 
     Attributes:
         method: who reports, such as "scsi" or "sbd". A report replaces the previous one of the same method.
-        why: what is missing, for people; empty when the method is ready.
+        why: what is missing, for display; empty when the method is ready.
         do: what an operator can do about it; empty when waiting is enough.
         may_fence: this node may fence others meanwhile.
     """
@@ -313,7 +313,7 @@ class KeysRead:
 
 @frozen
 class Acknowledged:
-    """Root says by `dlm_tool fence_ack` that a node is off."""
+    """Root has confirmed with `dlm_tool fence_ack` that a node is off."""
 
     node: int
     uid: int
@@ -321,11 +321,11 @@ class Acknowledged:
 
 @frozen
 class Barred:
-    """Whether another lock manager's daemon keeps this node from joining lockspaces. Those that run go on.
+    """Whether a conflicting dlm_controld blocks this node's lockspace joins. Running lockspaces continue.
 
     Attributes:
-        why: for people; empty when nothing does any more.
-        sure: it is there, and joins are refused; else it is being looked for, and they wait.
+        why: the reason, for display; empty when joins are no longer blocked.
+        sure: the conflict is confirmed, and joins are refused. Otherwise it is still being checked, and they wait.
     """
 
     why: str
@@ -350,7 +350,7 @@ class PortTested:
 
 @frozen
 class SignalReceived:
-    """One of the four signals that ask a daemon to end."""
+    """One of the four termination signals was received."""
 
     name: str
 

@@ -7,7 +7,7 @@ from ocfs2_controld.core.events import FencingReadiness
 from protocol.frozen import EMPTY, FrozenMap, frozen
 
 FENCING_MINOR: Final = 3
-"""The first minor version of the group protocol with CanFence, void storage fences and the hold during a restart."""
+"""The first minor version of the group protocol with CanFence, stale storage fences and the hold during a restart."""
 
 
 class HoldCause(Enum):
@@ -36,9 +36,9 @@ class FencingState:
         unready: the reports of fence methods that are not ready, by method.
         blocked_since: since when one of these two keeps the node from joining mount groups.
         keyless: nodes whose reservation key was gone at the last read, while ours was there. None without reservations.
-        unable: members of the present change that have sent CanFence(False).
-        older_peers: nodes whose last statement was of a version that fences a node whose corosync restarts.
-        forced_quorum: this minority has got quorum without a change of members, so an operator has given it.
+        unable: members of the current change that have sent CanFence(False).
+        older_peers: nodes whose last Statement came from a version that fences a node while its corosync restarts.
+        forced_quorum: this minority gained quorum without a membership change, so an operator must have forced it.
     """
 
     holds: FrozenMap[int, Hold] = EMPTY

@@ -1,4 +1,8 @@
-"""What this node knows of each filesystem, and of the clients that use it."""
+"""What this node knows of each filesystem, and of the clients that use it.
+
+In the kernel, a filesystem has a region (a heartbeat region, or a lockspace with the dlm driver). The region has one
+link per member: a member entry that references the node's entry in configfs.
+"""
 
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -10,36 +14,36 @@ from protocol.identity import Life, NodeIdentity
 
 
 class Usage(Enum):
-    """What the clients and the kernel of this node do with a filesystem."""
+    """How the clients and the kernel of this node use a filesystem."""
 
-    IDLE = auto()  # nothing
+    IDLE = auto()  # not at all
     JOINING = auto()  # a MOUNT waits for its join
-    WITHDRAWING = auto()  # it waits no more; the channel's order decides whether it was too late
+    WITHDRAWING = auto()  # the MOUNT was given up; the CPG order decides whether that was too late
     TOLD = auto()  # MOUNT was answered 0: the client mounts
-    USED = auto()  # mounted, or held
-    TOLD_AGAIN = auto()  # used, and one more MOUNT was answered 114
+    USED = auto()  # mounted, or referenced by a service
+    TOLD_AGAIN = auto()  # in use, and a further MOUNT was answered 114 (EALREADY)
     RELEASING = auto()  # unmounted; the kernel may still use the device
-    LEAVING = auto()  # nobody uses the device any more: the leave is on its way
+    LEAVING = auto()  # the device is free, and the leave is in progress
 
 
 class ServiceKind(Enum):
-    """What a service is."""
+    """The kind of a reference to a filesystem."""
 
-    MOUNT = auto()  # "ocfs2", or a mount point as clients of 2007 say it: the mount table knows better
-    TOOL = auto()  # fsck.ocfs2 and its like: ends with its process at the latest
-    HAND = auto()  # a region started by hand: ends by UNMOUNT alone
+    MOUNT = auto()  # "ocfs2", or a mount point as clients from 2007 send it; the mount table takes precedence
+    TOOL = auto()  # a tool such as fsck.ocfs2; ends with its process at the latest
+    HAND = auto()  # a region started manually; only UNMOUNT ends it
 
 
 @frozen
 class Service:
-    """Somebody who uses the filesystem.
+    """A reference to a filesystem: a mount, a tool, or a manual start.
 
     Attributes:
-        kind: what it is.
+        kind: which of these.
         pid: its process; 0 when unknown.
         started: start time of the process.
         program: its name.
-        named: whether its service is known; not when only the kernel's count tells of it.
+        named: whether its service name is known; False if it comes only from the kernel's reference count.
     """
 
     kind: ServiceKind
@@ -64,34 +68,34 @@ class Local:
     """One filesystem on this node.
 
     Attributes:
-        usage: what clients and kernel do with it.
-        region: the region stands in the kernel.
-        links: linked numbers, and the life that each link means; None for one found at start, whose life is unknown.
+        usage: how clients and the kernel use it.
+        region: its region exists in the kernel.
+        links: by linked nodeid, the boot that the link is for; None for a link found at startup.
         running: the group runs here; false from STOP to START.
-        found: it ran in the kernel when this daemon started, and has not been stopped since: it may turn out to run.
+        found: it was running in the kernel when this daemon started and has not been stopped, so it may still run.
         started: the newest START made here.
-        connection: the client whose MOUNT is being served (JOINING to TOLD, TOLD_AGAIN), if it is still there.
+        connection: the client whose MOUNT is being served (JOINING to TOLD, TOLD_AGAIN), if it is still connected.
         waiting: a client whose MOUNT waits for our leave.
         service: the service of the client that is being served.
-        services: who uses it, by service name.
+        services: the references to it, by service name.
         mount_points: where the mount table shows it.
-        gone: the table showed it after its client was told to go on, or since the last UNMOUNT, and does no more.
-        device: what the device is, for comparison; empty when unknown.
-        cluster: the cluster that the volume belongs to, as its client said before the engine had told ours.
+        gone: it appeared in the mount table after MOUNT was answered, or since the last UNMOUNT, and has disappeared.
+        device: the device's identity, for comparison; empty when unknown.
+        cluster: the volume's cluster, as named by a client before corosync had reported ours.
         path: the device as the first client named it.
         label: the volume's label, where known.
-        deadline: when the MOUNT that waits is given up.
-        check_at: when to look again whether the device is free; None while a look is under way.
-        busy: who used the device at the last look.
-        refusal: call, errno and sentence of the kernel's last refusal, until the call succeeds.
-        refused_since: since when the kernel refuses.
+        deadline: when the waiting MOUNT times out.
+        check_at: when to check again whether the device is free; None while a check is running.
+        busy: what used the device at the last check.
+        refusal: call, errno and text of the kernel's last refusal, until the call succeeds.
+        refused_since: when the kernel first refused.
         retry_at: when to try the refused call again.
-        calls: calls that are under way.
+        calls: kernel calls in progress.
         since: when the usage last changed.
         stopped_at: when the group stopped here; None while it runs.
         stop_cause: why.
-        owed: phase, START and answers for which `owed_since` counts.
-        owed_since: since when everybody could answer and somebody has not.
+        owed: the phase, START and answers that `owed_since` applies to.
+        owed_since: since when every member could have answered, and one has not.
         needs: identities whose lock this filesystem needs now.
         echo: the acknowledgements that this node's join waits for.
         driver_state: what only the driver reads; an immutable value.
@@ -131,7 +135,7 @@ class Local:
 
     @property
     def used(self) -> bool:
-        """Whether somebody is known to use it."""
+        """Whether it has a known mount or reference."""
         return bool(self.mount_points or self.services)
 
 
@@ -140,11 +144,11 @@ IDLE = Local()
 
 
 class Role(Enum):
-    """What a client's connection is in the midst of."""
+    """The state of a client connection."""
 
-    FREE = auto()  # nothing
+    FREE = auto()  # no request in progress
     WAITING = auto()  # its MOUNT waits for an answer
-    TOLD = auto()  # its MOUNT was answered 0 or 114: it owes an MRESULT
+    TOLD = auto()  # its MOUNT was answered 0 or 114 (EALREADY); an MRESULT is expected
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -159,39 +163,39 @@ class Session:
 
 
 class MountEvent(Enum):
-    """What happens to a filesystem on this node."""
+    """An event in the mount state machine of one filesystem."""
 
-    MOUNT = auto()  # a client asks to mount it, or to hold it
-    JOINED = auto()  # the FINISH of a START that our kernel has made
-    REFUSED = auto()  # the join was undone, or cannot be begun
+    MOUNT = auto()  # a client asks to mount it or to reference it
+    JOINED = auto()  # a START that our kernel has made is finished on all members
+    REFUSED = auto()  # the join was undone, or cannot begin
     WITHDRAWN = auto()  # our withdrawal was in time
     DEADLINE = auto()  # the MOUNT has waited too long
-    CLIENT_GONE = auto()  # the client ended, or its answer could not be delivered
+    CLIENT_GONE = auto()  # the client exited, or its answer could not be delivered
     RESULT_OK = auto()  # MRESULT 0
     RESULT_FAILED = auto()  # MRESULT with an error
-    UNMOUNT = auto()  # a client says that a service ends
-    MOUNT_SEEN = auto()  # the mount table shows it
-    MOUNT_GONE = auto()  # the mount table showed it and does no more
-    HOLDER_GONE = auto()  # a tool's process has ended
-    FREE = auto()  # nobody uses the device
-    BUSY = auto()  # somebody does
+    UNMOUNT = auto()  # a client releases a reference
+    MOUNT_SEEN = auto()  # it has appeared in the mount table
+    MOUNT_GONE = auto()  # it has disappeared from the mount table
+    HOLDER_GONE = auto()  # a tool's process has exited
+    FREE = auto()  # the device is not in use
+    BUSY = auto()  # the device is still in use
     LEFT = auto()  # our leave was delivered, and our links and region are gone
-    ADOPTED = auto()  # found in the kernel at start
+    ADOPTED = auto()  # found in the kernel at startup
 
 
 @frozen
 class Details:
-    """What comes with a happening.
+    """The arguments of a MountEvent.
 
     Attributes:
         connection: the client that it comes from, or 0.
         service: the service that it names.
         code: errno of REFUSED or RESULT_FAILED.
-        text: sentence of REFUSED, BUSY.
+        text: the reason, for REFUSED and BUSY.
         device: device of a MOUNT.
-        path: the same, as typed.
+        path: that device's path, as the client gave it.
         label: the volume's label.
-        cluster: the one that it belongs to.
+        cluster: the volume's cluster.
     """
 
     connection: int = 0
@@ -209,13 +213,13 @@ NO_DETAILS = Details()
 
 @frozen
 class RefusedJoin:
-    """A join that was refused. Its program has got the errno alone, so status tells the rest.
+    """A refused join. The calling program only gets the errno, so status reports the details.
 
     Attributes:
         fs: the lockspace.
-        errno: what mount(2) has failed with.
-        why: for people.
-        do: what an operator does about it; empty where another try will do.
+        errno: the error that mount(2) returned.
+        why: the reason, for display.
+        do: the operator's remedy; empty if a retry is enough.
         at: when.
     """
 

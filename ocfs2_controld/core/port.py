@@ -48,12 +48,12 @@ class DriverPort(ABC):
 
     @abstractmethod
     def found(self) -> KernelFound:
-        """Read what an earlier run left in the kernel. Raises if it cannot: that must not be taken for nothing."""
+        """Read what an earlier run left in the kernel. Raises on failure, which must not look like an empty kernel."""
 
     @abstractmethod
     def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
         """Make the calls in order, and return their results."""
 
     def keep_refs(self, fs: str, count: int) -> None:
-        """Store how many hold a region by hand, for a later run. Only for a driver that asks for it."""
+        """Store a region's number of manual references, for a later run. Only for a driver that asks for it."""
         raise NotImplementedError

@@ -8,35 +8,35 @@ from protocol.frozen import frozen
 
 
 class FencingKind(Enum):
-    """How a lost node is made sure to be off."""
+    """How a lost node is fenced."""
 
-    NONE = auto()  # not at all: unsafe, and said so
+    NONE = auto()  # not at all: unsafe, and reported as such
     MANUAL = auto()  # an operator acknowledges
-    COMMAND = auto()  # a command of the operator's
+    COMMAND = auto()  # a configured command
 
 
 @frozen
 class Settings:
-    """What never changes while the daemon runs.
+    """Settings that never change while the daemon runs.
 
     Attributes:
         boot: this node's boot id.
         incarnation: this run of the daemon.
-        pid: the daemon's, as the engine names it.
+        pid: the daemon's pid, as corosync reports it.
         driver: the kernel driver.
         port: the o2cb port of the cluster.
         blocks: our handshake blocks.
         fencing: how lost nodes are fenced.
-        mount_seconds: a MOUNT that has waited for so long is given up.
-        grace_seconds: how long a daemon may be away, or owe an answer, before its node is treated as lost.
-        cluster: the cluster's name by the configuration; empty for whatever the engine says.
-        naming_seconds: after so long a wait says what it waits for; 5 at most (law 17).
-        fence_retry_seconds: pause after a fencing device's first failure; doubled from try to try.
-        fence_retry_most: at most so many seconds.
-        join_delay_seconds: how long a cluster that starts without knowing waits for nodes before it fences them.
-        setup: what is typed on this node.
-        join_seconds: a join that has waited for so long inside the kernel is refused.
-        survivor: name of the one of two nodes that survives a cut; empty for the lower number.
+        mount_seconds: the timeout of a MOUNT.
+        grace_seconds: how long a daemon may be down, or not answer, before its node is treated as lost.
+        cluster: the configured cluster name; empty to accept the one that corosync reports.
+        naming_seconds: after this time a wait is logged with its reason; at most 5 (invariant 17).
+        fence_retry_seconds: the delay after a fence device's first failure; doubled with each retry.
+        fence_retry_most: the cap on that delay, in seconds.
+        join_delay_seconds: startup fencing: how long to wait for nodes that were never seen before fencing them.
+        setup: the parts of the configuration on which advice to the operator depends.
+        join_seconds: the timeout of a join that waits inside the kernel.
+        survivor: which of two nodes survives a partition, by name; empty for the lower nodeid.
         fence_delay_seconds: how long the other one waits before it fences it.
         restart_seconds: how long a fence waits for a corosync that may only be restarting.
     """

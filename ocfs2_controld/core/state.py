@@ -1,7 +1,7 @@
-"""The state of the mind: comparable, and rebuilt from kernel, mount table and channel after each restart.
+"""The controller's state. It is comparable, and is rebuilt from kernel, mount table and CPG group after a restart.
 
-A step works on a copy of it (libo2cb.daemon.machine). The State itself, filesystems, sessions and fences are changed
-there field by field. All other values are frozen, and put in place whole.
+A step works on a copy (libo2cb.daemon.machine), in which the State itself, filesystems, sessions and fences are changed
+field by field. All other values are frozen, and are replaced whole.
 """
 
 from dataclasses import dataclass, field
@@ -22,39 +22,39 @@ _NO_GROUP = Group()
 
 @dataclass(slots=True, unsafe_hash=True)
 class State:
-    """Everything that the mind knows.
+    """Everything that the state machine knows.
 
     Attributes:
         settings: what never changes.
-        engine: the membership port's word.
-        channel: the view, and the collection or change.
+        engine: the state of the membership layer.
+        channel: the CPG view, and its state exchange or completed change.
         table: the replicated table; None before this daemon's first complete change.
-        minor: the minor version of the group protocol that all members of the last complete change speak.
+        minor: the minor version of the group protocol that all members of the last complete change support.
         present: members of the complete change, by node.
-        standing: this node as it last stated itself, or as its own kernel had it when this daemon started.
-        spoke: node to the ring of the last complete change in which it was present.
-        away: node to since when its daemon is away while the node is not.
-        comebacks: by node, the last return of a daemon that was away.
-        said: our words of this change that have not come back yet.
-        said_at: since when none of them has come back.
+        standing: the identity that this node last announced, or that its kernel had when this daemon started.
+        spoke: by node, the ring of the last complete change that it took part in.
+        away: by node, since when its daemon has been down while the node itself is up.
+        comebacks: by node, the last return of a daemon that was down.
+        said: our messages of this change that have not been delivered back to us yet.
+        said_at: since when none of them has been delivered.
         locals: filesystems of this node, by UUID.
         mounts: the mount table, by UUID.
-        strays: what it shows and no client has asked for here, by UUID: since when.
+        strays: by UUID, since when a filesystem has been mounted without any client having asked for it.
         sessions: client connections.
-        locks: our side of the ordering protocol.
-        fences: fencings under way here.
+        locks: the node-entry locks.
+        fences: fences in progress on this node.
         fencing: what decides whether and when this node may fence.
-        evictions: nodes that have to go.
-        clean: nodes whose daemon has said goodbye, and that have not come back since.
-        service: the service lock: True held, False refused or not asked, None asked.
+        evictions: nodes that must leave.
+        clean: nodes whose daemon has sent Goodbye, and that have not come back since.
+        service: the service lock: True if held, None if requested, False if refused or not requested.
         service_at: when to ask for the service lock again, after it was refused.
-        reset: why this node resets itself; None while it is not.
-        ending: why the daemon ends; None while it does not.
-        ready: as last told to the service manager.
-        found: the kernel's tree was read after start.
+        reset: why this node is resetting itself; None if it is not.
+        ending: why the daemon is exiting; None if it is not.
+        ready: the readiness last reported to the service manager.
+        found: the kernel's state has been read since startup.
         named: waits that have been logged, with when they began and the reason.
-        counts: signals refused, violations and such, by name.
-        last_death: life, when, and for how many seconds its groups were stopped here.
+        counts: counters for status, such as refused signals and protocol violations.
+        last_death: the last lost boot, when it was lost, and for how many seconds its groups were stopped here.
         driver_state: what only the driver reads; an immutable value.
         barred: why this node may join no lockspace; None when it may.
     """
@@ -99,16 +99,16 @@ class State:
 
     @property
     def me(self) -> Life:
-        """This node's life."""
+        """This node's current boot."""
         return life(self.engine.local, self.settings.boot)
 
     @property
     def identity(self) -> NodeIdentity | None:
-        """This node as the others shall lock and link it; None before the engine has told.
+        """The identity under which the others lock and link this node; None until corosync has reported it.
 
-        The configuration gives A another address while A is in a group. Its own kernel keeps the old one, pinned by the
-        links; B, which joins now, must not link A at an address that A's life does not have (law 4). So A goes on under
-        its old address until it is in no group, and B's join is refused or waits till then.
+        The configuration gives A a new address while A is in a group. A's kernel keeps the old one, because links
+        reference it. B, which joins now, must not link A at an address that A's current boot does not have (invariant
+        4). So A keeps its old address until it is in no group, and until then B's join waits or is refused.
         """
         node = self.engine.node(self.engine.local)
         if node is None:
@@ -117,7 +117,7 @@ class State:
         if self.standing is None or self.standing == configured:
             return configured
         pinned = any(local.region for local in self.locals.values())
-        # With fs/dlm its own entry never changes: a join that has got the lock of it goes on at that address.
+        # With fs/dlm the local node entry never changes, so a join that holds its lock continues at that address.
         pinned |= self.driver.rules.locks_per_boot and self.standing.key in self.locks.held
         if not pinned and not (self.table is not None and is_bound(self.table, self.me)):
             return configured
@@ -125,15 +125,15 @@ class State:
 
     @property
     def member(self) -> ViewMember:
-        """This daemon on the channel."""
+        """This daemon as a member of the CPG group."""
         return ViewMember(self.engine.local, self.settings.pid)
 
     @property
     def view(self) -> View | None:
-        """The view that a statement answers; None while there is none.
+        """The view that a Statement refers to; None while there is none.
 
-        Whether we know our own number yet does not matter: a statement that comes before the engine has told us would
-        be lost, and waited for in vain.
+        It does not depend on knowing our own nodeid. Otherwise a Statement that arrives before corosync has reported
+        the nodeid would be dropped, and the state exchange would never complete.
         """
         ring, members = self.channel.ring, self.channel.members
         if ring is None or not members:
@@ -142,22 +142,22 @@ class State:
 
     @property
     def complete(self) -> bool:
-        """Whether a change is complete, so that words can be said in it."""
+        """Whether a membership change is complete, so that messages can be sent in it."""
         return self.channel.change is not None and self.table is not None and self.reset is None and self.ending is None
 
     @property
     def good(self) -> bool:
-        """Conditions *ring* and *quorum*: the quorum is that of the ring that the channel has."""
+        """The START conditions *ring* and *quorum*: there is quorum, and it is for the CPG group's current ring."""
         return self.engine.up and self.engine.quorate and self.engine.ring == self.channel.ring is not None
 
     @property
     def actor(self) -> int:
-        """The node that acts for all where one has to: the lowest of the change that is not to go; 0 for none."""
+        """The node that acts for the cluster: the lowest of the change that is not being evicted; 0 for none."""
         return min((n for n in self.present if n not in self.evictions), default=0)
 
     @property
     def acts(self) -> bool:
-        """Whether that is this node, and it may act now."""
+        """Whether this node is the actor, and may act now."""
         return self.complete and self.good and self.actor == self.engine.local
 
     @property
@@ -170,9 +170,9 @@ class State:
         return None if node in self.engine.members else self.fencing.holds.get(node)
 
     def group(self, fs: str) -> Group:
-        """A group of the table; an empty one when there is none."""
+        """Return a group from the table, or an empty group if it has none."""
         return self.table.groups.get(fs, _NO_GROUP) if self.table is not None else _NO_GROUP
 
     def local(self, fs: str) -> Local:
-        """A filesystem of this node; an idle one when it is not known."""
+        """Return a filesystem of this node, or an idle one if it is unknown."""
         return self.locals.get(fs, IDLE)

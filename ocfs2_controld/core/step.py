@@ -16,10 +16,10 @@ class Step(machine.Step[State, Action]):
     """A step of ocfs2_controld.
 
     Attributes:
-        messages: what is to be multicast.
+        messages: messages to multicast.
         refusals: joins that a member has refused in this step.
-        dirty: filesystems to look at before the step ends.
-        needs_changed: other locks may be needed than before.
+        dirty: filesystems to settle before the step ends.
+        needs_changed: the set of needed node-entry locks may have changed.
     """
 
     def __init__(self, state: State, now: float) -> None:
@@ -30,29 +30,29 @@ class Step(machine.Step[State, Action]):
         self.needs_changed = False
 
     def local(self, fs: str) -> Local:
-        """A filesystem of this node, to be changed: its group is looked at before the step ends."""
+        """Return a writable filesystem, and mark its group to be settled before the step ends."""
         self.dirty.add(fs)
         return self.quietly(fs)
 
     def quietly(self, fs: str) -> Local:
-        """A filesystem of this node, to be changed in what concerns no group."""
+        """Return a writable filesystem, for changes that do not affect its group."""
         self.state.locals, local = self.owned(self.state.locals, fs, IDLE)
         return local
 
     def session(self, connection: int) -> Session | None:
-        """A client's connection, to be changed; None when it is gone."""
+        """Return a writable client session; None if the connection is closed."""
         if connection not in self.state.sessions:
             return None
         self.state.sessions, session = self.owned(self.state.sessions, connection, _NO_SESSION)
         return session
 
     def fence(self, life: Life) -> Fence:
-        """The fencing of a life, to be changed; one that waits where there was none."""
+        """Return the writable fence of a boot, creating a waiting one if there is none."""
         self.state.fences, fence = self.owned(self.state.fences, life, _NO_FENCE)
         return fence
 
     def send(self, message: Message) -> bool:
-        """Multicast a message in this change; False if it is already on its way."""
+        """Multicast a message in this change; False if it is already in flight."""
         state = self.state
         if message in state.said:
             return False
@@ -63,6 +63,6 @@ class Step(machine.Step[State, Action]):
         return True
 
     def count(self, name: str) -> None:
-        """Count something for status."""
+        """Increment a status counter."""
         counts = self.state.counts
         self.state.counts = counts.put(name, counts.get(name, 0) + 1)

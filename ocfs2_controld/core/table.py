@@ -1,16 +1,16 @@
-"""The replicated table: what each word on the channel does to a mount group. Pure, and the same on every node.
+"""The replicated table: how each CPG message changes a mount group. Pure, and the same on every node.
 
-A group is always in one phase. Deaths go first: they put it into RECOVER from anywhere. Joins and leaves wait for RUN
-and then go one at a time:
+A group is always in one phase. Node failures take priority: they put it into RECOVER from any phase. Joins and leaves
+wait for RUN, and are then handled one at a time:
 
     RUN -> LOCK -> STOP -> START -> RUN       a join: locks everywhere, then stop, then start with one more member
     RUN ->         STOP -> START -> RUN       a leave: links to the leaver are removed by a STOP and START of their own
-    any -> RECOVER -> RUN                     deaths: everybody is stopped, or stops first
+    any -> RECOVER -> RUN                     a failure: every member is stopped, or stops first
 
-A daemon that is away stops nobody: its group stays in RUN, and can change nothing until it is back. Only in the midst
-of a STOP or START does the group wait for it in RECOVER, since some have stopped.
+A daemon that is down (`away`) stops nobody: its group stays in RUN, but cannot change until the daemon is back. Only in
+the middle of a STOP or START does the group wait for it in RECOVER, since some members have already stopped.
 
-A phase is left when everybody who owes an answer in it has given one; `advance` looks at that after each word.
+A phase ends when every required answer has arrived; `advance` checks that after each message.
 """
 
 from collections.abc import Callable, Iterable
@@ -46,15 +46,15 @@ from protocol.group import (
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 
 TaggedMessage: TypeAlias = GroupMessage | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye
-"""A word that is said in a change."""
+"""A message that is valid only in the membership change in which it was sent."""
 Rule: TypeAlias = Callable[[Group, Life, TaggedMessage], Group]
 _LOST = attrgetter("lost")
 MAX_GROUPS = 2048
-"""Groups of a cluster; a MOUNT that would make one more is refused. With 254 members each they fit a statement."""
+"""Limit on groups per cluster; a MOUNT beyond it is refused. With 254 members each, they still fit in a Statement."""
 
 
 class MessageKind(Enum):
-    """What was said of a group."""
+    """The kinds of message that change a group."""
 
     JOIN = auto()
     WITHDRAW = auto()
@@ -81,22 +81,22 @@ _KINDS: dict[type[TaggedMessage], MessageKind] = {
 
 
 def with_life(lives: Iterable[Life], life: Life) -> tuple[Life, ...]:
-    """These lives and this one, sorted."""
+    """Return `lives` with `life` added, sorted."""
     return tuple(sorted({*lives, life}))
 
 
 def without_life(lives: Iterable[Life], life: Life) -> tuple[Life, ...]:
-    """These lives but this one, in their order."""
+    """Return `lives` without `life`, in the same order."""
     return tuple(x for x in lives if x != life)
 
 
 def _restart(g: Group, **changes: object) -> Group:
-    """The group in a STOP of its own, which ends in a START with a new name."""
+    """Put the group into a new STOP, which ends in a START with a new name."""
     return replace(g, **{"phase": Phase.STOP, "answers": (), **changes})  # type: ignore[arg-type]  # fields of Group
 
 
 def _stale(g: Group, _sender: Life, _word: TaggedMessage) -> Group:
-    """An answer to something older, or to nobody: heard by all alike, and nothing comes of it (law 7)."""
+    """Ignore an outdated or unexpected answer, as every other node does (invariant 7)."""
     return g
 
 
@@ -117,7 +117,7 @@ def _withdraw_from_lock(g: Group, sender: Life, word: TaggedMessage) -> Group:
 
 
 def _withdraw_from_stop(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    """The members stop and start for nobody: some have stopped already."""
+    """Drop the joiner. The STOP and START still happen, because some members have already stopped."""
     if sender == g.joiner:
         return replace(g, joiner=None)
     return _withdraw_from_queue(g, sender, word)
@@ -131,7 +131,7 @@ def _withdraw_from_start(g: Group, sender: Life, word: TaggedMessage) -> Group:
 
 
 def _leave(g: Group, sender: Life, _word: TaggedMessage) -> Group:
-    """A leave counts at its delivery and waits for no one, in the midst of a join or a recovery too (rule `gone`)."""
+    """Apply a leave on delivery. It waits for nobody, even during a join or a recovery (rule `gone`)."""
     if sender not in g.members:
         return g
     return replace(
@@ -152,7 +152,7 @@ def _have_lock(g: Group, sender: Life, word: TaggedMessage) -> Group:
 
 
 def _refuse(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    """One member that cannot link the joiner keeps it out: the join is undone, everybody else goes on."""
+    """Undo the join, because one member cannot link the joiner. The members keep running."""
     if not isinstance(word, Refuse) or word.joiner != g.joiner or sender not in (*g.members, g.joiner):
         return g
     return replace(g, joiner=None, phase=Phase.RUN, answers=())
@@ -165,16 +165,16 @@ def _stopped(g: Group, sender: Life, word: TaggedMessage) -> Group:
 
 
 def _stopped_late(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    """A member that still ran when the group had to recover has stopped."""
+    """Record the STOP of a member that was still running when recovery began."""
     if not isinstance(word, Stopped) or word.start != g.start or sender not in g.unstopped:
         return g
     return replace(g, unstopped=without_life(g.unstopped, sender))
 
 
 def _stopped_alone(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    """A member is stopped while the others run (quorum went and came for it alone): all start again together.
+    """Restart the whole group, because one member has stopped alone (only it lost and regained quorum).
 
-    A joiner that is being let in asks again afterwards.
+    A node that is joining asks again afterwards.
     """
     if not isinstance(word, Stopped) or word.start != g.start or sender not in g.members:
         return g
@@ -182,14 +182,14 @@ def _stopped_alone(g: Group, sender: Life, word: TaggedMessage) -> Group:
 
 
 def _started(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    """Answers carry the name of their START: one to an older START is not taken for this one (law 7)."""
+    """Record a START answer. It names its START, so an answer to an older one is ignored (invariant 7)."""
     if not isinstance(word, Started) or word.start != g.start or sender not in g.members:
         return g
     return replace(g, answers=with_life(g.answers, sender), made=max(g.made, g.start))
 
 
 def _lost(g: Group, _sender: Life, word: TaggedMessage) -> Group:
-    """A member whose daemon was away is lost for good."""
+    """Move a member whose daemon was down to the lost members."""
     if not isinstance(word, Lost) or word.life not in g.away:
         return g
     return replace(
@@ -202,7 +202,7 @@ def _lost(g: Group, _sender: Life, word: TaggedMessage) -> Group:
 
 
 def _fenced(g: Group, _sender: Life, _word: TaggedMessage) -> Group:
-    """That a life is fenced stands in the table; a group in RECOVER may go on now."""
+    """Change nothing: the table records the fence, and `advance` may now end the group's RECOVER."""
     return g
 
 
@@ -243,10 +243,11 @@ PHASES: Table[Phase, MessageKind, Rule] = Table(
 
 
 def _step_with_daemon_away(g: Group, name: StartName) -> Group:
-    """The next step of a group that runs while a member's daemon is away (rule `away`).
+    """Return the next step of a running group while a member's daemon is down (rule `away`).
 
-    Nobody joins, and no link to a leaver goes, before that daemon can do its part. When its node is lost, or A has
-    stopped alone (its quorum went and came), all have to start anew: whoever runs owes its STOP first (law 6).
+    No node joins, and no link to a leaver is removed, until that daemon can take part. If its node is lost, or A has
+    stopped alone (it lost and regained quorum), all members must start again, and those still running must STOP first
+    (invariant 6).
     """
     if g.phase is Phase.RUN and not g.lost:
         return g
@@ -269,15 +270,15 @@ def _step(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
             return replace(g, phase=Phase.RUN, joiner=None, answers=())
         case Phase.STOP if answered:
             members = g.members if g.joiner is None else with_life(g.members, g.joiner)
-            # Rule `joinfence`: A, B let C in. C reads its own last STARTED, answers its client 0 and dies with the
-            # message: A and B never hear it. C wrote, so it must be fenced: it is a member from here on.
+            # Rule `joinfence`: A and B admit C. C receives its own final STARTED, answers its client 0, and dies before
+            # A and B get that message. C may have written and must be fenced, so it is a member from here on.
             if not members:
                 return replace(g, phase=Phase.RUN, joiner=None, answers=())
             return replace(g, phase=Phase.START, members=members, answers=(), start=name)
         case Phase.LOCK if g.joiner is not None and {*g.members, g.joiner} <= set(g.answers):
             return replace(g, phase=Phase.STOP, answers=())
         case Phase.RUN if g.gone:
-            # The first to go on without the leaver removes the links to it.
+            # The first START without the leaver removes the links to it.
             return replace(_restart(g), gone=False, joiner=None) if g.members else replace(g, gone=False)
         case Phase.RUN if g.queue:
             return replace(g, phase=Phase.LOCK, joiner=g.queue[0], queue=g.queue[1:], answers=())
@@ -286,12 +287,12 @@ def _step(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
 
 
 def advance(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
-    """Leave each phase in which nobody owes an answer any more.
+    """Advance the group through every phase in which no answer is outstanding.
 
     Args:
         g: the group.
-        fenced: lives known to be dead.
-        name: for the START that this may come to; there can be no more than one.
+        fenced: boots known to be fenced.
+        name: the name for the START that may result; there is at most one.
     """
     while (after := _step(g, fenced, name)) is not g:
         g = after
@@ -299,38 +300,38 @@ def advance(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
 
 
 def is_bound(table: GroupTable, life: Life) -> bool:
-    """Whether some group's members link this life, or are about to: from the STOP of its join on, until it has left.
+    """Whether some group's members link this boot, or are about to: from the STOP of its join until it has left.
 
-    Its identity cannot change meanwhile. A has stopped for C's join and links C with the lock that it has; C, whose
-    address a reload has changed, says so, and A hears it a moment later. Were that word to count, C would give up the
-    lock of its old address, and A's link would stand on one that C no longer has (law 4).
+    Its identity cannot change meanwhile. A has stopped for C's join, and links C under the lock that it holds. A reload
+    has changed C's address, and A receives C's announcement a moment later. If that message counted, C would release
+    the lock on its old address, and A's link would point to an address that C no longer has (invariant 4).
     """
     groups = table.groups.values()
     return any(life in g.members or (life == g.joiner and g.phase is not Phase.LOCK) for g in groups)
 
 
 def lost_lives(table: GroupTable) -> set[Life]:
-    """Lives that some group has lost, fenced or not. Asked in each step of all groups, of which hardly any has."""
+    """Return the boots that any group has lost, fenced or not. Each step calls this, and most groups have none."""
     return set(chain.from_iterable(map(_LOST, table.groups.values())))
 
 
 def needs_fence(table: GroupTable) -> tuple[Life, ...]:
-    """Lives that some group's START waits for, and that nobody has fenced yet; sorted."""
+    """Return the unfenced boots that some group's START waits for, sorted."""
     lost = lost_lives(table)
     return tuple(sorted(lost - set(table.fenced))) if lost else ()
 
 
 def proven_dead(life: Life) -> tuple[Life, ...]:
-    """What a fence of this life proves.
+    """Return the boots that a fence of this boot proves dead.
 
-    A device acts on a node. When it has been seen off, every life it had up to then is over: also the unknown one that
-    a group may be asking for.
+    A fence device acts on a node. Once the node is confirmed off, all its earlier boots are over too, including the
+    unknown one that a group may be waiting for.
     """
     return (life,) if life.unknown else (life, Life(life.node, UNKNOWN_BOOT))
 
 
 def pruned(table: GroupTable) -> GroupTable:
-    """The table with groups that can be forgotten left out, and only such fences kept as somebody still asks for."""
+    """Return the table without idle groups, and without fence records that nothing needs."""
     groups = table.groups
     if any(g.idle for g in groups.values()):
         groups = FrozenMap({fs: g for fs, g in groups.items() if not g.idle})
@@ -338,7 +339,7 @@ def pruned(table: GroupTable) -> GroupTable:
 
 
 def _prune_fences(table: GroupTable) -> GroupTable:
-    """The table with such fences only as somebody still asks for."""
+    """Return the table without fence records that nothing needs."""
     if not table.fenced and not table.begun:
         return table
     lost = lost_lives(table)
@@ -348,10 +349,10 @@ def _prune_fences(table: GroupTable) -> GroupTable:
 
 
 def _fences_still_needed(before: GroupTable, after: GroupTable, fs: str) -> bool:
-    """Whether each life that this group has just ceased to ask for is one that another still asks for.
+    """Whether every lost boot that this group has just dropped is still lost in another group.
 
-    Of a thousand groups that a node was in each ends its recovery by a word of its own. To look through all of them for
-    each would take a million looks; they end in order, so the last ones still ask when the first have done.
+    If a node was in a thousand groups, each ends its recovery with its own message, and a full scan per message would
+    take a million steps. Groups finish in order, so a scan from the end finds a match at once.
     """
     was, now = before.groups.get(fs), after.groups.get(fs)
     lost = now.lost if now is not None else ()
@@ -367,7 +368,7 @@ def _apply_to_group(table: GroupTable, ring: Ring, fs: str, sender: Life, word: 
     if old is None:
         if heard is not MessageKind.JOIN:
             return table
-        # A group that nobody has: its first mounter waits for each node that may have had it unseen (law 11).
+        # A new group: its first mounter waits for the fence of each unseen node that may be using it (invariant 11).
         old = Group(lost=table.unseen, phase=Phase.RECOVER)
     new = PHASES[old.phase, heard].rule(old, sender, word)
     new = advance(new, table.fenced, table.named.following(ring))
@@ -382,7 +383,7 @@ def _apply_to_group(table: GroupTable, ring: Ring, fs: str, sender: Life, word: 
 
 
 def _fence_under_way(table: GroupTable, sender: Life, word: FenceBegun | FenceFailed) -> GroupTable:
-    """Whose device acts on which life: of two who begin it is the one who is heard first."""
+    """Record which daemon is fencing a boot. If two begin, the first message delivered wins."""
     by = table.begun.get(word.life, NOBODY)
     if isinstance(word, FenceBegun):
         free = word.life in needs_fence(table) and by == NOBODY
@@ -391,13 +392,13 @@ def _fence_under_way(table: GroupTable, sender: Life, word: FenceBegun | FenceFa
 
 
 def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedMessage) -> GroupTable:
-    """The table after a word that was said in the present change.
+    """Return the table after a message that was sent in the current change.
 
     Args:
         table: the table before it.
         ring: the ring of the change.
-        sender: the life that said it.
-        word: what it said.
+        sender: the sender's boot.
+        word: the message.
 
     Returns:
         The same table, object for object, when nothing comes of it.

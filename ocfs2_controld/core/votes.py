@@ -34,18 +34,18 @@ def rests_on_device(engine: Engine) -> bool:
 
 
 def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """Who is to be evicted now, and who would be if the cluster could do without its vote; by number.
+    """Return the nodeids to evict now, and those that are due but whose vote the cluster needs.
 
-    An eviction is a convenience, and no fence: others need not wait any more for what such a node does not say. It must
-    not cost the quorum:
+    An eviction is not a fence. It only saves the others from waiting for that node's messages, so it must not cost
+    quorum:
 
-        A, B and C; C is off. B has nothing mounted, its daemon hangs, and it is expelled. A goes on, with B's vote.
-        Were B evicted, all filesystems would stop for it.
+    - Of A, B and C, C is off. B has nothing mounted, its daemon hangs, and it is expelled. A continues with B's vote.
+      Evicting B would stop all filesystems.
+    - Five of eight nodes are left: A, and four that others have recovered. Evicting all four would leave A alone.
 
-        Of eight nodes five are left: A, and four that others have recovered. Evicted together they would leave A alone.
-
-    So as many go as leave enough votes; with two_node one node is enough. Who has been asked for, or has not had the
-    time to go by itself, counts as gone. A quorum device's vote is not counted on: somebody may stay who need not.
+    So nodes are evicted only while enough votes remain; with two_node, one node is enough. A node whose eviction was
+    already requested, or that still has time to leave by itself, counts as gone. A quorum device's vote is not counted,
+    so a node may stay unnecessarily.
     """
     engine = state.engine
     waiting = [
@@ -53,7 +53,7 @@ def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
         for n in sorted(state.evictions)
         if n in engine.members and n != engine.local and state.evictions[n].due <= now
     ]
-    # With last_man_standing the engine counts those who are here by the time that anybody is evicted.
+    # With last_man_standing, corosync counts only the current members by the time a node is evicted.
     counted = engine.members if engine.votes.shrinking else {n.number for n in engine.nodes} | engine.members
     left = engine.members - {n for n in state.evictions if n not in waiting}
     go: list[int] = []
@@ -67,11 +67,11 @@ def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
 def in_doubt(
     here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = ONE_EACH
 ) -> bool:
-    """Whether the configured nodes that are not here could have a quorum among themselves.
+    """Whether the absent configured nodes could have quorum among themselves.
 
-    With two_node either of two has one alone. A and B have nothing mounted and are cut apart: both would mount F as its
-    first, and neither would know of the other. A quorum device is no help: it may vote for B, which mounts F, and later
-    for A.
+    With two_node either node has quorum alone. A and B have nothing mounted and are partitioned: each would mount F as
+    its first member, without knowing of the other. A quorum device does not help: it may vote for B, which mounts F,
+    and later for A.
     """
     every = set(configured)
     absent = every - set(here)
@@ -81,7 +81,7 @@ def in_doubt(
 
 
 def never_acknowledge(state: State) -> frozenset[int]:
-    """The members that do not acknowledge a join (group/echo.py): before protocol 1.3, only the driver dlm did."""
+    """The members that do not acknowledge a join (group/echo.py): before protocol 1.3, only the dlm driver did."""
     if state.driver.rules.always_acknowledges:
         return frozenset()
     return state.fencing.older_peers.intersection(state.present)
