@@ -1,4 +1,4 @@
-"""Since when a daemon has been away. One in a crash loop must not restart its grace time at each start. Pure.
+"""Tracks since when a daemon has been down. A crash loop must not restart its grace time at each start. Pure.
 
 B's daemon crashes a moment after each start. C fails, and A cannot recover without B's answer. If each start of B's
 daemon counted as its return, B would never be fenced, and the volume would stay frozen.
@@ -13,7 +13,7 @@ from protocol.frozen import replace
 from protocol.group import Phase
 
 STABLE_SECONDS: Final = 5.0
-"""A daemon that has run for so long after its statement counts as back, even if it still owed an answer."""
+"""A daemon that has run this long after its Statement counts as back, even if an answer from it is outstanding."""
 
 
 def daemon_left(s: Step, node: int) -> None:
@@ -24,7 +24,7 @@ def daemon_left(s: Step, node: int) -> None:
 
 
 def daemon_joined(s: Step, node: int) -> None:
-    """A node's daemon has joined the CPG group."""
+    """Note that a node's daemon has joined the CPG group."""
     state = s.state
     if node in state.away:
         state.comebacks = state.comebacks.put(node, Comeback(state.away[node]))
@@ -32,14 +32,14 @@ def daemon_joined(s: Step, node: int) -> None:
 
 
 def daemon_stated(s: Step, node: int) -> None:
-    """A node's daemon has sent a statement."""
+    """Note that a node's daemon has sent a Statement."""
     comeback = s.state.comebacks.get(node)
     if comeback is not None and comeback.stated_at is None:
         s.state.comebacks = s.state.comebacks.put(node, replace(comeback, stated_at=s.now))
 
 
 def node_left(s: Step, node: int) -> None:
-    """The node itself is gone, so it has no grace time."""
+    """Drop the grace time of a node that has itself left."""
     s.state.away, s.state.comebacks = s.state.away.without(node), s.state.comebacks.without(node)
 
 

@@ -33,7 +33,7 @@ from protocol.group import (
 
 
 def handle_message(s: Step, event: MessageDelivered) -> None:
-    """An envelope in the channel's order."""
+    """Handle each message of a delivered envelope."""
     if event.sender == s.state.member and _valid_sender(s.state, event.sender, event.envelope.change) is not None:
         s.state.said, s.state.said_at = s.state.said.difference(event.envelope.words), s.now
     for word in event.envelope.words:
@@ -49,7 +49,7 @@ def handle_message(s: Step, event: MessageDelivered) -> None:
 
 
 def _valid_sender(state: State, sender: ViewMember, change: str | None) -> Present | None:
-    """Who says this, if a word of this change counts now."""
+    """Return the sender, if its message belongs to the current change and it is a member of that change."""
     if change is None or change != state.channel.change or state.table is None:
         return None
     present = state.present.get(sender.node)

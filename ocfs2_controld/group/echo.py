@@ -1,11 +1,11 @@
 """Rule `echo`: a joiner makes its first START only when every later quorum will know that it is a member. Pure.
 
-C is the first to mount F, and corosync delivers to C the messages that make it a member. C is cut off, and A and B
-never get them: they would mount F without a fence while C writes. So C asks for an acknowledgement, and waits for that
-of A or B.
+C is the first to mount F, and corosync delivers to C the messages that make it a member. C is then partitioned, and A
+and B never get them: they would mount F without a fence while C writes. So C asks for a join acknowledgement, and waits
+for one from A or B.
 
-The request is the joiner's Stopped, the acknowledgement the Started of a node that is not a member. In the phase START
-the table ignores both. Members need not acknowledge: the mount waits for each of their STARTs anyway.
+The request is the joiner's Stopped; the acknowledgement is a Started from a non-member. In the START phase the table
+ignores both. Members need not acknowledge, since the mount waits for each of their STARTs anyway.
 """
 
 from ocfs2_controld.core.filesystem import Echo, Usage
@@ -17,7 +17,7 @@ from protocol.identity import Life
 
 
 def must_wait(s: Step, fs: str) -> bool:
-    """Whether this node's START has to wait. It asks again if a change or a leave may have cost it an answer."""
+    """Whether this node's START must wait. Repeats the request if a change or a leave may have cost it an answer."""
     state, local, g = s.state, s.state.local(fs), s.state.group(fs)
     joining = local.usage in (Usage.JOINING, Usage.WITHDRAWING) and not local.running
     if not joining or state.engine.members <= {x.node for x in g.members}:
@@ -36,14 +36,14 @@ def must_wait(s: Step, fs: str) -> bool:
 
 
 def handle_message(s: Step, sender: Life, word: Stopped | Started) -> None:
-    """Take a message that the table has ignored: it may be a request, or an acknowledgement."""
+    """Handle a message that the table has ignored: it may be a request or an acknowledgement."""
     state, table, fs = s.state, s.state.table, word.fs
     g, echo = state.group(fs), state.local(fs).echo
     if table is None or (g.phase, g.start) != (Phase.START, word.start):
         return
     if isinstance(word, Stopped) and sender == g.joiner:
-        # The START counts as made from here on. B has answered, C is cut off, and A, which was apart all the while,
-        # comes back in the same ring: B's table must be newer than A's, which has no F.
+        # The START counts as made from here on. B has acknowledged, C is partitioned, and A, which was absent all
+        # along, returns in the same ring: B's table must be newer than A's, which has no F.
         if not never_acknowledge(state):  # all members must have the same table
             groups = table.groups.put(fs, replace(g, made=max(g.made, g.start)))
             state.table = replace(table, groups=groups, newest=max(table.newest, g.start))

@@ -17,13 +17,13 @@ from protocol.group import (
 
 
 def handle_expel(s: Step, sender: ViewMember, word: Expel) -> None:
-    """An expulsion acts at once, like a membership event: it is for the member whose statement is missing."""
+    """Apply an expulsion at once, like a membership event: it may be for the member whose Statement is missing."""
     view = s.state.view
     if view is None or word.view != view or word.member not in view.members or sender not in view.members:
         return
     if _established(s.state, word.member) and not _established(s.state, sender):
-        # B is of a broken build, and understands neither A nor C. Were a newcomer's word to count against those who
-        # have a table, B could have the whole cluster reset.
+        # B runs a broken build and cannot decode the messages of A or C. If a newcomer could expel members that have a
+        # table, B could reset the whole cluster.
         s.do(log(Event.MESSAGE_DROPPED, "warning", peer=s.state.engine.name(sender.node), change="expel"))
         return
     s.do(log(Event.EXPELLED, "error", peer=s.state.engine.name(word.member.node), cause=word.cause))
@@ -41,17 +41,17 @@ def handle_expel(s: Step, sender: ViewMember, word: Expel) -> None:
 
 
 def _established(state: State, member: ViewMember) -> bool:
-    """Whether a member was in the last complete change, or has stated a table in this view."""
+    """Whether a member was in the last complete change, or has sent a table in this view."""
     present, said = state.present.get(member.node), state.channel.statements.get(member)
     return (present is not None and present.member == member) or (said is not None and said.table is not None)
 
 
 def settle_evictions(s: Step) -> None:
-    """Have the engine evict who should have gone by itself. One node asks, with quorum; it counts as no fence.
+    """Have corosync evict the nodes that should have left. One node requests it, with quorum; it is not a fence.
 
-    A's daemon hangs. It was expelled, and B and C go on; but each new member of the channel would have to wait for A's
-    statement again. And A, should it be recovered by others and go on, is to hear nothing more of the cluster. Whose
-    vote is needed stays all the same (evictions.py).
+    A's daemon hangs. It is expelled, and B and C continue, but each new CPG member would have to wait for A's Statement
+    again. And if A keeps running after others have recovered it, it must get no more cluster messages. A node whose
+    vote is needed stays regardless (core/votes.py).
     """
     state = s.state
     if not state.evictions or not state.acts:
@@ -64,11 +64,11 @@ def settle_evictions(s: Step) -> None:
 
 
 def handle_bad_message(s: Step, event: BadMessageDelivered) -> None:
-    """What cannot be understood expels its sender: passed over, it would make the tables differ.
+    """Expel the sender of an undecodable message. Skipping the message would make the tables diverge.
 
-    Whoever has no table yet is itself the one that does not fit. B is of the next major version, and comes to a cluster
-    of the old one: neither understands the other. If B expelled all others from its view, it would be alone with the
-    engine's quorum, and have them switched off before its first mount.
+    A daemon that has no table yet is itself the incompatible one, and exits. B runs the next major version and joins a
+    cluster of the old one, so neither side understands the other. If B expelled all the others, it would be alone in
+    its view with corosync's quorum, and would fence them before its first mount.
     """
     peer = s.state.engine.name(event.sender.node)
     s.count("violations")

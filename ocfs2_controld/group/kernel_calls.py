@@ -1,4 +1,4 @@
-"""Calls to the kernel as the mind keeps them: asked for once, noted on return, tried again when refused. Pure."""
+"""Tracks kernel calls: each is requested once, recorded when it returns, and retried if refused. Pure."""
 
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import CallKernel
@@ -12,16 +12,16 @@ from protocol.group import NO_START, Group
 from protocol.identity import Life
 
 RETRY_FIRST, RETRY_MAX = 0.5, 5.0
-"""Seconds after which a call that the kernel refused is tried again; growing with the time it has been refused."""
+"""Bounds in seconds on the retry delay of a refused call, which grows with the time since it first failed."""
 
 
 def kernel_done(s: Step, event: KernelDone) -> None:
-    """A call to the kernel's tree has returned."""
+    """Record the result of a kernel call."""
     local, number = s.local(event.fs), event.number
     local.calls -= {(event.call.name, number)}
     name = s.state.engine.name(number)
     if event.errno:
-        # A region and its links are made, and taken down, in one errand: the first refusal is the cause of those after.
+        # A region and its links are created or removed in one batch, so the first error causes the later ones.
         if event.call is KernelCall.LINK and not local.region and local.refusal is not None:
             return
         if event.call is KernelCall.REMOVE_REGION and local.links:
@@ -62,7 +62,7 @@ def _life_of(state: State, fs: str, number: int) -> Life | None:
 
 
 def ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
-    """Have the call made for each of these nodes, or for the region itself (number 0), unless it is under way."""
+    """Request the call for each of these nodes, or for the region itself (number 0), unless it is in progress."""
     local = s.state.local(fs)
     asked = [n for n in numbers or (0,) if (call.name, n) not in local.calls]
     if not asked or (local.retry_at is not None and local.retry_at > s.now):
@@ -73,7 +73,7 @@ def ask_kernel(s: Step, fs: str, call: KernelCall, *numbers: int) -> None:
 
 
 def take_down(s: Step, fs: str) -> None:
-    """Remove links and region, in one errand. Where a link does not go, the region does not either."""
+    """Remove the links and the region in one batch. If a link cannot be removed, the region stays too."""
     local = s.state.local(fs)
     if local.links:
         ask_kernel(s, fs, KernelCall.UNLINK, *sorted(local.links))
@@ -82,7 +82,7 @@ def take_down(s: Step, fs: str) -> None:
 
 
 def mark_running(s: Step, fs: str, g: Group) -> None:
-    """The kernel has what this START asks for: the group runs here again."""
+    """Record that the kernel has made this START, so the group is running here again."""
     state, local = s.state, s.local(fs)
     if g.lost and state.last_death is not None and state.last_death[0] in g.lost:
         stopped = None if local.stopped_at is None else s.now - local.stopped_at

@@ -14,11 +14,11 @@ def affected_groups(word: Message, table: GroupTable) -> set[str]:
 
 
 def log_table_change(s: Step, old: GroupTable, new: GroupTable, word: TaggedMessage | None = None) -> None:
-    """Log what a change or a word has made of the groups."""
+    """Log how a membership change or a message has changed the groups."""
     names = {*old.groups, *new.groups} if word is None else affected_groups(word, new)
     fenced = set(new.fenced) - set(old.fenced)
     if isinstance(word, Fenced):
-        # Where the last group that asked goes on at once, the table has forgotten it again.
+        # If the last group that needed the fence continues at once, the table has already dropped the record.
         fenced |= {*proven_dead(word.life)} & {*needs_fence(old)}
     for life in sorted(fenced):
         how = getattr(word, "how", "a newer life of the node, or another member's table")
@@ -38,10 +38,10 @@ def _log_group_change(s: Step, fs: str, was: Group, now: Group, word: TaggedMess
     for life in now.away:
         if life not in was.away:
             s.do(log(Event.AWAY, "warning", fs=fs, life=str(life)))
-    # A joiner that withdraws takes its START back: nobody finishes that one.
+    # A joiner that withdraws cancels its START, which then never finishes.
     finished = was.phase in (Phase.START, Phase.RECOVER) and now.phase not in (Phase.START, Phase.RECOVER)
     withdrawn = isinstance(word, Withdraw)
-    # Quorum is lost between A's START and the word that ends it for all: A has stopped, and nothing runs there.
+    # If quorum is lost between A's START and the message that finishes it, A has stopped and nothing runs there.
     local = s.state.local(fs)
     runs = s.state.me in now.members and local.running and local.started == now.start
     if finished and not withdrawn and runs and now.start == was.start:

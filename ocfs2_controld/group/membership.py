@@ -38,8 +38,8 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
                 engine, up=False, why=event.reason, do="", quorate=False, ring=None, members=frozenset()
             )
             s.do(log(Logged.ENGINE_DOWN, "error", cause=event.reason))
-            # The channel is told of its own loss. A comes back so fast that its daemon is on the channel again before
-            # it hears that the membership service was away: what it heard there since is not to be forgotten.
+            # The CPG connection reports its own loss. A's corosync may return so fast that the daemon has rejoined the
+            # CPG group before this event arrives, and what it has received since then must be kept.
             stop.stop_all(s, f"the cluster engine is lost: {event.reason}")
         case Configured():
             former = _removed_nodes(engine, event.nodes)
@@ -77,7 +77,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         s.state.engine = replace(engine, up=False, why=why, do="correct one of them, and restart what has read it")
         return
     if s.state.locals and engine.cluster not in ("", event.cluster):
-        # What is mounted here is of the cluster that was: groups of two clusters must not meet in one table.
+        # The mounts here belong to the previous cluster, and one table must not mix groups of two clusters.
         why = f"it came back as cluster {event.cluster}; this daemon serves {engine.cluster} until it is restarted"
         s.state.engine = replace(engine, up=False, why=why, do=s.state.settings.setup.begin_anew)
         return
@@ -95,7 +95,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
     )
     timing.corosync_returned(s)
     if s.state.member in s.state.channel.expelled:
-        # The word was heard before this daemon knew its own number, and so not taken to be about itself.
+        # The Expel arrived before this daemon knew its nodeid, so it did not recognize itself as the target.
         stop.reset_node(s, "it was expelled before it could answer")
     for fs, local in s.state.locals.items():
         if local.usage is Usage.JOINING and local.cluster not in ("", event.cluster):
@@ -104,14 +104,14 @@ def _engine_up(s: Step, event: EngineUp) -> None:
 
 
 def _removed_nodes(engine: Engine, nodes: Sequence[ConfiguredNode]) -> FrozenMap[int, ConfiguredNode]:
-    """Who has left the configuration once these are in it."""
+    """Return the known nodes that are not in the new nodelist."""
     stays = {n.number for n in nodes}
     known = (*engine.former.values(), *engine.nodes)
     return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= LAST_NODE})
 
 
 def _members(s: Step, event: Members) -> None:
-    """The membership: by its joined and left lists, since a fast restart changes no set."""
+    """Apply a membership event. It uses the joined and left lists, since a fast restart does not change the members."""
     engine = s.state.engine
     gone = sorted({*engine.gone_at, *event.left} - set(event.members))
     since = (engine.quorate_since if engine.quorate_since is not None else s.now) if event.quorate else None
@@ -120,8 +120,8 @@ def _members(s: Step, event: Members) -> None:
         ring=event.ring,
         quorate=event.quorate,
         members=frozenset(event.members),
-        # Without quorum it is rather this node that left: A is cut off alone, sees B and C "leave", and is back.
-        # B's daemon had died meanwhile; B itself was never away, and A must not call it lost.
+        # Without quorum, it is more likely this node that left: A is isolated, sees B and C "leave", and returns. B's
+        # daemon has died meanwhile, but B itself never left, and A must not declare it lost.
         left_at=engine.left_at.merge(dict.fromkeys(event.left if event.quorate else (), event.ring)),
         appeared=engine.appeared.merge(dict.fromkeys(event.joined, s.now)),
         gone_at=FrozenMap({n: engine.gone_at.get(n, s.now) for n in gone}),
@@ -148,7 +148,7 @@ def _members(s: Step, event: Members) -> None:
 
 
 def _note_forced_quorum(s: Step, before: Engine) -> None:
-    """Note that a minority has got quorum without any change of its members."""
+    """Note whether a minority has gained quorum without any change of its members."""
     engine, fencing = s.state.engine, s.state.fencing
     forced = engine.quorate and (fencing.forced_quorum or (engine.ring == before.ring and not before.quorate))
     forced = forced and not engine.votes.suffice(engine.members, (n.number for n in engine.nodes), with_device=True)
@@ -171,10 +171,11 @@ def announce_identity(s: Step) -> None:
 
 
 def has_left(state: State, life: Life) -> bool:
-    """Whether a node whose daemon is away has left the engine since it last spoke on the channel.
+    """Whether a node whose daemon is down has left the cluster since it last took part in a change.
 
-    Judged by rings, since nothing orders the two services: B leaves and comes back, its new daemon speaks in ring 7 and
-    dies, and only now the quorum service tells that B left in ring 6. That is over: B is still here.
+    This compares rings, because CPG and quorum events are not ordered with each other. B leaves and returns, its new
+    daemon takes part in ring 7 and dies, and only then does the quorum service report that B left in ring 6. That
+    report is outdated: B is still here.
     """
     engine = state.engine
     spoke = state.spoke.get(life.node)
@@ -185,11 +186,11 @@ def has_left(state: State, life: Life) -> bool:
 
 
 def report_lost_nodes(s: Step) -> None:
-    """PROCDOWN followed by the node's leaving the engine loses the life; so does silence for the grace time (law 8)."""
+    """Send Lost for a node whose daemon is down, if the node has left or its grace time is over (invariant 8)."""
     state = s.state
     if not state.complete or state.table is None:
         return
-    if not state.away:  # since when each daemon is away that some group names
+    if not state.away:  # it has an entry for each daemon that some group lists as down
         return
     away = sorted({x for g in state.table.groups.values() for x in g.away})
     lowest = state.actor == state.engine.local
@@ -203,10 +204,11 @@ def report_lost_nodes(s: Step) -> None:
 
 
 def expel_silent_members(s: Step) -> None:
-    """A member whose statement is missing for the grace time is expelled; one of those who have stated says so.
+    """Expel members whose Statement is missing after the grace time. One member that has sent its own does this.
 
-    If possible one that has a table. F runs on B and C; C's daemon hangs, and A's is started anew. Of A, which nobody
-    knows, B would not take it that C has to go (channel._expel). A would, and wait in vain for B in a view without C.
+    A member with a table is preferred. F runs on B and C; C's daemon hangs, and A's is restarted. B would ignore an
+    Expel of C from the newcomer A (eviction.handle_expel). A would apply it, and wait forever for B in a view without
+    C.
     """
     state = s.state
     silent = s.now - state.channel.since

@@ -1,8 +1,8 @@
-"""Our side of the ordering protocol: which locks are asked for, held, and given back. Pure.
+"""Requests, holds and releases node-entry locks: this daemon's side of the ordering protocol. Pure.
 
 A link is made only under a lock that was granted for exactly this identity of the node, and the lock is kept until the
-last link to the node is gone. Links found at a restart need no lock: they protect themselves, since o2cb_controld lists
-links before each change.
+last link to the node is gone. Links found after a restart need no lock, because o2cb_controld lists the links before
+each change.
 """
 
 from errno import EINVAL
@@ -21,13 +21,13 @@ from protocol.ordering import Cancel, Lock, Locked, LockIn, Queued, Refused, Unl
 
 
 def _set_locks(s: Step, locks: Locks) -> None:
-    """Other locks than before: look at each group that needs some."""
+    """Store the new lock state, and mark each group that needs locks to be settled."""
     s.state.locks = locks
     s.dirty.update(fs for fs, local in s.state.locals.items() if local.needs)
 
 
 def connected(s: Step) -> None:
-    """Connected (again): what we still want is asked for (again) at the end of the step."""
+    """Handle a new connection. The locks that are still needed are requested at the end of the step."""
     _set_locks(
         s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY)
     )
@@ -36,7 +36,7 @@ def connected(s: Step) -> None:
 
 
 def disconnected(s: Step, why: str) -> None:
-    """o2cb_controld is away. The locks that we hold are ours all the same: they are descriptors."""
+    """Handle the loss of o2cb_controld. The locks that we hold stay valid, because they are descriptors."""
     _set_locks(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
     s.state.driver.ordering_reset(s)
 
@@ -51,7 +51,7 @@ def linked(s: Step, number: int) -> bool:
 
 
 def handle_message(s: Step, event: OrderingReceived) -> None:
-    """A message of o2cb_controld."""
+    """Handle a message from o2cb_controld."""
     message, locks = event.message, s.state.locks
     match message:
         case Locked():
@@ -77,7 +77,7 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
         case Waiting() if FIRST_NODE <= message.number <= LAST_NODE:
             _set_locks(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
         case Queued() | Refused():
-            pass  # an answer to what was cancelled
+            pass  # an answer to a cancelled request
         case Waiting():
             s.count("violations")
             s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=f"there is no node {message.number}"))
@@ -87,7 +87,7 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
 
 
 def _granted(s: Step, request: int, descriptor: bool) -> None:
-    """A grant counts by its request's id: A asks, cancels, asks again; the first answer is not the second's."""
+    """Match a grant by its request id: if A asks, cancels and asks again, the first answer must not count."""
     locks = s.state.locks
     identity = locks.asked.get(request)
     if not descriptor:
@@ -113,10 +113,10 @@ def _answered(locks: Locks, request: int, identity: NodeIdentity) -> Locks:
 
 
 def _why_not_encodable(identity: NodeIdentity) -> str:
-    """Why no LOCK can name this node, which o2cb_controld would refuse all the same; empty if one can.
+    """Return why this identity cannot be encoded in a LOCK, or an empty string. o2cb_controld would refuse it anyway.
 
-    B has a name of 65 bytes, and asks to join. A daemon that tried to say LOCK would end, and so would those of all
-    members, each with its mounts.
+    B has a name of 65 bytes and asks to join. Trying to send that LOCK would crash the daemon of every member, each of
+    which has mounts.
     """
     try:
         encode(Lock(0, identity))
@@ -124,7 +124,7 @@ def _why_not_encodable(identity: NodeIdentity) -> str:
         try:
             check_identity(identity)
         except O2cbError as refusal:
-            # Without its subject: whoever tells of it names the node, and a name of 255 bytes would leave no room.
+            # Omit the subject: the caller names the node, and a name of 255 bytes would leave no room for the reason.
             return f"{refusal.why}; {refusal.do}"
         return str(error)
     return ""
@@ -158,10 +158,10 @@ def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
 
 
 def release_for_new_boots(s: Step, lives: set[Life]) -> None:
-    """With fs/dlm a lock is for one life (rule `life`): give up what may have been asked for an older one than these.
+    """Release locks that may be for an earlier boot of these nodes. With fs/dlm a lock is for one boot (rule `life`).
 
-    A has B's lock for a join. B dies, is back at the same address, and joins again. With the old lock A would link the
-    new life to the old one's entry. Where B was only cut off, and is linked, the lock is good.
+    A holds B's lock for a join. B dies, returns at the same address, and joins again. With the old lock, A would link
+    the new boot to the old boot's entry. If B was only partitioned and is still linked, the lock stays valid.
     """
     locks, spaces = s.state.locks, s.state.locals.values()
     new = {x.node for x in lives if not any(local.links.get(x.node) == x for local in spaces)}
@@ -175,7 +175,7 @@ def release_for_new_boots(s: Step, lives: set[Life]) -> None:
 
 
 def settle(s: Step) -> None:
-    """Ask for what is needed, take back what is not, and close what neither a link nor a need keeps."""
+    """Request needed locks, cancel unneeded requests, and release locks that are neither needed nor linked."""
     locks, wanted = s.state.locks, _wanted(s)
     for request, identity in locks.asked.items():
         if identity.key not in wanted:
@@ -187,7 +187,7 @@ def settle(s: Step) -> None:
     if len(refused) != len(locks.refused):
         locks = replace(locks, refused=FrozenMap(refused))
     asked = {x.key for x in locks.asked.values()}
-    # With fs/dlm a lock is for a life, and between two changes nobody knows which one a node has.
+    # With fs/dlm a lock is for one boot, and a node's boot is unknown during a state exchange.
     if locks.connected and (s.state.complete or not s.state.driver.rules.locks_per_boot):
         for key, identity in sorted(wanted.items()):
             if key not in locks.held and key not in asked and key not in locks.refused:
@@ -197,7 +197,7 @@ def settle(s: Step) -> None:
 
 
 def notify_unlinked(s: Step, number: int) -> None:
-    """The last link to a node is gone: o2cb_controld may look again. A lost hint costs a second."""
+    """Tell o2cb_controld when the last link to a node is gone. It is only a hint: losing it costs a second."""
     held = any(key[0] == number for key in s.state.locks.held)
     if s.state.locks.connected and not held and not linked(s, number):
         s.do(SendOrdering(Unlocked(number)))

@@ -1,7 +1,7 @@
-"""What this node owes each group, and does for it: joins, STOPs, STARTs, leaves, and the links in the kernel. Pure.
+"""This node's part in each group's phases: joins, STOPs, STARTs, leaves, and the member links in the kernel. Pure.
 
-All of it is looked at anew after each step from what the table and the kernel show, so nothing is forgotten after an
-interruption, and nothing has to be undone: a START that is overtaken is continued as another START.
+The work is recomputed after each step from the table and the kernel's state. So an interruption loses nothing, and
+nothing has to be undone: a START that is overtaken continues as another START.
 """
 
 from errno import EPERM
@@ -30,20 +30,20 @@ from protocol.group import (
 from protocol.identity import Life, NodeIdentity
 
 MAX_ERRNO = 4095
-"""The kernel's."""
+"""The kernel's largest errno."""
 _MAX_NAME = 40
-"""Characters of a node's name in a refusal: a STATUS takes some 240 bytes, and the reason comes after the names."""
+"""Characters of a node's name in a refusal. A STATUS holds about 240 bytes, and the reason follows the names."""
 _MEMBERLESS = (Usage.IDLE, Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
-"""Usages in which no client or mount depends on the region: it can be dropped when the table has us out."""
+"""Usages in which no client or mount depends on the region, so it can be removed once we are not a member."""
 
 
 def settle(s: Step, fs: str) -> None:
-    """Do what is owed to one group now."""
+    """Do whatever one group needs from this node now."""
     state = s.state
     if state.reset is not None or state.ending is not None or not state.found:
         return
     if not state.complete:
-        _forget_idle(s, fs)  # between changes nothing is said; this concerns this node alone
+        _forget_idle(s, fs)  # nothing is sent during a state exchange, but this is purely local
         return
     for rule in (
         _resume_adopted,
@@ -58,7 +58,7 @@ def settle(s: Step, fs: str) -> None:
 
 
 def _forget_idle(s: Step, fs: str) -> None:
-    """Forget a filesystem that nobody here wants, once the kernel has nothing of it."""
+    """Drop an idle filesystem once nothing of it is left in the kernel."""
     local = s.state.local(fs)
     if local.usage is Usage.IDLE and not (local.region or local.links or local.calls) and fs in s.state.locals:
         s.state.locals = s.state.locals.without(fs)
@@ -67,16 +67,16 @@ def _forget_idle(s: Step, fs: str) -> None:
 
 
 def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
-    """A group that ran on while this daemon was away is this daemon's again, as it is (rule `away`).
+    """Take over, unchanged, a group that kept running while this daemon was down (rule `away`).
 
-    Only if the kernel has the links that its START asked for. Else it counts as stopped, which this node says to all.
+    The kernel must have the links of the last START. Otherwise the group is stopped, and this node announces that.
     """
     state = s.state
     if not local.found or g.phase not in (Phase.RUN, Phase.LOCK) or state.me not in g.members or not state.good:
         return
     wanted = {x.node: x for x in g.members}
     local = s.local(fs)
-    # Who has left meanwhile is linked until the START that is due for that.
+    # A node that has left meanwhile stays linked until the START for its leave.
     if wanted.keys() == local.links.keys() or (g.gone and wanted.keys() < local.links.keys()):
         local.found = False
         local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
@@ -87,12 +87,12 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
-    """FINISH for a waiting mount, and the end of a withdrawal."""
+    """Report a finished join to the waiting mount, or complete a withdrawal."""
     if local.usage not in (Usage.JOINING, Usage.WITHDRAWING):
         return
     state, me = s.state, s.state.me
     inside = me in g.members and g.joiner != me
-    # Rule `own`: A's START of C's join was overtaken by one that C has not made; C must not hear 0 for its elder.
+    # Rule `own`: the START of C's join was overtaken by one that C has not made. The older must not complete C's mount.
     if inside and g.phase not in (Phase.START, Phase.RECOVER) and local.running and local.started == g.start:
         s.state.driver.mount_event(s, MountEvent.JOINED, fs)
     elif (
@@ -106,7 +106,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _tear_down(s: Step, fs: str, local: Local, g: Group) -> None:
-    """The table has us out, and nobody here depends on the region: links and region go; so a leave ends."""
+    """Remove links and region once this node is not a member and nothing depends on them. This completes a leave."""
     me = s.state.me
     if local.usage not in _MEMBERLESS or me in g.members:
         return
@@ -121,13 +121,13 @@ def _tear_down(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Say what the clients of this node want of the group."""
+    """Send the Join, Withdraw or Leave that the local usage calls for."""
     if local.usage not in _MEMBERLESS:
         return
     state, me = s.state, s.state.me
     known = me in g.members or me in g.queue or g.joiner == me
-    # C withdraws, and a START that waits for a fence has it as a member: too late, FINISH decides. Said all the same,
-    # the word would come to nothing, be said again at each delivery, and flood the channel until then.
+    # C withdraws while it is a member in a START that waits for a fence. That is too late, and the end of the START
+    # decides. A Withdraw would have no effect, be resent after each delivery, and flood the CPG group until then.
     waits = me in g.queue or (g.joiner == me and g.phase is not Phase.RECOVER)
     match local.usage:
         case Usage.JOINING if not known and not local.region and state.service is True:
@@ -146,7 +146,7 @@ def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Give the answer that this phase asks of us."""
+    """Send the answer that the current phase requires from this node."""
     state, me = s.state, s.state.me
     if me in g.answers or me not in (*g.members, g.joiner):
         return
@@ -171,10 +171,10 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _may_start(state: State, g: Group) -> bool:
-    """The conditions of a START: ring, quorum, fencing, and that all survivors have stopped (law 6).
+    """Check the conditions of a START: ring, quorum, fencing, and that all survivors have stopped (invariant 6).
 
-    Survivors have made their statements after their STOP, or owe a word that they have stopped since; only daemons that
-    are away have not.
+    A survivor has either sent its Statement after its STOP, or is in `unstopped` until it sends Stopped. Only daemons
+    that are down have done neither.
     """
     if not quorum.may_run(state, g) or state.table is None:
         return False
@@ -183,13 +183,13 @@ def _may_start(state: State, g: Group) -> bool:
 
 
 def _identities(state: State, lives: tuple[Life, ...]) -> frozenset[NodeIdentity]:
-    """Of those of these lives that may be locked and linked now."""
+    """Return the identities of those boots that may be locked and linked now."""
     here = (p for x in lives if (p := state.present.get(x.node)) is not None and p.life == x)
     return frozenset(p.identity for p in here if not state.driver.link_blocked_by(state, p.life))
 
 
 def _lock_needs(state: State, g: Group) -> frozenset[NodeIdentity]:
-    """Identities whose lock a join needs here: each member's the joiner's, the joiner's own and those of all."""
+    """Return the identities to lock for a join: a member locks the joiner, and the joiner itself and all members."""
     if g.joiner is None:
         return frozenset()
     if g.joiner == state.me:
@@ -218,10 +218,10 @@ def _may_link(state: State, life: Life) -> bool:
 
 
 def _start(s: Step, fs: str, g: Group) -> None:
-    """START: links of lost lives go first, by life and not by name; then the region; then links of new members.
+    """Make a START: remove stale links (by boot, not by name), then create the region, then link new members.
 
-    B dies and comes back at the same address and joins before A has started without its old life: the old link goes
-    all the same, and a new one is made for the new life.
+    B dies, returns at the same address, and joins before A has started without its previous boot. The old link is still
+    removed, and a new one is made for the new boot.
     """
     state, local = s.state, s.state.local(fs)
     if not state.driver.may_start(s, fs, g):
@@ -232,12 +232,12 @@ def _start(s: Step, fs: str, g: Group) -> None:
         ask_kernel(s, fs, KernelCall.UNLINK, *sorted(stale))
         return
     if not local.region:
-        ask_kernel(s, fs, KernelCall.MAKE_REGION)  # and links in the same errand
+        ask_kernel(s, fs, KernelCall.MAKE_REGION)  # the links follow in the same batch
     missing = [n for n in wanted if n not in local.links]
     if missing:
         ready = [n for n in missing if _may_link(state, wanted[n])]
         if ready:
-            # The kernel wants to see itself alive before the others.
+            # The kernel needs to see the local node alive before the others.
             ask_kernel(s, fs, KernelCall.LINK, *sorted(ready, key=lambda n: (n != state.engine.local, n)))
     if missing or not local.region or echo.must_wait(s, fs):
         return
@@ -245,11 +245,11 @@ def _start(s: Step, fs: str, g: Group) -> None:
 
 
 def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Time those who could answer and do not: after the grace time they are treated as lost."""
+    """Time the members that could answer and do not, and expel them after the grace time."""
     state, me = s.state, s.state.me
     if me not in g.members or fs not in state.locals:
         return
-    # Without quorum a member may have good reason not to start: it may not know that the others left cleanly.
+    # Without quorum a member may be right not to start: it may not know that the others left cleanly.
     starting = g.phase in (Phase.START, Phase.RECOVER) and state.good and _may_start(state, g)
     stopping = g.phase is Phase.STOP or bool(g.unstopped)
     owed = (g.phase, g.start, g.answers, g.unstopped) if starting or stopping else None
@@ -273,7 +273,7 @@ def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def _update_needed_locks(s: Step, fs: str, local: Local, g: Group) -> None:
-    """Which locks this filesystem needs now."""
+    """Update the set of node-entry locks that this filesystem needs."""
     state = s.state
     needs = frozenset[NodeIdentity]()
     if g.phase in (Phase.LOCK, Phase.STOP, Phase.START):
@@ -288,9 +288,9 @@ def _update_needed_locks(s: Step, fs: str, local: Local, g: Group) -> None:
 
 
 def handle_refusal(s: Step, word: Refuse) -> None:
-    """A member cannot link this node: its own mount, if it is the joiner, is answered with the reason."""
+    """Fail the local mount with the reason, if this node is the joiner that a member cannot link."""
     if word.joiner == s.state.me:
-        # A peer's word, which may be anything: what no STATUS can carry is not handed on to our client (law 13).
+        # A peer may send any value. Do not pass one that a STATUS cannot carry on to our client (invariant 13).
         code = word.errno if 0 < word.errno <= MAX_ERRNO else EPERM
         reason = word.reason or f"a member of {title(s.state, word.fs)} cannot link this node, and does not say why"
         s.do(log(Event.JOIN_UNDONE, "warning", fs=word.fs, life=str(word.joiner), cause=reason))
@@ -298,7 +298,7 @@ def handle_refusal(s: Step, word: Refuse) -> None:
 
 
 def run_timers(s: Step) -> None:
-    """What the passing of time brings to the filesystems of this node."""
+    """Handle the expired timers of this node's filesystems."""
     for fs, local in s.state.locals.items():
         if local.retry_at is not None and local.retry_at <= s.now:
             s.local(fs).retry_at = None

@@ -14,7 +14,7 @@ from ocfs2_controld.group.stop import stop_all, stop_group
 from protocol.group import Group
 
 RUNS_WITHOUT_QUORUM: Final = 3
-"""The minor version of the group protocol from which on the rule holds."""
+"""The first minor version of the group protocol with this rule."""
 
 
 def excused_by(state: State) -> list[int]:

@@ -1,11 +1,12 @@
-"""A change: from the statements of all members of a view to one table. Pure, and the same on every node.
+"""Merges the Statements of all members of a view into one table. Pure, and the same on every node.
 
-The table after a change is a function of its statements alone. That is also all there is to merging two sides of a
-healed partition: for each group the statement with the newest START wins, and whoever claims to be a member of a group
-and is there neither member nor lost-and-unrecovered has been recovered by others: its claim is void, and it resets.
+The table after a membership change is a function of its Statements alone. This also merges the sides of a healed
+partition: for each group, the Statement with the newest START wins. A node that claims membership of a group, but is
+neither a member nor awaiting recovery in the winning table, has been recovered by others. Its claim is stale (`void`),
+and it resets.
 
-Which rules hold is agreed with it: those of the lowest minor version of the group protocol that a member states. A
-cluster that is updated node by node has the new rules from the change on in which the last old daemon is gone.
+The rules that apply are those of the lowest minor version of the group protocol among the members. In a rolling update,
+the new rules apply from the first change without an old daemon.
 """
 
 import hashlib
@@ -33,16 +34,16 @@ from protocol.handshake import Handshake
 from protocol.identity import UNKNOWN_BOOT, Life
 
 RUNS_ON = 1
-"""The minor version from which on a daemon that is away does not stop its groups."""
+"""The first minor version in which a daemon that is down does not stop its groups."""
 UNSEEN_MEMBERS = 2
-"""The minor version from which on the rules `doomed` and `unseen` hold, with every driver."""
+"""The first minor version in which the rules `doomed` and `unseen` apply to every driver."""
 MEMBERS_KNOW = 3
-"""The minor version from which on the rules `member` and `sole` hold."""
+"""The first minor version with the rules `member` and `sole`."""
 
 
 @frozen
 class Alone:
-    """What a daemon that is alone in its view knows besides its statement.
+    """What a daemon that is alone in its view knows besides its Statement.
 
     Attributes:
         sole: its groups that link no other node.
@@ -58,13 +59,13 @@ NOT_ALONE = Alone()
 
 @frozen
 class Outcome:
-    """What a complete collection comes to.
+    """The result of a completed state exchange.
 
     Attributes:
         change: its name, a hash over the nonces.
-        table: the table of all from here on.
-        void: lives whose claim is void: others have recovered them.
-        minor: the minor version of the group protocol that all of them speak.
+        table: the new table, the same on all members.
+        void: boots whose claim is stale, because others have recovered them.
+        minor: the minor version of the group protocol that all members support.
     """
 
     change: str
@@ -74,22 +75,22 @@ class Outcome:
 
 
 def name_of(statements: Iterable[Statement]) -> str:
-    """The name of the change that these statements make: 16 hexadecimal digits."""
+    """Return the name of the change that these Statements form: 16 hexadecimal digits."""
     text = "\n".join(f"{s.life.node} {s.nonce}" for s in sorted(statements, key=lambda s: s.life))
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def _newest(s: Statement) -> StartName:
-    """The newest START that a statement knows of, in any group."""
+    """Return the newest START that a Statement knows of, in any group."""
     made = [c.started for c in s.claims.values()]
     return max([s.table.newest, *made]) if s.table else max(made, default=NO_START)
 
 
 def _rank(s: Statement, table: GroupTable, fs: str) -> StartName:
-    """How new a statement's word about one group is.
+    """Return how recent a Statement's information about one group is.
 
-    A table without the group counts as new as its newest START of any group: it has either forgotten the group after
-    its last START, or never heard of one that was made later.
+    A table without the group is as recent as its newest START of any group: it has either dropped the group after its
+    last START, or never heard of one that was made later.
     """
     group = table.groups.get(fs)
     claim = s.claims.get(fs)
@@ -98,12 +99,12 @@ def _rank(s: Statement, table: GroupTable, fs: str) -> StartName:
 
 
 def _stake(s: Statement, fs: str) -> int:
-    """What the node that says this has of the group itself: of equally new tables its own counts first.
+    """Rank the sender's own part in the group. Among equally recent tables, that of a member wins.
 
-    B and C have F mounted, A has not, and is cut off: A holds both for lost. B and C have lost no member and run on.
-    When the network is healed, A's table is as new as theirs. If it won, B would start F anew while C still runs it.
-    And where C has died meanwhile, so that B is stopped: B knows who was lost. A would have every node fenced that it
-    did not see.
+    B and C have F mounted. A has not, is partitioned, and considers both lost. B and C have lost no member and keep
+    running. When the network heals, A's table is as recent as theirs. If it won, B would restart F while C still runs
+    it. And if C has died meanwhile, so that B is stopped, B knows who was lost, whereas A would fence every node that
+    it did not see.
     """
     claim = s.claims.get(fs)
     return 0 if claim is None else 2 if claim.running else 1
@@ -115,7 +116,7 @@ def _unknown(nodes: Iterable[int]) -> set[Life]:
 
 @frozen
 class _Known:
-    """What all groups share while they are reconciled."""
+    """The facts that the reconciliation of all groups shares."""
 
     said: Mapping[Life, Statement]
     claims: Mapping[str, Mapping[Life, Claim]]
@@ -134,23 +135,24 @@ class _Known:
         return self.rules.members_know_writers and self.minor >= MEMBERS_KNOW
 
     def runs(self, life: Life, fs: str) -> bool:
-        """Whether a node's kernel may run the group: a daemon that was restarted has not stopped it yet."""
+        """Whether a node's kernel may be running the group. A restarted daemon has not stopped it yet."""
         statement = self.said.get(life)
         if statement is None or fs not in statement.claims:
             return False
         return statement.claims[fs].running or (self.minor >= RUNS_ON and statement.table is None)
 
     def doomed(self, life: Life) -> bool:
-        """Whether a fence of this life is under way, which cannot be called back.
+        """Whether a fence of this boot is in progress. It cannot be cancelled.
 
-        A is cut off; B begins to have it switched off; the network is healed at once. Were A to go on, it would answer
-        its clients, and be killed in the midst of it. A begun fence is finished: A resets, and is not waited for.
+        A is partitioned, B begins to fence it, and the network heals at once. If A continued, it would answer its
+        clients and then be powered off mid-work. So a fence that has begun is completed: A resets, and nobody waits for
+        it.
         """
         return life in self.begun or Life(life.node, UNKNOWN_BOOT) in self.begun
 
 
 def _claims(statements: Iterable[Statement]) -> dict[str, dict[Life, Claim]]:
-    """Who claims which group, in the order of the statements."""
+    """Return each group's claims, in the order of the Statements."""
     found: dict[str, dict[Life, Claim]] = {}
     for s in statements:
         for fs, claim in s.claims.items():
@@ -159,10 +161,10 @@ def _claims(statements: Iterable[Statement]) -> dict[str, dict[Life, Claim]]:
 
 
 def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tuple[Statement, GroupTable]]:
-    """One statement for each table, since after a failure nearly all state the same one: that of the lowest node.
+    """Keep one Statement per distinct table, that of the lowest node. After a failure nearly all send the same table.
 
-    About a group that it does not claim a statement says what its table says. If the lowest node of a table claims the
-    group, its word is at least as new, and it has the greater stake.
+    For a group that a Statement does not claim, only its table matters. If the lowest node does claim the group, its
+    information is at least as recent, and it has the greater stake.
     """
     return list({id(t): (s, t) for s, t in reversed(tables)}.values())
 
@@ -170,11 +172,12 @@ def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tup
 def _unseen(
     tables: Sequence[tuple[Statement, GroupTable]], knows: Mapping[Life, StartName], absent: set[int]
 ) -> set[Life]:
-    """Unknown lives of absent nodes that may have been members of a group nobody here knows of.
+    """Return the unknown boots of absent nodes that may be members of a group that no node here knows.
 
-    A, B, C have nothing mounted. A is cut off; B and C have a quorum and mount; B loses power and comes back, C is cut
-    off and writes on. A and B now have a quorum and a table without that group, and no START may be made before C is
-    fenced. So A doubts, from the ring on in which the others could do without it, whatever it does not see.
+    A, B and C have nothing mounted. A is partitioned; B and C have quorum and mount. B loses power and returns, while C
+    is partitioned and keeps writing. A and B now have quorum and a table without that group, yet no START may be made
+    before C is fenced. So once the others could have had quorum without A, A treats every absent node as needing a
+    fence.
     """
     newest = max(knows.values())
     best = [(s, t) for s, t in tables if knows[s.life] == newest]
@@ -185,11 +188,12 @@ def _unseen(
 def _doubts(
     statements: Sequence[Statement], unseen: set[Life], before: GroupTable, absent: set[int], minor: int
 ) -> tuple[set[Life], set[Life]]:
-    """The unknown lives whose fence every group has to wait for, and those that a first mount has to wait for.
+    """Return the unknown boots whose fence every group must wait for, and those that a first mount must wait for.
 
-    Rule `minority`: A and B are cut apart, and neither has quorum. On each an operator lowers the expected votes, and
-    both would mount F as its first member. A group that has a member here need not wait: the others must fence that.
-    So a group may not be waiting for a node that is unseen already, and a new doubt names all of them again.
+    Rule `minority`: A and B are partitioned, and neither has quorum. An operator lowers the expected votes on each, and
+    both would mount F as its first member. A group that has a member here need not wait, since the others must fence
+    that member. So a group may not be waiting for a node that is already unseen, and a new doubt lists all unseen nodes
+    again.
     """
     if minor < FENCING_MINOR:
         return unseen - set(before.unseen), set()
@@ -198,9 +202,9 @@ def _doubts(
 
 
 def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap[Life, ViewMember]:
-    """Fences under way on any side, each with the lowest daemon that began it and is here.
+    """Return the fences in progress on any side, each with the lowest daemon that began it and is in the view.
 
-    Rule `keyless`: a fence is left out if its target states that it has its reservation key, and the caller has none.
+    Rule `keyless`: a fence is left out if its target reports that it has its reservation key and the fencer has none.
     """
     by: dict[Life, set[ViewMember]] = {}
     keyless = {s.life.node: s.keyless for s in statements if minor >= FENCING_MINOR}
@@ -212,7 +216,7 @@ def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap
 
 
 def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life], list[Life]]:  # noqa: C901 (one arm a fate)
-    """Members, lost and away, of those that the group had."""
+    """Sort the group's previous members into members, lost members, and members whose daemon is down."""
     members: list[Life] = []
     lost: set[Life] = set()
     away: list[Life] = []
@@ -222,7 +226,7 @@ def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set
             continue
         here = known.at.get(x.node)
         if x.unknown:
-            # A node that was never seen and now speaks for itself is no longer unknown: its claim, if any, counts.
+            # An unseen node that has now sent a Statement is no longer unknown: its claim, if any, counts.
             if here is None:
                 lost.add(x)
         elif known.rules.replays_fenced and x in known.fenced:
@@ -236,7 +240,7 @@ def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set
             else:
                 members.append(x)
         elif here is not None:
-            # The node has a newer life, by its own statement: the older one is over.
+            # The node's own Statement shows a newer boot, so the older one is over.
             lost.add(x)
             known.fenced.add(x)
         elif x.node in known.away and x in g.members:
@@ -250,11 +254,11 @@ def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set
 def _stale_claims(
     g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: _Known
 ) -> tuple[tuple[Life, ...], list[Life]]:
-    """Of those who claim to be members and are none: whose claim is void, and who was only not seen yet.
+    """Split the claimants that are not members into those with a stale claim and those that were merely unseen.
 
-    Who is still joining has answered no client, and nothing is mounted there: it drops its links and asks again. A's
-    engine stands still while a client on A asks for F; A hears its own Join, alone, and would be reset for it together
-    with all that it has mounted, for the others have never heard of it.
+    A node that is still joining has answered no client and has nothing mounted, so it just drops its links and asks
+    again. A's corosync stalls while a client on A asks for F, and only A receives its own Join. The others never heard
+    of that join, and A would otherwise be reset for it, with everything else that it has mounted.
     """
     out: list[Life] = []
     unseen: list[Life] = []
@@ -269,10 +273,10 @@ def _stale_claims(
 
 
 def _still_writing(g: Group, void: Sequence[Life], known: _Known) -> set[Life]:
-    """Those with a void claim for whom the group has waited as unseen: now it waits for the life that they state.
+    """Return the boots with a stale claim whose node the group awaited as unseen. It now waits for these boots.
 
-    Rule `doomed`: F runs on A and B. A is cut off, and B's daemon is restarted: it begins to fence A as a node that was
-    never seen. A is back, and has to reset. Until it has, it writes, and B must not start without it.
+    Rule `doomed`: F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen
+    node. A returns and must reset. Until then it still writes, so B must not start without it.
     """
     if known.minor < UNSEEN_MEMBERS:
         return set()
@@ -280,7 +284,7 @@ def _still_writing(g: Group, void: Sequence[Life], known: _Known) -> set[Life]:
 
 
 def _as_version_1_0(table: GroupTable) -> GroupTable:
-    """The table as a daemon of version 1.0 reads it, where one is here: all must make the same of it."""
+    """Return the table as a daemon of version 1.0 reads it. If one is present, all must compute the same result."""
     newer = {
         fs: replace(g, away=g.away if g.phase is Phase.RECOVER else (), unstopped=())
         for fs, g in table.groups.items()
@@ -290,27 +294,28 @@ def _as_version_1_0(table: GroupTable) -> GroupTable:
 
 
 def _runs_on(g: Group, after: Group, known: _Known) -> bool:
-    """Whether a group in which nothing has changed but daemons goes on without STOP and START (rule `away`).
+    """Whether a group in which only daemons have changed continues without STOP and START (rule `away`).
 
-    F runs on A and B, and B's daemon is killed. A group in RUN has made its START everywhere, so B's kernel has just
-    what it needs, and goes on with it. B's next daemon looks, and says so if it finds it otherwise: then all start
-    again together. Where B was in the midst of a STOP or START nobody knows how far it came.
+    F runs on A and B, and B's daemon is killed. A group in RUN has made its START everywhere, so B's kernel has what it
+    needs and keeps running. B's next daemon checks that; if the kernel differs, it reports so and all members restart.
+    If B was in the middle of a STOP or START, nobody knows how far it got.
     """
     rests = g.phase in (Phase.RUN, Phase.LOCK) and after.members == g.members and not after.lost
     return known.minor >= RUNS_ON and rests
 
 
 def _stopping(g: Group, after: Group, fs: str, known: _Known) -> Group:
-    """A group in RECOVER, with those of its members that have to stop and say so before its START, since they run.
+    """Return a group in RECOVER, listing the members that are still running and must send Stopped before its START.
 
-    F runs on A and B. D, which is in no group, leaves the channel, and C's join is undone. Nobody was lost, so A and B
-    have not stopped. Or: C was lost and is fenced. A and B have started without it, but not heard so of each other,
-    when C is back as a new life. A would start anew while B, which reads all this later, still runs (law 6).
+    F runs on A and B. D, which is in no group, leaves the CPG group, and C's join is undone. Nobody was lost, so A and
+    B have not stopped. Or: C was lost and is fenced. A and B have started without it, but have not received each
+    other's Started when C returns with a new boot. A would start again while B, which processes all this later, is
+    still running (invariant 6).
     """
     runs = tuple(x for x in after.members if known.runs(x, fs))
     if known.minor >= RUNS_ON:
         return replace(after, unstopped=runs)
-    # To 1.0 everybody has stopped for a loss, and for a daemon that is away. For the rest it has a STOP of its own.
+    # Version 1.0 assumes that all have stopped if a node is lost or a daemon is down. Otherwise it uses a STOP phase.
     stops = runs and not after.away and set(after.lost) <= known.fenced & {*g.lost}
     return replace(after, phase=Phase.STOP, lost=()) if stops else after
 
@@ -338,17 +343,18 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
     if joiner is not None and (joiner not in known.said or known.said[joiner].table is None):
         joiner = None
         after = replace(after, joiner=None, phase=Phase.RUN if g.phase is Phase.LOCK else g.phase)
-    # Rule `fresh`: a daemon that was restarted has no table. It has lost its answers and locks, also where nobody
-    # noticed that it was away.
+    # Rule `fresh`: a restarted daemon has no table. It has lost its answers and locks, even if nobody noticed that it
+    # was down.
     fresh = any(x in known.said and known.said[x].table is None for x in after.members)
     changed = fresh or (after.members, after.lost, after.away) != (g.members, g.lost, g.away)
     if changed and _runs_on(g, after, known):
-        # Locks that a daemon had for a join went with it: the join begins again, before all others.
+        # A daemon's locks for a join are lost with it, so the join restarts at the head of the queue.
         queue = after.queue if joiner is None else (joiner, *after.queue)
         return replace(after, phase=Phase.RUN, joiner=None, answers=(), queue=queue), out
     if changed:
-        # Rule `requeue`: A lets C in, B dies. Deaths first and alone: C, which was not answered, asks again. It says so
-        # itself, since a table in which it was lost in between knows it as a joiner no more.
+        # Rule `requeue`: A is admitting C when B dies. The failure is handled first, and C, whose mount was not
+        # answered, asks again. C's own claim tells that, since a table in which C was lost meanwhile no longer has it
+        # as joiner.
         unanswered = [x for x in after.members if x in claims and claims[x].inside is Inside.JOINING]
         after = replace(after, members=tuple(x for x in after.members if x not in unanswered))
         joiner = joiner if joiner in after.members else None
@@ -365,7 +371,7 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
         )
     ]
     if stopped:
-        # Rule `restart`: its quorum went and came, and nobody was lost. What it had answered no longer counts.
+        # Rule `restart`: a member lost and regained quorum, and nobody was lost. Its answers no longer count.
         joiner = None if after.phase is Phase.LOCK else after.joiner
         recovers = after.phase is Phase.RECOVER
         after = _stopping(g, after, fs, known) if recovers else replace(after, phase=Phase.STOP)
@@ -374,10 +380,10 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
 
 
 def _missing_group(table: GroupTable, fs: str, known: _Known) -> Group:
-    """What a table says of a group that it does not have.
+    """Return what a table implies about a group that it does not contain.
 
-    Rule `unseen`: A alone has F. Both daemons are updated at once, and B's is back first: its table has no F, and A as
-    unseen. Nobody has recovered A, which goes on. Older releases reset it, unless the driver is dlm.
+    Rule `unseen`: only A has F mounted. Both daemons are updated at once, and B's is back first: its table has no F,
+    and lists A as unseen. Nobody has recovered A, so A continues. Older releases reset it, unless the driver is dlm.
     """
     unseen = any(Life(x.node, UNKNOWN_BOOT) in table.unseen for x in known.claims.get(fs, ()))
     holds = known.rules.keeps_unseen_members or known.minor >= UNSEEN_MEMBERS
@@ -385,7 +391,7 @@ def _missing_group(table: GroupTable, fs: str, known: _Known) -> Group:
 
 
 def _missed_nobody(winner: Statement, g: Group, fs: str, known: _Known) -> bool:
-    """Whether a group's winning statement is a member's own, so that no absent node can have joined unnoticed.
+    """Whether a group's winning Statement is a member's own, so that no absent node can have joined unnoticed.
 
     Rule `member`: F runs on A, B and C. D is off, and was fenced long ago. The switch restarts, so each of the three
     could have missed a quorate partition. But nobody starts F without A's STOP or A's fence, and A is alive: F needs no
@@ -397,10 +403,10 @@ def _missed_nobody(winner: Statement, g: Group, fs: str, known: _Known) -> bool:
 
 
 def _without_tables(fs: str, known: _Known, name: StartName, *, sole: bool) -> Group:
-    """A group when no daemon has a table: its claimants are its members, and every absent node may be one too.
+    """Build a group when no daemon has a table: its claimants are its members, and every absent node may be one too.
 
-    Rule `sole`: unless the only claimant is alone and links nobody else. A link goes only after a fence or a leave, and
-    a joiner writes only once every member has linked it.
+    Rule `sole` is the exception: the only claimant is alone and links no other node. A link is removed only after a
+    fence or a leave, and a joiner writes only once every member has linked it.
     """
     members = tuple(sorted(known.claims.get(fs, ())))
     lost = () if sole and known.members_know_writers else tuple(sorted(known.doubted))
@@ -408,7 +414,7 @@ def _without_tables(fs: str, known: _Known, name: StartName, *, sole: bool) -> G
 
 
 def _common_minor(statements: Iterable[Statement]) -> int:
-    """The minor version of the group protocol that all who make these statements speak."""
+    """Return the minor version of the group protocol that all senders support."""
     try:
         return Handshake(()).lowest(s.blocks for s in statements)
     except BadMessage:
@@ -416,11 +422,11 @@ def _common_minor(statements: Iterable[Statement]) -> int:
 
 
 def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: Alone = NOT_ALONE) -> Outcome:
-    """The table after a change.
+    """Compute the table after a membership change.
 
     Args:
-        view: the view that all statements answer.
-        statements: one of each member of the view.
+        view: the view that all Statements refer to.
+        statements: one from each member of the view.
         rules: the driver's.
         alone: only for a view of one member.
 
@@ -451,7 +457,7 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         away = frozenset(base[0].away)
         named = max(t.named for _, t in speakers)
     else:
-        # A cluster that starts without knowing: each configured node that it has not seen may be writing (law 11).
+        # Startup fencing: no daemon has a table, so each absent configured node may be writing (invariant 11).
         unseen = doubted = _unknown(absent)
         fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
         begun = EMPTY

@@ -7,7 +7,7 @@ from ocfs2_controld.core.step import Step
 
 
 def is_running(state: State, fs: str) -> bool:
-    """Rule `found`: a lockspace that this daemon has found running, and has not stopped, runs too."""
+    """Whether the group runs. Rule `found`: so does a lockspace that was found running and has not been stopped."""
     local = state.local(fs)
     return local.running or (state.driver.rules.stop_freezes and local.found)
 
@@ -26,13 +26,13 @@ def stop_group(s: Step, fs: str, cause: str) -> None:
 
 
 def stop_all(s: Step, cause: str) -> None:
-    """STOP of every group: quorum or the engine is lost."""
+    """Stop every group, for example when quorum or corosync is lost."""
     for fs in s.state.locals:
         stop_group(s, fs, cause)
 
 
 def stop_groups_of(s: Step, node: int, cause: str) -> None:
-    """STOP of each group that has this node as a member; of all while this daemon does not know its groups."""
+    """Stop each group that has this node as a member, or all groups if this daemon has no table yet."""
     if s.state.table is None:
         stop_all(s, cause)
         return
@@ -48,7 +48,7 @@ def exit_daemon(s: Step, why: str) -> None:
 
 
 def reset_node(s: Step, cause: str) -> None:
-    """No way back in without a reset (law 9): a node whose filesystem others have recovered would flush stale data."""
+    """Reset this node, or just exit if it has no region. A recovered node would flush stale data (invariant 9)."""
     if s.state.reset is not None:
         return
     s.state.reset = cause
@@ -60,7 +60,7 @@ def reset_node(s: Step, cause: str) -> None:
 
 
 def reset_if_fenced(s: Step) -> None:
-    """A node that has lost the storage cannot unmount, and its cache is stale. One without a mount may stay up."""
+    """Reset a fenced node that has a mount: it cannot unmount, and its cache is stale. Any other may stay up."""
     why = s.state.fencing.self_fenced
     if why and any(local.region for local in s.state.locals.values()):
         reset_node(s, f"this node is fenced: {why}")

@@ -32,13 +32,13 @@ from protocol.group import (
 from protocol.handshake import program_of, standard, started_of
 
 DEVICE_SECONDS = 2.0
-"""How long the first statement waits for the word on devices."""
+"""How long the first Statement waits for the device checks."""
 EVICT_SECONDS = 2.0
-"""How long a node that has to go may take to go by itself, before the engine is asked to evict it."""
+"""How long a node that must leave may take to do so, before corosync is asked to evict it."""
 
 
 def begin_exchange(s: Step) -> None:
-    """A new view: whatever was said in the old one is void."""
+    """Begin the state exchange for a new view, and discard what was sent in the old one."""
     state = s.state
     state.channel = replace(
         state.channel, statements=EMPTY, early=EMPTY, told=False, change=None, refused=EMPTY, since=s.now
@@ -53,12 +53,13 @@ def _member(m: ChannelMember) -> ViewMember:
 
 
 def members_changed(s: Step, event: ChannelMembers) -> None:
-    """Daemons came or went.
+    """Handle daemons joining or leaving the CPG group.
 
-    A daemon's end is not a node's: it leaves the life a member whose daemon is away, and its groups run on (law 8);
-    where a daemon of version 1.0 is in the change they stop, as that one does. PROCDOWN is a death, LEAVE a daemon that
-    makes way for its successor. NODEDOWN is the loss of the life, and makes the ring unknown until the next totem
-    callback: in between both old ring numbers agree, and a START would go by a stale quorum (rule `ring`).
+    A failed daemon is not a failed node: the node stays a member, and its groups keep running (invariant 8). If a
+    daemon of version 1.0 is in the change, they stop, as they do on that daemon. PROCDOWN means that a daemon died,
+    LEAVE that it makes way for its successor. NODEDOWN means that the node is lost. It makes the ring unknown until the
+    next totem callback: until then the two old ring ids still agree, and a START would use a stale quorum (rule
+    `ring`).
     """
     state = s.state
     for m, why in event.left:
@@ -88,8 +89,8 @@ def members_changed(s: Step, event: ChannelMembers) -> None:
 
 
 def ring_changed(s: Step, event: ChannelRing) -> None:
-    """The ring under the channel: the totem callback."""
-    # Who has said goodbye is in no group, and cannot come to one without being seen here again.
+    """Handle the CPG totem callback, which reports a new ring."""
+    # A node that has sent Goodbye is in no group, and cannot join one without being seen here again.
     engine, channel = s.state.engine, s.state.channel
     configured = [n.number for n in engine.nodes if n.number not in s.state.clean]
     doubt = channel.doubt or in_doubt(event.nodes, configured, two_node=engine.two_node, votes=engine.votes)
@@ -104,7 +105,7 @@ def ring_changed(s: Step, event: ChannelRing) -> None:
 
 
 def channel_lost(s: Step, why: str) -> None:
-    """The engine is gone. Links and mounts stay; the groups stop."""
+    """Handle the loss of the CPG connection: the groups stop, but links and mounts stay."""
     stop_all(s, f"the engine's channel is lost: {why}")
     s.state.channel = replace(
         s.state.channel, ring=None, members=(), expelled=frozenset(), ignoring=frozenset(), doubt=True, why=why
@@ -121,22 +122,23 @@ def _claims(state: State) -> FrozenMap[str, Claim]:
         if joining and g.joiner == state.me and state.me in g.members:
             claims[fs] = Claim(Inside.JOINING, local.running, local.started)
         elif local.usage is Usage.LEAVING:
-            # Nobody uses the device any more, as the kernel says, so there is nothing to recover and nothing to flush.
-            # A leaves and is killed before it has taken its links down; its successor finds them, and must not be taken
-            # for a member that others have recovered, and reset for it.
+            # The kernel reports the device unused, so there is nothing to recover or flush. A leaves, and its daemon is
+            # killed before it has removed its links. The successor finds them, and must not be reset as a member that
+            # others have recovered.
             continue
         elif local.region and not joining and local.usage is not Usage.IDLE:
             claims[fs] = Claim(Inside.MEMBER, is_running(state, fs), local.started)
         elif joining and local.region and state.me in g.members:
-            # Its join has finished, and its client is about to be told.
+            # The join has finished, and the client is about to be answered.
             claims[fs] = Claim(Inside.MEMBER, local.running, local.started)
     return FrozenMap(claims)
 
 
 def is_checking_devices(state: State, now: float) -> bool:
-    """Whether a daemon that has just started still asks whether what it found in the kernel is used by anybody.
+    """Whether a newly started daemon is still checking if the regions that it found in the kernel are in use.
 
-    Its first statement depends on that. A device that does not answer is taken for used: others wait for the statement.
+    Its first Statement depends on that. A device that does not answer in time counts as in use, because the other nodes
+    are waiting for the Statement.
     """
     if state.table is not None:
         return False
@@ -147,7 +149,7 @@ def is_checking_devices(state: State, now: float) -> bool:
 
 
 def send_statement(s: Step) -> None:
-    """Make our statement, once for each view, when all STOPs that it is about have returned (rule `stopped`)."""
+    """Send our Statement, once per view, after all STOPs that it reports have returned (rule `stopped`)."""
     state, channel = s.state, s.state.channel
     if channel.told or not state.engine.up or not state.found or state.ending is not None or state.reset is not None:
         return
@@ -169,7 +171,7 @@ def send_statement(s: Step) -> None:
         nonce=f"{state.settings.incarnation}.{channel.count}",
         identity=identity,
         blocks=state.settings.blocks,
-        # Number 300 can be no node of OCFS2. It has never written, and is never fenced before a first mount.
+        # A nodeid such as 300 cannot be an OCFS2 node. It has never written, so a first mount does not fence it.
         configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= LAST_NODE),
         table=storage.stated_table(state),
         claims=_claims(state),
@@ -184,7 +186,7 @@ def send_statement(s: Step) -> None:
 
 
 def handle_statement(s: Step, sender: ViewMember, said: Statement) -> None:
-    """Record a member's statement; the last one of the view completes the change."""
+    """Record a member's Statement. The last one of the view completes the change."""
     channel, view = s.state.channel, s.state.view
     absence.daemon_stated(s, sender.node)
     if sender in channel.ignoring and said.table is not None:
@@ -192,7 +194,7 @@ def handle_statement(s: Step, sender: ViewMember, said: Statement) -> None:
         return
     if channel.ring is None and sender in channel.members:
         s.state.channel = replace(channel, early=channel.early.put(sender, said))
-    # Rule `view`: a statement that answers another ring, or other members, speaks of another world.
+    # Rule `view`: ignore a Statement that refers to another ring or to other members.
     if view is None or said.view != view or sender not in view.members or channel.change is not None:
         return
     if said.life.node != sender.node or sender in channel.statements:
@@ -203,11 +205,12 @@ def handle_statement(s: Step, sender: ViewMember, said: Statement) -> None:
 
 
 def _restart_to_rejoin(s: Step, peer: str) -> None:
-    """End, for a successor that is with the others again.
+    """Exit, so that a successor can rejoin the others.
 
-    A's daemon hangs, and B's, which is started anew, goes on without it after the grace time. A wakes, and takes that
-    from nobody without a table: to A this daemon is a member that never answers, and here A is none. B's successor
-    comes to a new view, in which both make their statements. Where B has a region, one of the two is fenced.
+    A's daemon hangs, and B's restarted daemon continues without it after the grace time. A wakes and ignores that
+    expulsion, because it came from a daemon without a table. Now A waits for B as a member that never answers, while B
+    does not count A at all. B's successor causes a new view, in which both send Statements. If B has a region, one of
+    the two is fenced instead.
     """
     if not any(local.region for local in s.state.locals.values()):
         exit_daemon(
@@ -216,7 +219,7 @@ def _restart_to_rejoin(s: Step, peer: str) -> None:
 
 
 def _incompatible(s: Step, statements: Iterable[Statement]) -> FrozenMap[int, str]:
-    """Whose handshake blocks do not fit those of the running cluster: of its lowest member that has a table."""
+    """Return the nodes whose handshake blocks are incompatible with those of the lowest member that has a table."""
     order = sorted(statements, key=lambda x: (x.table is None, x.life.node))
     reference, judge = order[0], standard(s.state.settings.port)
     found: dict[int, str] = {}
@@ -228,7 +231,7 @@ def _incompatible(s: Step, statements: Iterable[Statement]) -> FrozenMap[int, st
 
 
 def _refuse(s: Step, refused: FrozenMap[int, str]) -> None:
-    """The change cannot be completed with these; who is one of them ends."""
+    """Record the incompatible members that block the change, and exit if this daemon is one of them."""
     state = s.state
     state.channel = replace(state.channel, refused=refused)
     for node, why in sorted(refused.items()):
@@ -238,7 +241,7 @@ def _refuse(s: Step, refused: FrozenMap[int, str]) -> None:
 
 
 def _alone(state: State, view: View) -> Alone:
-    """What this node may add to its statement, if nobody else has to compute the same table."""
+    """Return what this node may add to its Statement if no other node has to compute the same table."""
     if view.members != (state.member,):
         return NOT_ALONE
     me = {state.engine.local}
@@ -247,7 +250,7 @@ def _alone(state: State, view: View) -> Alone:
 
 
 def _complete_change(s: Step, view: View) -> None:
-    """Every member of the view has made its statement: the table after it follows from these alone."""
+    """Complete the change: every member of the view has sent its Statement, and these alone determine the table."""
     state = s.state
     statements = [x for _, x in sorted(state.channel.statements.items())]
     if refused := _incompatible(s, statements):
