@@ -1,7 +1,7 @@
 """Client connections: what each request means in each state of its connection. Pure.
 
-A connection serves one MOUNT at a time: FREE -> WAITING -> TOLD -> FREE. Requests that only ask never come here
-(questions.py). Errors belong to the request that made them, never to the filesystem or to the next request.
+A connection serves one MOUNT at a time: FREE -> WAITING -> TOLD -> FREE. Read-only queries are answered elsewhere. An
+error affects only the request that caused it, never the filesystem or the next request.
 """
 
 from collections.abc import Callable
@@ -28,7 +28,7 @@ from protocol.identity import Life
 FSTYPE = "ocfs2"
 UUID_LENGTH = 32
 REPLACED = "replaced"
-"""Why a daemon ends that was told REPLACE."""
+"""The exit reason of a daemon that has received REPLACE."""
 
 
 class RequestKind(Enum):
@@ -40,9 +40,9 @@ class RequestKind(Enum):
     FENCE = auto()
     FENCED = auto()
     REPLACE = auto()
-    WRONG = auto()  # a word that only the daemon says
-    GARBLED = auto()  # no word of the protocol
-    CLOSED = auto()  # the connection has ended, or an answer could not be delivered
+    WRONG = auto()  # a message that only the daemon sends
+    GARBLED = auto()  # not a valid message of the protocol
+    CLOSED = auto()  # the connection has closed, or an answer could not be delivered
 
 
 _REQUESTS: dict[type[ClientMessage], RequestKind] = {
@@ -63,14 +63,14 @@ _CHANGES = frozenset(
         RequestKind.REPLACE,
     }
 )
-"""Requests that change something, and need root (law 14)."""
+"""Requests that change something, and need root (invariant 14)."""
 
 
 ClientEvent: TypeAlias = ClientRequest | BadClientRequest | ClientClosed
 
 
 def _message(event: ClientEvent) -> ClientMessage:
-    assert isinstance(event, ClientRequest)  # noqa: S101 (a rule that asks for it is only for words)
+    assert isinstance(event, ClientRequest)  # noqa: S101 (only rules for valid requests call this)
     return event.message
 
 
@@ -147,7 +147,7 @@ def _too_early(s: Step, event: ClientEvent) -> None:
 
 
 def _result(s: Step, event: ClientEvent) -> None:
-    """An MRESULT that does not fit leaves the operation open: the right one may follow."""
+    """Handle MRESULT. One that does not match leaves the MOUNT open, since the right one may follow."""
     m, session = _message(event), s.state.sessions[event.connection]
     if not isinstance(m, MountResult):
         return
@@ -186,14 +186,14 @@ def _fence(s: Step, event: ClientEvent) -> None:
 
 
 def _unfenced(state: State) -> tuple[Life, ...]:
-    """The lives that a group waits for, or that the next first mount will."""
+    """Return the unfenced boots that a group waits for, or that the next first mount will wait for."""
     return tuple(sorted({*needs_fence(state.table), *state.table.unseen})) if state.table else ()
 
 
 def _lost_lives(state: State, node: str, life: str) -> list[Life]:
-    """The lives that an operator means, of those that are not fenced yet.
+    """Return the unfenced boots that an operator's arguments refer to.
 
-    A name goes before a number: one node's name may be the number of another.
+    A name takes precedence over a nodeid, because one node's name may be another's nodeid.
     """
     asked = _unfenced(state)
     named = {n.number for n in state.engine.nodes if n.name == node}
@@ -202,7 +202,7 @@ def _lost_lives(state: State, node: str, life: str) -> list[Life]:
 
 
 def _fenced(s: Step, event: ClientEvent) -> None:
-    """An operator says that a node is off. Believed for what is asked for, and for nothing else (law 11)."""
+    """Accept an operator's confirmation that a node is off, but only for boots that await a fence (invariant 11)."""
     m, uid = _message(event), s.state.sessions[event.connection].peer.uid
     if not isinstance(m, Fenced):
         return
@@ -218,7 +218,7 @@ def _fenced(s: Step, event: ClientEvent) -> None:
 
 
 def acknowledged(s: Step, event: Acknowledged) -> None:
-    """The same by a node's number, from a tool that reads no answer."""
+    """Handle the same confirmation by nodeid, from a tool that reads no answer."""
     asked = _unfenced(s.state) if s.state.complete else ()
     lives = [x for x in asked if x.node == event.node]
     if not lives:
@@ -256,7 +256,7 @@ def _forget(s: Step, event: ClientEvent) -> None:
 
 
 def _abandon(s: Step, event: ClientEvent) -> None:
-    """The client ended in the midst of its MOUNT; its session is still there for the rule to look at."""
+    """Handle a client that disconnects during its MOUNT. The session is dropped last, because the driver reads it."""
     s.state.driver.mount_event(
         s, MountEvent.CLIENT_GONE, s.state.sessions[event.connection].fs, Details(event.connection)
     )
@@ -283,12 +283,12 @@ SESSIONS: Table[Role, RequestKind, Rule] = Table.of(
 
 
 def opened(s: Step, event: ClientOpened) -> None:
-    """A client has connected."""
+    """Create the session of a client that has connected."""
     s.state.sessions = s.state.sessions.put(event.connection, Session(event.peer, since=s.now))
 
 
 def handle_event(s: Step, event: ClientEvent) -> None:
-    """A client has sent a record, or its connection has ended."""
+    """Handle a client's record, or the end of its connection."""
     session = s.state.sessions.get(event.connection)
     if session is None:
         return

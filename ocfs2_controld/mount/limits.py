@@ -1,4 +1,4 @@
-"""Whether there is room for one more filesystem. Pure."""
+"""Limits on the number of filesystems and of their services. Pure."""
 
 from errno import ENOSPC
 
@@ -8,7 +8,7 @@ from ocfs2_controld.mount.requests import MAX_FILESYSTEMS, MAX_SERVICES
 
 
 def no_room(state: State, fs: str, service: str) -> tuple[int, str] | None:
-    """Errno and sentence where one more filesystem, or service of it, would be past a limit."""
+    """Return an errno and message if one more filesystem, or one more service of it, would exceed a limit."""
     local = state.locals.get(fs)
     if local is not None:
         if service in local.services or len(local.services) < MAX_SERVICES:
@@ -16,7 +16,7 @@ def no_room(state: State, fs: str, service: str) -> tuple[int, str] | None:
         return ENOSPC, f"Filesystem {fs} has {MAX_SERVICES} services on this node, the most it can have: end one first"
     if len(state.locals) >= MAX_FILESYSTEMS:
         return ENOSPC, f"This node uses {len(state.locals)} filesystems, {MAX_FILESYSTEMS} at most: unmount one first"
-    # Counted with what is on its way. Each node counts for itself, so several at once may come to a few more.
+    # This includes local joins in progress. Each node counts alone, so concurrent mounts may overshoot slightly.
     groups = {*state.table.groups, *state.locals} if state.table is not None else set(state.locals)
     if fs not in groups and len(groups) >= MAX_GROUPS:
         return (

@@ -7,18 +7,18 @@ from ocfs2_controld.core.filesystem import Details, Local, Role, Usage
 from ocfs2_controld.core.step import Step
 
 ALREADY = 114
-"""EALREADY: joined already, go on and mount. Said as a number since real clients compare it with 114."""
+"""EALREADY: this node is already a member, so go ahead and mount. A literal, because real clients compare with 114."""
 MAX_FILESYSTEMS = 1024
-"""Filesystems that this node may use at once; what was found in the kernel at start is kept in any case."""
+"""Limit on the filesystems that this node uses at once. Those found in the kernel at startup are always kept."""
 MAX_SERVICES = 1024
-"""Services (mounts, tools, holders) that one filesystem may have on this node at once."""
+"""Limit on the services (mounts, tools, manual references) of one filesystem on this node."""
 
 
-# What the rules share.
+# Helpers for both drivers.
 
 
 def set_usage(s: Step, fs: str, usage: Usage) -> Local:
-    """Another usage from now on; the filesystem, to be changed further."""
+    """Set a filesystem's usage, and return the filesystem for further changes."""
     local = s.local(fs)
     local.usage, local.since = usage, s.now
     return local
@@ -31,7 +31,7 @@ def defer_answer(s: Step, fs: str, d: Details) -> None:
 
 
 def answer_mount(s: Step, fs: str, client: int | None, code: int, text: str, *, role: Role = Role.FREE) -> None:
-    """Answer a MOUNT, if its client is still there."""
+    """Answer a MOUNT, if its client is still connected."""
     session = None if client is None else s.session(client)
     if client is None or session is None:
         return
@@ -49,6 +49,6 @@ def answer_unmount(s: Step, fs: str, d: Details, code: int, text: str) -> None:
 
 
 def with_warning(s: Step, text: str) -> str:
-    """What every mounter should know beforehand."""
+    """Append the fencing warning, if any, that every mounter should see."""
     warning = about_fencing(s.state.settings.fencing.name.lower())
     return f"{text}; {warning}" if warning else text
