@@ -1,1 +1,1 @@
-"""The driver "dlm": groups are lockspaces of fs/dlm. All that it asks of this daemon beyond other drivers."""
+"""The dlm driver: a mount group is a lockspace of fs/dlm. Everything specific to that driver is here."""

@@ -1,7 +1,7 @@
-"""MOUNT with the driver dlm: the client waits here, outside of the kernel, until its join would go through. Pure.
+"""MOUNT with the dlm driver: the client waits here, outside the kernel, until its join would succeed. Pure.
 
-Admission reserves nothing. The join is the kernel's event that follows, and the leave another one: so MRESULT and
-UNMOUNT change nothing, and neither does a client's death.
+Admission reserves nothing. The actual join and leave are later uevents from the kernel, so MRESULT, UNMOUNT and a
+client's exit do not affect the group.
 """
 
 from errno import EBUSY, EINVAL, ETIMEDOUT
@@ -16,7 +16,7 @@ from protocol.group import Join, Withdraw
 
 
 def handle_request(s: Step, happening: MountEvent, fs: str, d: Details) -> None:
-    """What a client says or does."""
+    """Handle a client's request or disconnection."""
     state = s.state
     if happening is MountEvent.MOUNT:
         defer_answer(s, fs, d)
@@ -30,7 +30,7 @@ def handle_request(s: Step, happening: MountEvent, fs: str, d: Details) -> None:
 
 
 def settle(s: Step) -> None:
-    """Answer each MOUNT that need not wait any more, or may not."""
+    """Answer each MOUNT that is admitted, refused or timed out."""
     state = s.state
     for connection, mounter in dlm_state(state).mounters.items():
         fs = state.sessions[connection].fs
@@ -59,7 +59,7 @@ def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
 
 
 def _have_unseen_fenced(s: Step, fs: str) -> None:
-    """A node that was never seen is fenced once a group waits for it. A join that is taken back leaves such a group."""
+    """Get unseen nodes fenced. That takes a group that waits for them, which a withdrawn join leaves behind."""
     state = s.state
     unseen = state.complete and state.good and state.barred is None and state.table and state.table.unseen
     if unseen and state.group(fs).idle and fs not in state.locals and s.send(Join(fs)):

@@ -50,7 +50,7 @@ class DlmDriver(Driver):
     )
 
     def begin(self, state: State) -> None:
-        """The service lock is held for the whole run (monitor.py)."""
+        """Set up the driver's state. The service lock is held for the whole run (monitor.py)."""
         state.service, state.driver_state = True, DlmState()
 
     def adopt(self, s: Step, found: KernelFound) -> None:
@@ -59,7 +59,7 @@ class DlmDriver(Driver):
             lockspaces.adopt(s, space, found.sources.get(space.name, ("", "")))
 
     def handle(self, s: Step, event: Event) -> bool:
-        """Uevents, results of kernel calls, and FORGOTTEN."""
+        """Handle uevents, results of kernel calls, port tests and FORGOTTEN."""
         match event:
             case KernelDone():
                 lockspaces.kernel_done(s, event)
@@ -76,7 +76,7 @@ class DlmDriver(Driver):
         return True
 
     def mount_event(self, s: Step, event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
-        """The group's answers concern the kernel's join or leave; clients concern only admission."""
+        """Apply the group's results to the kernel's join or leave. Client requests affect only admission."""
         if event is MountEvent.REFUSED:
             lockspaces.refuse(s, fs, details.code, details.text)
         elif event is MountEvent.LEFT:
@@ -85,26 +85,26 @@ class DlmDriver(Driver):
             admission.handle_request(s, event, fs, details)
 
     def mount_points_changed(self, s: Step, fs: str, _before: tuple[str, ...], table: MountsRead) -> None:
-        """The mount table only supplies names for status."""
+        """Record device and label for status, the only use of the mount table."""
         local = s.local(fs)
         local.path, local.label = table.sources.get(fs, (local.path, local.label))
 
     def give_up_join_by(self, s: Step, _fs: str, deadline: float) -> None:
-        """The kernel has only one join at a time."""
+        """Shorten the deadline of the kernel's join. There is only one at a time."""
         if (join := dlm_state(s.state).join) is not None:
             update(s.state, join=replace(join, deadline=min(join.deadline, deadline)))
 
     def ordering_reset(self, s: Step) -> None:
-        """FORGETs that are still needed are sent again."""
+        """Drop the open FORGETs. Those that are still needed are sent again."""
         update(s.state, forgetting=frozenset())
 
     def before_groups(self, s: Step) -> None:
-        """Lockspaces wait for each other, and the kernel's join for all of them."""
+        """Mark changing lockspaces, which wait for each other, and advance the kernel's join, which waits for them."""
         recovery.mark_changing(s)
         lockspaces.settle_join(s)
 
     def after_locks(self, s: Step) -> None:
-        """The kernel's join may have waited for a leave that has just ended."""
+        """Advance the kernel's join, which may have waited for a leave that has just ended."""
         lockspaces.settle_join(s)
 
     def settle(self, s: Step) -> None:
@@ -119,7 +119,7 @@ class DlmDriver(Driver):
         yield from (mounter.deadline for mounter in own.mounters.values())
 
     def stop(self, s: Step, fs: str) -> None:
-        """Actions are carried out in order, so the STOP has returned before any message of this step is sent."""
+        """Request the STOP. Actions run in order, so it has returned before any message of this step is sent."""
         s.do(CallKernel(Call.STOP, fs))
 
     def prepare(self, s: Step, fs: str, g: Group) -> None:
@@ -127,10 +127,10 @@ class DlmDriver(Driver):
         recovery.prepare(s, fs, g)
 
     def may_start(self, s: Step, fs: str, g: Group) -> bool:
-        """Not if this node is on its way out, and never twice for one START.
+        """Return False if this node is leaving, or has already made this START.
 
-        Rule `once`: A has made this START, and stopped again because its quorum went and came. B runs, so A would start
-        alone. Instead A reports that it has made the START, and then that it is stopped: all start anew.
+        Rule `once`: A has made this START, and stopped again because it lost and regained quorum. B is running, so A
+        would start alone. Instead A reports that it has made the START, and then that it is stopped, so all restart.
         """
         if not lockspaces.takes_part(s.state, fs):
             return False
@@ -140,36 +140,36 @@ class DlmDriver(Driver):
         return True
 
     def link_blocked_by(self, state: State, life: Life) -> str:
-        """A lockspace that still has to forget the node's previous boot."""
+        """Return a lockspace that still needs the entry of the node's previous boot removed."""
         return recovery.blocking_lockspace(state, life)
 
     def start(self, s: Step, fs: str, _g: Group) -> None:
-        """Ask the kernel; the group hears of it when the call has returned."""
+        """Ask the kernel to start. The group is told when the call has returned."""
         lockspaces.start(s, fs)
 
     def leave_message(self, state: State, fs: str) -> Leave:
-        """Say whether the leave is known to be clean."""
+        """Return a Leave that says whether it is known to be clean."""
         return withdraw.leave_message(state, fs)
 
     def member_left(self, s: Step, node: int, message: Leave | Withdraw) -> None:
-        """Remember whether it was."""
+        """Remember whether the leave was clean."""
         withdraw.member_left(s, node, message)
 
     def needs_recovery(self, state: State, fs: str, node: int) -> bool:
-        """Unless the node is known to have left cleanly."""
+        """Return True unless the node is known to have left cleanly."""
         return withdraw.needs_recovery(state, fs, node)
 
     def warnings(self, state: State) -> Iterable[str]:
-        """Older daemons do not pass a withdraw on."""
+        """Warn that older daemons do not pass on a GFS2 withdraw."""
         return withdraw.warnings(state)
 
     def conditions(self, state: State, fs: str) -> Iterable[Condition]:
-        """The entries of failed nodes have been removed."""
+        """Return the condition that the entries of failed nodes have been removed."""
         why = _forget_wait(state, fs)
         return (Condition("forgotten", not why, why),)
 
     def needs_o2cb(self, state: State, fs: str) -> bool:
-        """For admission, and to remove entries."""
+        """Whether admission or the removal of a node entry needs o2cb_controld."""
         return any(x.fs == fs for x in self.pending_mounts(state)) or bool(recovery.unforgotten(state, fs))
 
     def pending_mounts(self, state: State) -> Iterator[PendingMount]:
@@ -184,7 +184,7 @@ class DlmDriver(Driver):
         return None if join is None else (join.fs, join.deadline)
 
     def refused_joins(self, state: State) -> tuple[RefusedJoin, ...]:
-        """Their programs got only an errno, so status shows the reason."""
+        """Return the refused joins. Their programs got only an errno, so status shows the reason."""
         return dlm_state(state).refused_joins
 
 
@@ -192,7 +192,7 @@ DLM = DlmDriver()
 
 
 def _forget_wait(state: State, fs: str) -> str:
-    """Which entry of a lost life keeps a lockspace from starting, or a node from joining it; empty when none does."""
+    """Describe the lost boot's entry that blocks a lockspace's START or a join; empty if there is none."""
     for life in recovery.unforgotten(state, fs):
         what = f"the removal of {named(state, life)} from the kernel"
         if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:

@@ -1,6 +1,6 @@
-"""The mind's calls, made on fs/dlm. For the kernel's thread.
+"""Runs the state machine's kernel calls on fs/dlm, in the thread for kernel calls.
 
-A region is a lockspace that has its id; the kernel itself makes and removes it.
+The kernel creates and removes lockspaces itself, so making a region only means setting the lockspace's id.
 """
 
 import contextlib
@@ -18,20 +18,20 @@ from protocol.identity import NodeIdentity
 _DONE_ALREADY: Final = {
     Call.LINK: {EEXIST},
     Call.UNLINK: {ENOENT},
-    Call.STOP: {ENOENT, ENODEV, EBUSY},  # the kernel takes it down, or has done so
+    Call.STOP: {ENOENT, ENODEV, EBUSY},  # the kernel is removing the lockspace, or has done so
     Call.ANSWER: {ENOENT, ENODEV, EALREADY},
 }
-"""The refusals that say of a call that its effect stands."""
+"""By call, the errors that mean that it has already taken effect."""
 
 
 class LockspaceCalls:
-    """fs/dlm, as the mind's actions speak of it.
+    """Translates the state machine's kernel calls into fs/dlm operations.
 
     Args:
-        lockspaces: the kernel's.
-        nodes: likewise; they are only read.
-        port: the cluster's.
-        pause: tells of a refusal that cannot be accepted, and returns when it is time for another try.
+        lockspaces: the kernel's lockspaces.
+        nodes: the kernel's node entries, which are only read.
+        port: the cluster's port.
+        pause: logs the refusal of a call that must succeed, and returns when it is time to retry.
     """
 
     def __init__(
@@ -47,22 +47,22 @@ class LockspaceCalls:
         self._pause = pause
 
     def found(self) -> KernelFound:
-        """All lockspaces. This node has no name in the kernel.
+        """Return all lockspaces. The local node has no name in the kernel.
 
         Raises:
-            KernelRefusal: they cannot be read. That is not to be taken for none.
+            KernelRefusal: they cannot be read. That must not be treated as having none.
         """
         spaces = tuple(self._spaces.lockspaces())
         for space in spaces:
             for number in space.links if space.running is Running.STOPPED else ():
                 with contextlib.suppress(KernelRefusal):
-                    self._spaces.link(space.name, number)  # completes one whose maker was killed half-way
+                    self._spaces.link(space.name, number)  # completes a link left half-made by a killed daemon
         ours = (n for n in self._nodes.nodes() if n.local and n.complete)
         local = next((NodeIdentity(n.number, n.addresses[0], self._port, "") for n in ours), None)
         return KernelFound(EMPTY, local, lockspaces=spaces)
 
     def carry_out(self, _cluster: str, calls: Iterable[CallKernel]) -> list[KernelDone]:
-        """Make calls, one after the other; what came of each, but for a STOP or an ANSWER that was done."""
+        """Make the calls in order and return their results. A successful STOP or ANSWER has no result."""
         done: list[KernelDone] = []
         for call in calls:
             certain = call.call in (Call.STOP, Call.ANSWER)
@@ -79,14 +79,17 @@ class LockspaceCalls:
         return done
 
     def _insist(self, call: CallKernel) -> KernelRefusal | None:
-        """Return only when it is done: the next action tells all nodes that it is (law 19), or a process waits (20).
+        """Retry a STOP or an ANSWER until it succeeds.
+
+        The next action tells all nodes that the STOP is done (invariant 19), and a process waits for the ANSWER
+        (invariant 20).
 
         Returns:
-            Why a join that was to be let in has failed instead.
+            The refusal, if a join that was to be admitted has failed instead.
         """
         failed = None
         while (refusal := self._try(call)) is not None:
-            if refusal.errno == EBUSY and failed is None:  # this answer does not fit the lockspace as it is
+            if refusal.errno == EBUSY and failed is None:  # this answer does not fit the lockspace's state
                 self._insist(CallKernel(Call.STOP, call.fs))
                 call, failed = CallKernel(Call.ANSWER, call.fs, call.number or EIO), refusal
             else:

@@ -1,14 +1,14 @@
-"""The life of a lockspace on this node. The kernel says when it begins and ends, whoever has made it. Pure.
+"""The lifecycle of a lockspace on this node. The kernel reports its start and end, whoever created it. Pure.
 
-    asked           the kernel waits: a program joins, or leaves
-    settle_join     the join goes to the group (JOINING), which takes locks, stops, and links (groupwork.py)
-    start           all have stopped, and the lost are forgotten: START
-    kernel_done     it was made: this node is a member for good (USED), and the kernel is answered
-    refuse          or it did not come to that in time (IDLE)
-    leave           STOP, unlink, answer; the group hears of it in the same step (LEAVING)
+    handle_uevent   the kernel waits: a program joins or leaves
+    settle_join     the join goes to the group (JOINING), which takes locks, stops, and links (group/phases.py)
+    start           all members have stopped, and the entries of lost nodes are removed: START
+    kernel_done     the START succeeded: this node is irrevocably a member (USED), and the kernel is answered
+    refuse          or the join did not get that far in time (IDLE)
+    leave           STOP, unlink, answer; the group is told in the same step (LEAVING)
 
-A kernel lets one join or leave through at a time, and waits without limit. So a leave waits for nobody, and a join
-only for a short time. What may take longer waits outside (admission.py).
+The kernel handles one join or leave at a time, and waits for the answer indefinitely. So a leave waits for nobody, and
+a join only briefly. Longer waits happen outside the kernel (admission.py).
 """
 
 from errno import EAGAIN, EBUSY, EHOSTUNREACH, EINVAL, EIO, ENOENT, ENOTCONN, ETIMEDOUT
@@ -41,18 +41,18 @@ MAX_REFUSED: Final = 16
 
 
 def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> None:
-    """The kernel waits for an answer."""
+    """Handle a join or leave for which the kernel waits."""
     state, join = s.state, dlm_state(s.state).join
     answered = any(isinstance(a, CallKernel) and a.call is Call.ANSWER for a in s.actions)
     if answered or (join is not None and (join.fs, Waits.JOIN) == (fs, waits)):
-        return  # the same event once more: the next one cannot come before our answer has reached the kernel
+        return  # a repeat of the same event: the next cannot come before our answer has reached the kernel
     s.do(log(Event.LOCKSPACE_ASKED, fs=fs, what=waits.value))
     if waits is Waits.LEAVE:
         leave(s, fs, clean=clean)
         _answer(s, fs, waits)
         return
     if state.local(fs).usage is Usage.USED:
-        leave(s, fs)  # the one that we know of has ended without an event, just before this daemon came
+        leave(s, fs)  # the lockspace that we know ended without an event, just before this daemon started
     update(state, join=WaitingJoin(fs, s.now + state.settings.join_seconds))
     if unfit := _invalid(state, fs):
         refuse(s, fs, *unfit)
@@ -67,7 +67,7 @@ def _invalid(state: State, fs: str) -> tuple[int, str] | None:
 
 
 def settle_join(s: Step) -> None:
-    """Hand the waiting join to its group, once an earlier leave is through; or refuse it."""
+    """Pass the waiting join to its group once any earlier leave has finished, or refuse it."""
     state, join = s.state, dlm_state(s.state).join
     if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
         return
@@ -95,7 +95,7 @@ def port_tested(s: Step, result: PortTested) -> None:
 
 
 def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
-    """Errno and sentence where to wait any longer would only hold up the other mounts and umounts of this node."""
+    """Return an errno and message if waiting longer would only hold up this node's other mounts and unmounts."""
     engine = state.engine
     if state.barred is not None and state.barred.sure:
         return EBUSY, state.barred.why
@@ -116,7 +116,7 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
 
 
 def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
-    """Let the join fail, if it still waits. It has taken no lock, so the group may hear of it later."""
+    """Fail the join if it is still waiting. It has taken no DLM lock, so the group can be told later."""
     state, join = s.state, dlm_state(s.state).join
     if join is None or join.fs != fs:
         return
@@ -129,44 +129,45 @@ def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
 
 
 def takes_part(state: State, fs: str) -> bool:
-    """Whether there is a lockspace to start, and no word on its way that takes this node out of its group.
+    """Whether there is a lockspace to start, and no message in flight that takes this node out of its group.
 
-    Rule `withdrawn`: A's join is refused, and its program tries again at once. Were A to make the START of the first
-    try for the second, its own Withdraw would then have B start without it.
+    Rule `withdrawn`: A's join is refused, and its program retries at once. If A used the START of the first attempt for
+    the second, its own Withdraw would then make B start without it.
     """
     wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
     return wanted and state.said.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
 
 
 def start(s: Step, fs: str) -> None:
-    """START, with all members linked and stopped."""
+    """Request the START, now that all members are linked and stopped, unless an entry still awaits removal."""
     if not recovery.unforgotten(s.state, fs):
         kernel_calls.ask_kernel(s, fs, Call.START)
 
 
 def kernel_done(s: Step, event: KernelDone) -> None:
-    """A call has returned. It is told before all else, so the group is as it was when the call was asked for."""
+    """Handle a call's result. It precedes all other events, so the group is as it was when the call was requested."""
     fs = event.fs
     if event.call in (Call.STOP, Call.ANSWER):
-        if event.errno:  # a join that could not be let in has failed
+        if event.errno:  # a join could not be admitted, and has failed
             s.do(log(Event.KERNEL_REFUSED, "error", fs=fs, call="answer", errno=event.errno, cause=event.why))
             leave(s, fs)
         return
     kernel_calls.kernel_done(s, event)
     if event.call is Call.START and event.errno in (0, EBUSY, EIO):
         _started(s, fs)
-        if event.errno:  # nobody knows whether it runs
+        if event.errno:  # it is unknown whether the lockspace runs
             stop_group(s, fs, event.why)
     elif event.errno and s.state.local(fs).usage is Usage.JOINING:
-        refuse(s, fs, event.errno, event.why)  # the members are stopped for it, and must not wait for more tries
+        refuse(s, fs, event.errno, event.why)  # the members are stopped for it, and must not wait for retries
     elif event.call is Call.START and event.errno == ENOENT:
         leave(s, fs)
 
 
 def _started(s: Step, fs: str) -> None:
-    """From its first START on a lockspace has a slot among the members' kernels: its join cannot be taken back.
+    """Record a START, and answer a waiting join at once.
 
-    So it is answered at once. The mounter hears last all the same (law 10): its kernel waits until all have started.
+    From its first START a lockspace has a slot in the members' kernels, so its join cannot be withdrawn. The mount
+    still completes last (invariant 10), because its kernel waits until all members have started.
     """
     kernel_calls.mark_running(s, fs, s.state.group(fs))
     s.local(fs).driver_state = None
@@ -176,7 +177,7 @@ def _started(s: Step, fs: str) -> None:
 
 
 def leave(s: Step, fs: str, *, clean: bool = False) -> None:
-    """Its programs have given back all locks. To stop alone is harmless, so this needs no quorum and no engine."""
+    """Leave a lockspace whose locks are all released. Stopping alone is safe, so it needs no quorum and no corosync."""
     stop_group(s, fs, "this node leaves")
     known = SinceStart(left_cleanly=frozenset({s.state.engine.local})) if clean else None
     set_usage(s, fs, Usage.LEAVING).driver_state = known
@@ -184,7 +185,10 @@ def leave(s: Step, fs: str, *, clean: bool = False) -> None:
 
 
 def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = None) -> None:
-    """Last of all (rule `order`): a STOP after it would never return, and a successor finds the event until then."""
+    """Answer the kernel, always last (rule `order`).
+
+    A STOP after the answer would never return. Until the answer, a successor daemon still finds the event.
+    """
     update(s.state, join=None)
     update(s.state, refused_joins=tuple(x for x in dlm_state(s.state).refused_joins if x.fs != fs))
     said = log(Event.LOCKSPACE_ANSWERED, "error" if errno else "info", fs=fs, what=waits.value, errno=errno, cause=why)
@@ -192,12 +196,12 @@ def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = No
 
 
 def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
-    """Take over what an earlier run has left, and clear nothing that runs (law 5).
+    """Take over a lockspace from an earlier run, without clearing anything that is running (invariant 5).
 
     Args:
         s: the step.
-        space: as the kernel shows it.
-        source: device path and label, where it is mounted.
+        space: the lockspace, as the kernel shows it.
+        source: device path and label, if it is mounted.
     """
     fs = space.name
     if space.waits is Waits.JOIN and not space.links:
@@ -218,7 +222,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     elif space.waits is Waits.JOIN and local.found:
         _answer(s, fs, Waits.JOIN)
     elif space.waits is Waits.JOIN:
-        # Whether it was started once, nothing tells: it can neither go on as a member nor join as a new one.
+        # Nothing shows whether it was ever started, so it can neither continue as a member nor join as a new one.
         leave(s, fs)
         update(s.state, join=WaitingJoin(fs, s.now))
         refuse(s, fs, EAGAIN, "ocfs2_controld was restarted in the midst of the join: try again")

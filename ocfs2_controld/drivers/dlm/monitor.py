@@ -1,8 +1,8 @@
-"""This daemon as fs/dlm knows it: it holds /dev/dlm-monitor, and hears the events of lockspaces.
+"""Holds /dev/dlm-monitor, which tells fs/dlm that a daemon is present, and receives lockspace uevents.
 
-When the monitor is closed for the last time the kernel stops every lockspace. A copy is parked with the service
-manager, so they run on while this daemon is restarted. While any copy is open a lockspace can be made, which needs the
-local node: so the service lock is taken before it, parked beside it, and closed after it (rule `monitor`).
+On the last close of the monitor the kernel stops every lockspace. A copy is parked with the service manager, so they
+keep running while this daemon restarts. While any copy is open a lockspace can be created, which needs the local node's
+entry. So the service lock is taken before the monitor, parked with it, and closed after it (rule `monitor`).
 """
 
 import asyncio
@@ -24,19 +24,19 @@ from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import LockspaceWaits
 
 MONITOR, SERVICE, CLAIM = "dlm-monitor", "service-lock", "dlm_controld-lock"
-"""Names of the parked descriptors. A successor of a later release looks for them."""
+"""Names of the parked descriptors. A successor from a later release looks for these names."""
 RETRY_SECONDS: Final = 0.5
-"""Seconds between two tries."""
+"""Seconds between retries."""
 
 
 class Monitor:
-    """From the running loop, but for `pause`.
+    """The monitor device and its uevents. All methods but `pause` run on the event loop.
 
     Args:
-        lockspaces: the kernel's.
+        lockspaces: the kernel's lockspaces.
         locks: the run directory's lock files.
-        note: takes lines for the log.
-        claim: the lock that keeps dlm_controld away; it is parked, too.
+        note: takes log entries.
+        claim: the lock that keeps dlm_controld out; it is parked too.
     """
 
     def __init__(
@@ -51,14 +51,14 @@ class Monitor:
         self._stirred = False
 
     async def open(self, stir: Callable[[], None]) -> None:
-        """Hold the monitor, and call `stir` when there is news. Before lockspaces are listed, so that none is missed.
+        """Open the monitor, and call `stir` on each uevent. Call this before listing lockspaces, so none is missed.
 
         Raises:
-            O2cbError, OSError: this kernel has no fs/dlm, or it may not be used.
+            O2cbError, OSError: this kernel has no fs/dlm, or we may not use it.
         """
         self._loop = asyncio.get_running_loop()
-        while (service := self._locks.hold_service()) is None:  # noqa: ASYNC110 (a flock tells nobody when it is free)
-            await asyncio.sleep(RETRY_SECONDS)  # o2cb_controld is ending
+        while (service := self._locks.hold_service()) is None:  # noqa: ASYNC110 (a flock has to be polled)
+            await asyncio.sleep(RETRY_SECONDS)  # o2cb_controld is exiting
         self._service = service
         try:
             monitor = self._spaces.hold_monitor()
@@ -68,7 +68,7 @@ class Monitor:
         parked = parking.handed_back()
         for name, descriptor in ((CLAIM, self._claim), (SERVICE, service.fileno()), (MONITOR, monitor)):
             if name in parked:
-                os.close(parked[name])  # the manager keeps its own
+                os.close(parked[name])  # the service manager keeps its own copy
             else:
                 await in_thread(partial(parking.park, name, descriptor), "park")
         for name, descriptor in self._spaces.to_keep().items():
@@ -82,13 +82,13 @@ class Monitor:
         self._spaces.watch(changed)
 
     def news(self) -> list[LockspaceWaits]:
-        """The event that waits. Asked between two steps, so that none is told after its answer."""
+        """Return the pending uevent. It is read between steps, so that none is reported after its answer."""
         stirred, self._stirred = self._stirred, False
         event = self._spaces.waiting() if stirred else None
         return [] if event is None else [LockspaceWaits(*event, self._spaces.leaves_cleanly(event[0]))]
 
     def pause(self, call: CallKernel, refusal: KernelRefusal) -> None:
-        """For the kernel's thread, between two tries of a call that has to be made."""
+        """Log the refusal of a call that must succeed, and sleep until its retry. Runs off the event loop."""
         what = call.call.name.lower()
         line = log(Event.KERNEL_REFUSED, "error", fs=call.fs, call=what, errno=refusal.errno, cause=str(refusal))
         if self._loop is not None:
@@ -96,10 +96,10 @@ class Monitor:
         time.sleep(RETRY_SECONDS)
 
     async def close(self, *, for_good: bool) -> None:
-        """Stop hearing.
+        """Stop listening.
 
         Args:
-            for_good: no successor is expected. Then no join is left waiting, and no new one can begin (law 20).
+            for_good: no successor is expected. Then no join is left waiting, and no new one can begin (invariant 20).
         """
         if for_good and self._service is not None:
             with contextlib.suppress(KernelRefusal, OSError):

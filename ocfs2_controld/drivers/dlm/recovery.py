@@ -1,12 +1,12 @@
-"""The condition *forgotten* of a START, and who may be linked meanwhile. Pure.
+"""The START condition *forgotten* (lost nodes' entries are removed), and who may be linked meanwhile. Pure.
 
-The kernel replays a lost member's journal only if that node's entry is gone, or was made anew, when the lockspace
-starts. Otherwise files that it had fsynced are missing, and no error says so. Hence, on each survivor:
+The kernel replays a lost member's journal only if that node's entry is gone, or was recreated, when the lockspace
+starts. Otherwise files that the node had fsynced are silently missing. Hence, on each survivor:
 
     STOP -> fence -> unlink in every lockspace -> FORGET -> o2cb_controld removes the entry -> FORGOTTEN -> START
 
-What is owed follows from the group's table, not from the links (rule `again`): A unlinks B and is killed. Its successor
-finds no link, and the old entry still stands.
+The entries to remove follow from the group's table, not from the links (rule `again`): A unlinks B, and A's daemon is
+killed. Its successor finds no link, but the old entry still exists.
 """
 
 from libo2cb.events import Event, log
@@ -26,10 +26,10 @@ from protocol.ordering import Forget, Forgotten
 
 
 def lives_to_forget(state: State, fs: str) -> list[Life]:
-    """The lives that have to be forgotten for this lockspace's recovery, until that is over (rule `started`).
+    """Return the boots whose entries this lockspace's recovery needs removed, until it is over (rule `started`).
 
-    Rule `inherited`: F runs on A and B. B dies, A's daemon is killed, and B is back before it: no table knows of the
-    loss any more. So a lockspace that is found in need of a recovery has every node forgotten that may have been in it.
+    Rule `inherited`: F runs on A and B. B dies, A's daemon is killed, and B is back first, so no table records the
+    loss. So if a lockspace is found in need of recovery, the entry of every possible former member is removed.
     """
     local, g = state.local(fs), state.group(fs)
     if local.usage is not Usage.USED or g.phase is not Phase.RECOVER:
@@ -38,13 +38,13 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
     if since_start(local).inherited:
         nodes = {*since_start(local).inherited, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
         lives += [Life(n, UNKNOWN_BOOT) for n in sorted(nodes) if FIRST_NODE <= n <= LAST_NODE]
-    # Rule `settled`: where another life of the node is in a group with this one, `bars` has let it in. So nothing is
-    # owed, whatever a table says after a merge; and its link would keep the entry for ever.
+    # Rule `settled`: if another boot of the node shares a group with this node, `blocking_lockspace` has admitted it.
+    # Nothing needs removing then, whatever a merged table says, and its link would keep the entry forever.
     return [x for x in lives if x.node != state.engine.local and _co_member(state, x.node) in (None, x)]
 
 
 def _co_member(state: State, node: int) -> Life | None:
-    """The life of a node that is a member of some group together with this node."""
+    """Return the boot of `node` that is a member of some group together with this node."""
     if node not in state.present and node not in state.away:
         return None
     groups = (state.group(fs).members for fs in state.locals)
@@ -52,17 +52,17 @@ def _co_member(state: State, node: int) -> Life | None:
 
 
 def unforgotten(state: State, fs: str) -> list[Life]:
-    """Those of them for which the next START still waits."""
+    """Return those of `lives_to_forget` for which the next START still waits."""
     local = state.local(fs)
     made = local.started == state.group(fs).start
     return [] if made else [x for x in lives_to_forget(state, fs) if x not in since_start(local).forgotten]
 
 
 def blocking_lockspace(state: State, life: Life) -> str:
-    """The lockspace for whose sake this life may not be locked or linked yet; empty when it may (rule `barrier`).
+    """Return the lockspace that keeps this boot from being locked or linked yet; empty if none (rule `barrier`).
 
-    B dies in F, is back, and wants G. With the lock for that, A would keep B's old entry from going, and F from
-    starting. And where B had left F before it died, but is still linked there, G would get the old life's entry.
+    B dies in F, returns, and wants to join G. A's lock for that join would keep B's old entry from being removed, and F
+    from starting. And if B had left F before it died but is still linked there, G would get the old boot's entry.
     """
     node = life.node
     if asking := min((fs for x, fs in dlm_state(state).forgetting if x.node == node), default=""):
@@ -76,30 +76,30 @@ def blocking_lockspace(state: State, life: Life) -> str:
 
 
 def mark_changing(s: Step) -> None:
-    """Lockspaces wait for each other, so each step looks at all that are in a change."""
+    """Mark every lockspace that is not in RUN to be settled, because lockspaces wait for each other."""
     state = s.state
     for fs, local in state.locals.items() if state.complete else ():
         phase = state.group(fs).phase
         if since_start(local).inherited and phase is not Phase.RECOVER:
-            s.local(fs).driver_state = None  # the table has known it all the time, and it has lost nobody
+            s.local(fs).driver_state = None  # the table has tracked it all along, and it has lost no member
         if phase is not Phase.RUN:
             s.dirty.add(fs)
 
 
 def prepare(s: Step, fs: str, g: Group) -> None:
-    """Unlink who is gone from a stopped lockspace, and ask FORGET, whatever else its START waits for.
+    """Unlink departed nodes from a stopped lockspace and send FORGET, whatever else its START waits for.
 
     F has lost B; G has lost B and C. If G kept its link to B until C is fenced, F would have to wait for that too.
     """
     state, local = s.state, s.state.local(fs)
     if local.running or state.table is None:
         return
-    # Rules `fence` and `late`: who is not fenced may still write, and may be back as a member when the network heals.
+    # Rules `fence` and `late`: an unfenced node may still write, and may return as a member when the network heals.
     stay = {x.node for x in g.members} | {x.node for x in g.lost if x not in state.table.fenced}
     if gone := sorted(local.links.keys() - stay):
         ask_kernel(s, fs, Call.UNLINK, *gone)
     for life in unforgotten(state, fs) if state.locks.connected else ():
-        # A FORGET cannot be taken back, so it is asked only when no link can keep it waiting.
+        # A FORGET cannot be cancelled, so it is sent only when no link can keep it waiting.
         if (
             life.node not in stay
             and (life, fs) not in dlm_state(state).forgetting
@@ -111,7 +111,7 @@ def prepare(s: Step, fs: str, g: Group) -> None:
 
 
 def handle_forgotten(s: Step, answer: Forgotten) -> None:
-    """It counts for the lockspace and the life that it names, and for no other (rule `named`)."""
+    """Record a FORGOTTEN, only for the lockspace and the boot that it names (rule `named`)."""
     life, fs = answer.life, answer.lockspace
     if (life, fs) not in dlm_state(s.state).forgetting:
         return

@@ -13,9 +13,9 @@ class SinceStart:
     """What has happened to a lockspace since its last START.
 
     Attributes:
-        inherited: the nodes that it linked when this daemon found it, while nobody can say whom it has lost.
-        forgotten: lives whose entry o2cb_controld has removed for it.
-        left_cleanly: the nodes whose leave is known not to be a withdraw of GFS2, this one included.
+        inherited: the nodes that it linked when this daemon found it, kept while its lost members are unknown.
+        forgotten: boots whose entry o2cb_controld has removed for it.
+        left_cleanly: the nodes, possibly including this one, whose leave is known not to be a GFS2 withdraw.
     """
 
     inherited: frozenset[int] = frozenset()
@@ -28,7 +28,7 @@ NEW: Final = SinceStart()
 
 @frozen
 class WaitingJoin:
-    """The join for which the kernel waits, and when it is refused. A kernel has one at a time."""
+    """The join for which the kernel waits, and its deadline. There is only one at a time."""
 
     fs: str
     deadline: float
@@ -37,7 +37,7 @@ class WaitingJoin:
 
 @frozen
 class Mounter:
-    """A MOUNT that waits for admission: the volume's cluster and label, and when it is given up."""
+    """A MOUNT that waits for admission: the volume's cluster and label, and its deadline."""
 
     cluster: str
     label: str
@@ -46,7 +46,7 @@ class Mounter:
 
 @frozen
 class DlmState:
-    """What concerns the whole node.
+    """The driver's node-wide state.
 
     Attributes:
         join: the join for which the kernel waits.

@@ -22,17 +22,17 @@ from protocol.frozen import replace
 from protocol.group import Leave, Withdraw
 
 PASSED_ON: Final = 3
-"""The minor version of the group protocol from which on daemons set `release_recover`."""
+"""The first minor version of the group protocol in which daemons set `release_recover`."""
 
 
 def leave_message(state: State, fs: str) -> Leave:
-    """This node's Leave. A join that was refused has written nothing."""
+    """Return this node's Leave. After a refused join it is clean, since nothing was written."""
     local = state.local(fs)
     return Leave(fs, local.usage is Usage.IDLE or state.engine.local in since_start(local).left_cleanly)
 
 
 def member_left(s: Step, node: int, message: Leave | Withdraw) -> None:
-    """Remember a clean leave, or a join that was taken back, until the START that removes the node's link."""
+    """Remember a clean leave or a withdrawn join, until the START that removes the node's link."""
     local = s.state.local(message.fs)
     if local.usage is Usage.USED and node in local.links and (isinstance(message, Withdraw) or message.clean):
         known = since_start(local)
@@ -46,7 +46,7 @@ def needs_recovery(state: State, fs: str, node: int) -> bool:
 
 
 def warnings(state: State) -> Iterator[str]:
-    """Warn while an older daemon may share a GFS2 volume. Nobody is refused for it."""
+    """Warn while an older daemon may share a GFS2 volume. No join is refused for it."""
     if state.table is None or state.minor >= PASSED_ON:
         return
     shared = (fs for fs in sorted(state.locals) if len(state.group(fs).members) > 1)

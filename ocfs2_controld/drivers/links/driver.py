@@ -37,11 +37,11 @@ class LinksDriver(Driver):
     rules = Rules()
 
     def adopt(self, s: Step, found: KernelFound) -> None:
-        """Take over each region, with the mounts and holders that the kernel shows."""
+        """Take over each region, with the mounts and references that the kernel shows."""
         _adopt(s, found)
 
     def handle(self, s: Step, event: Event) -> bool:
-        """Results of kernel calls and device checks, holders that exit, the service lock, and timers."""
+        """Handle results of kernel calls and device checks, exiting tools, the service lock, and timers."""
         match event:
             case KernelDone():
                 kernel_calls.kernel_done(s, event)
@@ -61,7 +61,7 @@ class LinksDriver(Driver):
         """Follow the table in mounts.py."""
         dispatch(s, event, fs, details)
         if event is MountEvent.MOUNT and not s.state.engine.cluster and fs in s.state.locals:
-            s.local(fs).cluster = details.cluster  # checked when corosync has told ours
+            s.local(fs).cluster = details.cluster  # checked once corosync has reported our cluster's name
 
     def mount_points_changed(self, s: Step, fs: str, before: tuple[str, ...], _table: MountsRead) -> None:
         """Only the first mount and the last unmount matter."""
@@ -72,7 +72,7 @@ class LinksDriver(Driver):
             dispatch(s, MountEvent.MOUNT_GONE, fs)
 
     def give_up_join_by(self, s: Step, fs: str, deadline: float) -> None:
-        """The join ends with its client's MOUNT."""
+        """Shorten the deadline of the client's MOUNT, which also ends the join."""
         local = s.quietly(fs)
         if local.deadline is not None:
             local.deadline = min(local.deadline, deadline)
@@ -88,9 +88,9 @@ class LinksDriver(Driver):
             s.do(HoldService())
 
     def start(self, s: Step, fs: str, g: Group) -> None:
-        """The links are all that the kernel needs."""
+        """Report the START as made: the links are all that the kernel needs."""
         local = s.state.local(fs)
-        if not local.running:  # else it is this START's: an elder one has been stopped for it
+        if not local.running:  # otherwise it already runs on this START; an older one would have been stopped
             kernel_calls.mark_running(s, fs, g)
         s.send(Started(fs, g.start))
 
@@ -103,7 +103,7 @@ def _adopt(s: Step, found: KernelFound) -> None:
         links: dict[int, Life | None] = dict.fromkeys(numbers)
         local = s.quietly(fs)
         local.region, local.links, local.mount_points = True, FrozenMap(links), s.state.mounts.get(fs, ())
-        local.found = True  # only this daemon stops a group of links
+        local.found = True  # with this driver, only the daemon ever stops a group
         local.path, local.label = found.sources.get(fs, ("", ""))
         local.services = holders.found(found.tools.get(fs, ()), found.hands.get(fs, 0))
         local.since = local.stopped_at = s.now
@@ -120,7 +120,7 @@ def _process_ended(s: Step, event: ProcessEnded) -> None:
 
 
 def _service_answered(s: Step, held: bool) -> None:
-    """o2cb_controld is ending when its lock cannot be shared: a MOUNT is refused with that reason."""
+    """Record the result of taking the service lock. If it failed, o2cb_controld is exiting, and joins are refused."""
     s.state.service, s.state.service_at = held, s.now + RETRY_FIRST
     for fs, local in s.state.locals.items():
         s.dirty.add(fs)

@@ -1,9 +1,9 @@
-"""The services of a filesystem on this node: who uses it, by name. Pure.
+"""The services of a filesystem on this node: its references, by name. Pure.
 
-Mounts are counted by the mount table. What is no mount is a holder: a tool ends with its process at the latest; a
-region started by hand ends by UNMOUNT alone, and so the kernel counts it (libo2cb.kernel.semaphores), for a later run
-of the daemon to know. The kernel counts and knows no names: after a restart such a holder is unnamed, and any UNMOUNT
-of a name that is not known ends one of them.
+Mounts are counted by the mount table. Every other reference is a holder. A tool's ends with its process at the latest.
+A manual start of a region ends only with UNMOUNT, so it is counted in the kernel (libo2cb.kernel.semaphores) for a
+later run of the daemon. That count has no names: after a restart such holders are unnamed, and an UNMOUNT of any
+unknown name releases one of them.
 """
 
 from collections.abc import Iterable
@@ -15,11 +15,11 @@ from protocol.frozen import FrozenMap
 
 TOOLS = frozenset({"fsck.ocfs2", "tunefs.ocfs2", "mkfs.ocfs2", "debugfs.ocfs2", "defragfs.ocfs2"})
 UNNAMED = "somebody since before the restart"
-"""The service, for people, of who has held a region since before the restart; with a number behind."""
+"""The display name of a manual reference from before the restart. A number is appended."""
 
 
 def kind_of(service: str) -> ServiceKind:
-    """What a service is, by its name: "ocfs2" or a mount point is a mount, as clients of 1.8.7 and of 2007 say it."""
+    """Classify a service by name. A mount is "ocfs2" for clients of 1.8.7, and a mount point for those of 2007."""
     if service == MOUNT_SERVICE or service.startswith("/"):
         return ServiceKind.MOUNT
     return ServiceKind.TOOL if service in TOOLS else ServiceKind.HAND
@@ -31,17 +31,17 @@ def mounts(services: FrozenMap[str, Service]) -> list[str]:
 
 
 def holders(services: FrozenMap[str, Service]) -> FrozenMap[str, Service]:
-    """The services that are no mounts, and outlast them."""
+    """The services that are not mounts, and that outlast them."""
     return FrozenMap({name: x for name, x in services.items() if x.kind is not ServiceKind.MOUNT})
 
 
 def count_manual(services: FrozenMap[str, Service]) -> int:
-    """How many hold the region by hand."""
+    """Count the manual references."""
     return sum(service.kind is ServiceKind.HAND for service in services.values())
 
 
 def ended(services: FrozenMap[str, Service], said: str) -> str | None:
-    """The service that an UNMOUNT of a holder ends: its own or, of a region held by hand, an unnamed one."""
+    """Return the holder that an UNMOUNT releases: the one it names or, for a manual reference, an unnamed one."""
     if said in services:
         return said
     if kind_of(said) is not ServiceKind.HAND:
@@ -50,7 +50,7 @@ def ended(services: FrozenMap[str, Service], said: str) -> str | None:
 
 
 def found(tools: Iterable[Tool], count: int) -> FrozenMap[str, Service]:
-    """The holders that the kernel shows at start: tools at work, and so many references."""
+    """Return the holders found at startup: the running tools, and `count` unnamed manual references."""
     known = {t.service: Service(ServiceKind.TOOL, t.pid, t.started, t.service) for t in tools}
     unnamed = Service(ServiceKind.HAND, 0, 0.0, "", named=False)
     return FrozenMap({**known, **{f"{UNNAMED} #{n}": unnamed for n in range(1, count + 1)}})

@@ -1,7 +1,7 @@
-"""The calls to the kernel's tree: regions and links of the groups, by node number.
+"""Kernel calls on o2cb's configfs tree: the regions of the groups, and their links by nodeid.
 
-They are made in the order of the mind's actions, all of one step in one go, in a thread: a call can wait (for the
-sandbox's lock, for the kernel's heartbeat callbacks), and the loop must not.
+The calls of a step are made as one batch, in order. They run in a thread, because a call can block (on the sandbox's
+lock, or on the kernel's heartbeat callbacks) and the event loop must not.
 """
 
 from collections.abc import Iterable
@@ -20,11 +20,11 @@ _DONE_ALREADY = {
     Call.UNLINK: ENOENT,
     Call.REMOVE_REGION: ENOENT,
 }
-"""The refusal that says of each call that its effect stands already: what a killed predecessor did is done."""
+"""By call, the error that means that it has already taken effect, for example through a predecessor that was killed."""
 
 
 class RegionCalls:
-    """The kernel's tree, as the mind's actions speak of it.
+    """Translates the state machine's kernel calls into configfs operations.
 
     Args:
         kernel: the kernel.
@@ -32,14 +32,14 @@ class RegionCalls:
 
     def __init__(self, kernel: KernelPort) -> None:
         self.kernel = kernel
-        self._names: dict[int, str] = {}  # where to look first
+        self._names: dict[int, str] = {}  # cache; verified before use
 
     def found(self) -> KernelFound:
-        """All regions that stand, with the numbers of the nodes that they link.
+        """Return all existing regions, with the nodeids that they link.
 
         Raises:
-            KernelRefusal: the tree cannot be read. It is not to be taken for empty.
-            ModuleNotLoaded: there is none.
+            KernelRefusal: the tree cannot be read. It must not be treated as empty.
+            ModuleNotLoaded: the tree does not exist.
         """
         regions: dict[str, set[int]] = {}
         local: NodeIdentity | None = None
@@ -61,13 +61,13 @@ class RegionCalls:
             raise ModuleNotLoaded("the kernel's cluster tree", says="is not there", do=do) from refusal
 
     def carry_out(self, cluster: str, calls: Iterable[CallKernel]) -> list[KernelDone]:
-        """Make calls, one after the other; what came of each. Raises nothing that the kernel says."""
+        """Make the calls in order and return their results. Kernel errors are returned, not raised."""
         names: dict[int, str] = {}
         done: list[KernelDone] = []
         for call in calls:
             try:
                 if call.number and call.number not in names:
-                    # Links pin nodes, and locks keep those that are to be linked: no name changes meanwhile.
+                    # Links pin node entries, and locks keep those about to be linked, so no name changes meanwhile.
                     names[call.number] = self._name_of(cluster, call.number)
                 self._make(cluster, call, names.get(call.number, ""))
             except KernelRefusal as refusal:
@@ -77,10 +77,10 @@ class RegionCalls:
         return done
 
     def _name_of(self, cluster: str, number: int) -> str:
-        """The complete node of this number; empty without one.
+        """Return the name of the complete node entry with this nodeid; empty if there is none.
 
-        Looked for among all only where it has moved. A had number 3; while nothing linked it, its directory was
-        removed, and that of number 3 has another name by now, or A has another number: so the node itself is asked.
+        A cached name is verified first: A had nodeid 3, but while nothing linked it, its entry may have been removed,
+        and nodeid 3 may have another name now, or A another nodeid. Only then are all entries scanned.
         """
         name = self._names.get(number)
         try:

@@ -1,21 +1,21 @@
-"""What clients and kernel of this node do with a filesystem, and what follows for its group. Pure.
+"""The mount state machine: how clients and the kernel use a filesystem, and what follows for its group. Pure.
 
-The journey of a mount, from the first client to the last:
+The normal path of a mount, from the first client to the last:
 
-    begin_join      a client asks to mount what nobody uses here: this node asks the group to be let in
-    joined          every member has linked this node: the client is told to go on
-    mount_seen      the kernel's mount table shows it
-    result_ok       the client says that it has mounted
-    add_user        another client mounts it as well, or holds it: no join is needed
-    unmount         a client says that its mount ends: answered at once
-    mount_gone      the mount table shows it no more
-    release         nobody is known to use it: the kernel is asked whether its device is free
-    free            it is: this node asks to leave the group
-    left            the group has let it go, and links and region are gone
+    begin_join      a client asks to mount a filesystem that is unused here: this node asks to join the group
+    joined          every member has linked this node: the client is told to go ahead
+    mount_seen      the mount appears in the kernel's mount table
+    result_ok       the client reports that it has mounted
+    add_user        another client mounts or references it: no join is needed
+    unmount         a client reports an unmount: answered at once
+    mount_gone      the mount disappears from the mount table
+    release         it has no known user: check whether its device is free
+    free            the device is free: this node asks to leave the group
+    left            the leave was delivered, and links and region are gone
 
-The outcome of a mount is what the kernel says (law 12): a living client's MRESULT is believed; of a client that ends
-without one, the mount table tells. An UNMOUNT is answered at once, since umount(2) itself waits for the answer with the
-device still held; the group is left when the kernel says that nobody uses the device any more.
+The kernel decides whether a mount succeeded (invariant 12): a client's MRESULT is trusted, but if it exits without one,
+the mount table decides. An UNMOUNT is answered at once, since umount(2) waits for the answer while it still holds the
+device. The group is left when the kernel reports the device unused.
 """
 
 from collections.abc import Callable
@@ -48,14 +48,14 @@ from protocol.group import Join
 WITHDRAW_SECONDS = 2.0
 """Seconds that a withdrawal may take before its client is answered without it."""
 CHECK_FIRST, CHECK_MAX = 0.05, 1.0
-"""Seconds between looks at a device that is to become free."""
+"""Bounds in seconds on the interval between checks of a busy device."""
 
 
-# The journey.
+# The normal path.
 
 
 def begin_join(s: Step, fs: str, d: Details) -> None:
-    """Let the client wait, and ask the group to let this node in. o2cb_controld has to stay from here on."""
+    """Defer the client's answer and begin the join. The service lock keeps o2cb_controld running from here on."""
     defer_answer(s, fs, d)
     local = set_usage(s, fs, Usage.JOINING)
     local.connection, local.service = d.connection, d.service
@@ -68,10 +68,10 @@ def begin_join(s: Step, fs: str, d: Details) -> None:
 
 
 def joined(s: Step, fs: str, _: Details) -> None:
-    """The mounter hears last (law 10): every member has linked this node, and it all members."""
+    """Answer the mounter last (invariant 10): every member has linked this node, and it has linked every member."""
     client = s.state.local(fs).connection
     if client is None:
-        # Its client is gone, and was told nothing: nobody mounts.
+        # The client left before it was answered, so nothing will be mounted.
         set_usage(s, fs, Usage.LEAVING).deadline = None
         return
     local = set_usage(s, fs, Usage.TOLD)
@@ -80,12 +80,15 @@ def joined(s: Step, fs: str, _: Details) -> None:
 
 
 def mount_seen(s: Step, fs: str, _: Details) -> None:
-    """The client's own mount, as far as anybody can tell: its MRESULT will be believed."""
+    """Note the mount. It is presumably the client's own, so its MRESULT will be trusted."""
     s.local(fs).gone = False
 
 
 def result_ok(s: Step, fs: str, d: Details) -> None:
-    """A has mounted, B unmounts it at once, and only now comes A's MRESULT: no table will show it go any more."""
+    """Record a successful mount, unless it is already gone.
+
+    Client A mounts, B unmounts at once, and only then A's MRESULT arrives. No later mount table would show it go.
+    """
     if s.state.local(fs).gone and kind_of(d.service) is ServiceKind.MOUNT:
         _client_done(s, fs)
         return
@@ -94,7 +97,7 @@ def result_ok(s: Step, fs: str, d: Details) -> None:
 
 
 def add_user(s: Step, fs: str, d: Details) -> None:
-    """A further mount of what is mounted, or a further holder."""
+    """Handle a further mount of, or reference to, a filesystem that is in use."""
     local = s.state.local(fs)
     known = local.services.get(d.service)
     if local.device and d.device and local.device != d.device:
@@ -117,7 +120,7 @@ def add_user(s: Step, fs: str, d: Details) -> None:
 
 
 def unmount(s: Step, fs: str, d: Details) -> None:
-    """A mount ends by the table and by this word, a holder by this word alone."""
+    """Handle UNMOUNT. It alone releases a holder; a mount must also disappear from the mount table."""
     local = s.state.local(fs)
     if kind_of(d.service) is not ServiceKind.MOUNT:
         name = ended(local.services, d.service)
@@ -135,24 +138,25 @@ def unmount(s: Step, fs: str, d: Details) -> None:
     answer_unmount(s, fs, d, 0, "OK")
     local = s.local(fs)
     local.gone = False
-    # Still mounted elsewhere: 1.8.7 says "ocfs2" for all its mounts, and the table counts them.
+    # It may still be mounted elsewhere: 1.8.7 sends "ocfs2" for all its mounts, and the mount table counts them.
     if not local.mount_points or d.service not in (*local.mount_points, MOUNT_SERVICE):
         local.services = local.services.without(d.service)
     _release_if_unused(s, fs)
 
 
 def mount_gone(s: Step, fs: str, d: Details) -> None:
-    """Seen mounted, and then gone: left without an UNMOUNT, which quirks of real clients and kernels leave out.
+    """Handle a mount that disappears without an UNMOUNT, which real clients and kernels sometimes omit.
 
-    It may also be on its way. A has F mounted, and a region of F started by hand. umount(2) takes F out of the table,
-    and then runs the helper: when its UNMOUNT comes, F is held by the region alone. It is answered 0 all the same.
+    The UNMOUNT may also be yet to come. A has F mounted, and has also started F's region manually. umount(2) removes F
+    from the mount table and then runs the helper, so only the manual reference is left when the UNMOUNT arrives. It is
+    still answered 0.
     """
     _mount_gone_told(s, fs, d)
     _release_if_unused(s, fs)
 
 
 def release(s: Step, fs: str) -> None:
-    """Nobody is known to use it. The kernel may know better: a lazy unmount, another namespace."""
+    """Check the device of a filesystem without known users. A lazy unmount or another namespace may still use it."""
     local = set_usage(s, fs, Usage.RELEASING)
     local.connection, local.services, local.gone = None, EMPTY, False
     local.check_at, local.busy, local.deadline = None, "", None
@@ -160,19 +164,19 @@ def release(s: Step, fs: str) -> None:
 
 
 def free(s: Step, fs: str, _: Details) -> None:
-    """Nobody uses the device any more: the group can be left."""
+    """Leave the group, now that the device is unused."""
     local = set_usage(s, fs, Usage.LEAVING)
     local.check_at, local.busy = None, ""
 
 
 def left(s: Step, fs: str, _: Details) -> None:
-    """A client that came meanwhile is next."""
+    """Finish the leave, and begin the join of a client that has been waiting for it."""
     waiting = s.state.local(fs).waiting
     local = set_usage(s, fs, Usage.IDLE if waiting is None else Usage.JOINING)
     local.connection, local.waiting = waiting, None
 
 
-# What else can happen on the way.
+# The other transitions.
 
 
 def _surprise(s: Step, fs: str, _: Details) -> None:
@@ -181,7 +185,7 @@ def _surprise(s: Step, fs: str, _: Details) -> None:
 
 
 def _ignore(_s: Step, _fs: str, _: Details) -> None:
-    """Nothing follows."""
+    """Do nothing."""
 
 
 def _busy(s: Step, fs: str, d: Details) -> None:
@@ -200,7 +204,7 @@ def _give_up(s: Step, fs: str, _: Details) -> None:
         _forget_client(set_usage(s, fs, Usage.IDLE))
         answer_mount(s, fs, client, ETIMEDOUT, text)
     elif not s.state.complete:
-        # The engine is silent: nobody can say how it ends. The client is told now, and the group is left.
+        # A membership change is pending and the outcome unknown, so answer the client now and leave the group.
         _forget_client(set_usage(s, fs, Usage.WITHDRAWING))
         answer_mount(s, fs, client, ETIMEDOUT, text)
     else:
@@ -233,12 +237,12 @@ def _withdrawer_gone(s: Step, fs: str, _: Details) -> None:
 
 
 def _result_failed(s: Step, fs: str, _: Details) -> None:
-    """The client could not mount it."""
+    """Handle a failed mount."""
     _client_done(s, fs)
 
 
 def _told_client_gone(s: Step, fs: str, _: Details) -> None:
-    """The client was told 0 or 114 and ended without a word: whether it has mounted, the kernel says (law 12)."""
+    """Handle a client that was answered 0 or 114 and exited without MRESULT: the mount table decides (invariant 12)."""
     local = s.state.local(fs)
     s.do(log(Event.CLIENT_LOST, "warning", fs=fs, cause="between MOUNT and MRESULT"))
     if local.mount_points and local.service in (*local.mount_points, MOUNT_SERVICE):
@@ -251,7 +255,7 @@ def _unmount_unknown(s: Step, fs: str, d: Details) -> None:
 
 
 def _unmount_in_progress(s: Step, fs: str, d: Details) -> None:
-    """An UNMOUNT does not take over a MOUNT's place; if something was unmounted, the mount table says so too."""
+    """Refuse an UNMOUNT during a MOUNT. If something was unmounted, the mount table shows that too."""
     answer_unmount(s, fs, d, EBUSY, "Another mount is in progress")
 
 
@@ -260,7 +264,7 @@ def _unmount_again(s: Step, fs: str, d: Details) -> None:
 
 
 def _mount_gone_told(s: Step, fs: str, _: Details) -> None:
-    """One mount went while another is made: the latter's outcome decides."""
+    """Note that a mount is gone. If another is in progress, its outcome decides."""
     s.do(log(Event.MOUNT_GONE, fs=fs))
     local = s.local(fs)
     local.services, local.gone = holders(local.services), True
@@ -274,7 +278,7 @@ def _holder_gone(s: Step, fs: str, d: Details) -> None:
 
 
 def _mounted_after_all(s: Step, fs: str, _: Details) -> None:
-    """Mounted again, or still, while we wait for the device: it is used."""
+    """Return to USED: the filesystem is mounted again, or still, while we wait for the device."""
     waiting = s.state.local(fs).waiting
     local = set_usage(s, fs, Usage.USED)
     local.waiting = local.deadline = local.check_at = None
@@ -289,7 +293,8 @@ def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
         _busy(s, fs, d)
         return
     if local.usage is Usage.RELEASING and local.device and d.device and local.device != d.device:
-        # A snapshot with the same UUID: were its device looked at instead, it would be free, and F left in use.
+        # A snapshot with the same UUID. Checking its device instead would find it free, and leave the group while in
+        # use.
         text = f'Trying to mount fs "{fs}" on device {d.path}, but it is still in use on {local.path}'
         answer_mount(s, fs, d.connection, EINVAL, text)
         return
@@ -319,7 +324,7 @@ def _still_busy(s: Step, fs: str, d: Details) -> None:
 
 
 def _adopt(s: Step, fs: str, _: Details) -> None:
-    """Found in the kernel: kept if it is mounted or held, and otherwise left as if it had been unmounted."""
+    """Keep a region found at startup if it is mounted or referenced; otherwise treat it as just unmounted."""
     if not s.state.local(fs).used:
         release(s, fs)
         return
@@ -329,7 +334,7 @@ def _adopt(s: Step, fs: str, _: Details) -> None:
 
 
 def _client_done(s: Step, fs: str) -> None:
-    """Nothing more is to come from the client that was served: whether it is used, others say."""
+    """Finish with the client that was being served, and release the filesystem if nothing else uses it."""
     set_usage(s, fs, Usage.USED).connection = None
     _release_if_unused(s, fs)
 
@@ -339,14 +344,14 @@ def _forget_client(local: Local) -> None:
 
 
 def _join_was_sent(s: Step, fs: str) -> bool:
-    """Whether the channel has, or may yet have, our wish to join."""
+    """Whether our Join is in flight, or has taken effect in the table."""
     state = s.state
     g = state.group(fs)
     return Join(fs) in state.said or g.joiner == state.me or state.me in g.queue or state.me in g.members
 
 
 def _deadline_over(s: Step, fs: str) -> str:
-    """Log that a MOUNT has waited for long enough, and for what; the sentence for its client."""
+    """Log that a MOUNT has timed out and why, and return the message for its client."""
     why = why_mount_waits(s.state, fs, s.now)
     s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
     after = "" if votes.unacknowledged(s.state, fs) else f" after {s.state.settings.mount_seconds:.0f} s"
@@ -354,7 +359,7 @@ def _deadline_over(s: Step, fs: str) -> str:
 
 
 def _put_services(s: Step, fs: str, services: FrozenMap[str, Service]) -> None:
-    """Change who uses the filesystem. The kernel counts a holder by hand before its client hears that it is one."""
+    """Set the filesystem's services. A manual reference is counted in the kernel before its client is answered."""
     local = s.local(fs)
     before, local.services = count_manual(local.services), services
     if count_manual(services) != before:
@@ -445,5 +450,5 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
 
 
 def dispatch(s: Step, happening: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
-    """Apply the rule of this happening to the filesystem."""
+    """Apply the rule for this event to the filesystem."""
     USAGE[s.state.local(fs).usage, happening].rule(s, fs, details)

@@ -18,7 +18,7 @@ class LinksPort(DriverPort):
 
     Args:
         kernel: the tree.
-        refs: the kernel's counts of who holds a region by hand.
+        refs: the kernel's counts of manual references to regions.
         probe: returns the errno and reason if this kernel has no user-space heartbeat.
     """
 

@@ -1,7 +1,7 @@
-"""The tools that hold a filesystem: which are at work when the daemon starts, and being told when one ends.
+"""Finds the tools that are using a filesystem when the daemon starts, and reports when one exits.
 
-They end with their process at the latest. A daemon that is restarted under them has no word of theirs any more; but
-the kernel shows which programs run, and what they have open.
+A tool's reference ends with its process at the latest. A restarted daemon has lost the tools' requests, but /proc shows
+which programs are running and what they have open.
 """
 
 import asyncio
@@ -20,19 +20,19 @@ from ocfs2_controld.drivers.links.holders import TOOLS
 from protocol.frozen import FrozenMap
 
 MAX_DESCRIPTORS: Final = 256
-"""Processes that are watched by a descriptor each; further ones are looked at, so that clients keep theirs."""
+"""Limit on the processes watched by pidfd. Further ones are polled, to leave descriptors for clients."""
 POLL_SECONDS: Final = 1.0
-"""Pause between two looks at a process for which the kernel gives no descriptor."""
+"""Polling interval for a process without a pidfd."""
 
 
 def running_tools(volumes: Collection[str]) -> FrozenMap[str, tuple[Tool, ...]]:
-    """The tools of this machine that have one of these volumes open: UUID to tools. May wait: for threads.
+    """Return, by UUID, the local tools that have one of these volumes open. May block, so call it in a thread.
 
-    Only those in this process's network namespace: others could not have told us anything.
+    Only tools in this process's network namespace count, since others could not have connected to the daemon.
     """
     found: dict[str, tuple[Tool, ...]] = {}
     for entry in Path("/proc").iterdir():
-        with suppress(OSError):  # it has ended, or is not ours to look at
+        with suppress(OSError):  # it has exited, or we may not inspect it
             if not entry.name.isdigit() or (name := (entry / "comm").read_text().rstrip("\n")) not in TOOLS:
                 continue
             process = Process.of(int(entry.name))
@@ -48,17 +48,17 @@ def _volumes_open(process: Path) -> set[str]:
     """UUIDs of the volumes that a process has open."""
     uuids = set()
     for descriptor in (process / "fd").iterdir():
-        with suppress(OSError, O2cbError):  # closed meanwhile, or no volume
+        with suppress(OSError, O2cbError):  # closed meanwhile, or not a volume
             if device_of(descriptor.stat()) is not None:
                 uuids.add(read_superblock(str(descriptor)).uuid)
     return uuids
 
 
 class ProcessWatch:
-    """Watches processes from the running loop.
+    """Watches processes on the event loop.
 
     Args:
-        ended: told once for each process that has ended.
+        ended: called once for each process that has exited.
     """
 
     def __init__(self, ended: Callable[[ProcessEnded], None]) -> None:
@@ -67,7 +67,7 @@ class ProcessWatch:
         self._timers: dict[Process, asyncio.TimerHandle] = {}
 
     def watch(self, pid: int, started: float) -> None:
-        """Watch a process; one that has ended already is told a moment later. Watching twice is watching once."""
+        """Watch a process. One that has already exited is reported shortly. Repeated calls have no effect."""
         process = Process(pid, int(started))
         if process in self._descriptors or process in self._timers:
             return
@@ -75,7 +75,7 @@ class ProcessWatch:
         try:
             descriptor = os.pidfd_open(pid) if len(self._descriptors) < MAX_DESCRIPTORS else None
         except OSError:
-            # It has ended, the kernel is older than 5.3, or there is no descriptor left. Looking at it finds out.
+            # It has exited, the kernel is older than 5.3, or no descriptor is left. Polling covers all three.
             descriptor = None
         if descriptor is None:
             self._timers[process] = loop.call_later(0, self._look, process)
@@ -83,11 +83,11 @@ class ProcessWatch:
         self._descriptors[process] = descriptor
         loop.add_reader(descriptor, self._gone, process)
         if not process.alive():
-            # Its successor has the pid, and the descriptor.
+            # The pid was reused, so the descriptor refers to another process.
             loop.call_soon(self._gone, process)
 
     def close(self) -> None:
-        """Watch nothing any more."""
+        """Stop watching all processes."""
         for process in list(self._descriptors):
             self._forget(process)
         for timer in self._timers.values():
