@@ -1,15 +1,15 @@
-"""Fencing: which lost lives are fenced, and by whom. Pure.
+"""Fencing: which lost boots are fenced, and by whom. Pure.
 
-That a life is fenced is a replicated fact, and that its fence has begun is another. One node acts: the lowest in the
+The replicated table records both that a fence has begun and that it has succeeded. One node acts: the lowest in the
 quorate partition that is able to. It announces the fence, and calls the fence method once its own announcement has been
-delivered, if the fence is still needed then. So nobody begins a second time while the first is at work, and a life that
-is being fenced does not go on when the network heals. If the acting node is lost, its successor begins again. Only a
-method's proof, an operator's acknowledgement or a newer life of the node counts (invariant 11).
+delivered, if the fence is still needed. So no second fence begins while the first is running, and a node that is being
+fenced does not continue when the network heals. If the acting node is lost, its successor begins again. Only a method's
+proof, an operator's acknowledgement or a newer boot of the node counts (invariant 11).
 
 A node that is fenced itself fences nobody (invariant 23). Neither does a partition that has quorum only from lowered
 expected votes, unless an operator asks: it may be a single isolated node, and would power off the majority.
 
-timing.py says when a fence is due, and storage.py what is different when the target keeps running.
+timing.py decides when a fence is due, and storage.py covers fences that leave the target running.
 """
 
 from collections.abc import Callable, Iterable
@@ -35,11 +35,11 @@ from protocol.handshake import Handshake
 from protocol.identity import Life
 
 MAX_DOUBLINGS = 64
-"""Of the pause between two attempts. A power switch can be away for a weekend, and 2**1024 is not a float."""
+"""Cap on the backoff exponent: a power switch can be down for a weekend, and 2**1024 overflows a float."""
 
 
 class Prod(Enum):
-    """What moves a fence on."""
+    """An input to the state machine of a fence."""
 
     DUE = auto()  # its time has come, and this node acts
     HEARD = auto()  # this node's announcement has been delivered
@@ -100,11 +100,11 @@ def _drop(s: Step, life: Life, _: str) -> None:
 
 
 def _keep(_s: Step, _life: Life, _: str) -> None:
-    """A call that is running cannot be taken back, so its answer is awaited."""
+    """Keep the fence: a running call cannot be cancelled, so its answer is awaited."""
 
 
 def _nothing(_s: Step, _life: Life, _: str) -> None:
-    """It is under way, or done."""
+    """Do nothing: the fence is in progress or done."""
 
 
 Rule: TypeAlias = Callable[[Step, Life, str], None]
@@ -136,7 +136,7 @@ def _prod(s: Step, life: Life, prod: Prod, text: str = "") -> None:
 
 
 def answered(s: Step, event: FenceDone) -> None:
-    """Take a method's answer. It acted on the node, so it counts for each life that was being fenced there."""
+    """Handle a method's result. It acted on the node, so it counts for each of its boots that was being fenced."""
     if event.proof is Proof.SELF_FENCED:
         storage.self_fenced(s, event.text)
     elif event.proof is Proof.STORAGE_LOST:
@@ -149,7 +149,7 @@ def answered(s: Step, event: FenceDone) -> None:
 
 
 def request(s: Step, life: Life, connection: int) -> None:
-    """Fence a life at once, and answer this client with the result."""
+    """Fence a boot at once, and answer this client with the result."""
     is_new = life not in s.state.fences
     fence = s.fence(life)
     fence.requested, fence.connection = True, connection
@@ -200,7 +200,10 @@ def _may_fence(state: State) -> bool:
 
 
 def _announce_ability(s: Step) -> None:
-    """A has rebooted and is not unfenced yet when C fails. A is the lowest node, but B has to fence C."""
+    """Tell the others when this node becomes able or unable to fence.
+
+    A has rebooted and is not unfenced yet when C fails. A is the lowest node, but B has to fence C.
+    """
     state = s.state
     able = state.fencing.fence_obstacle is None
     if state.minor >= FENCING_MINOR and able == (state.engine.local in state.fencing.unable):
@@ -227,13 +230,16 @@ def _ours(state: State, life: Life) -> bool:
 
 
 def _elsewhere(state: State, life: Life) -> bool:
-    """Whether another daemon is fencing this life already."""
+    """Whether another daemon is already fencing this boot."""
     by = state.table.begun.get(life, NOBODY) if state.table is not None else NOBODY
     return by not in (NOBODY, state.member)
 
 
 def _spared(state: State, life: Life) -> bool:
-    """A's daemon has never seen B, because B runs dlm_controld. B is healthy, and A may join nothing anyway."""
+    """Whether to spare an unseen node because it may run dlm_controld.
+
+    A's daemon has never seen B, because B runs dlm_controld. B is healthy, and A may join nothing anyway.
+    """
     return life.unknown and state.barred is not None
 
 
@@ -251,7 +257,7 @@ def _follow(s: Step, life: Life, fence: Fence, asked: tuple[Life, ...]) -> None:
             else:
                 s.fence(life).due = due
         case FencePhase.RUNNING if not heard and life in asked and not _elsewhere(state, life):
-            # It runs on request; or the node came back meanwhile, and is lost once more.
+            # It runs on request, or the node came back meanwhile and is lost again.
             s.send(FenceBegun(life, state.member))
         case FencePhase.FAILED if heard:
             s.send(FenceFailed(life))
@@ -271,7 +277,7 @@ def busy_nodes(state: State, besides: Life | None = None) -> set[int]:
 
 def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
     busy = busy_nodes(s.state)
-    # Known lives first: their fence covers the unknown life of the same node too.
+    # Known boots first: their fence also covers the unknown boot of the same node.
     for life in sorted(asked, key=lambda x: (x.unknown, x)):
         if _elsewhere(s.state, life) or _spared(s.state, life):
             continue
@@ -284,7 +290,7 @@ def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
             fence.due = due
         if fence.phase is FencePhase.ANNOUNCED and _ours(s.state, life):
             continue
-        if due > s.now:  # an announcement dooms its target, so none is repeated while a hold lasts
+        if due > s.now:  # an announcement forces its target to reset, so none is repeated during a hold
             fence.due = max(fence.due, due)
         if fence.due <= s.now and life.node not in busy:
             _prod(s, life, Prod.DUE)

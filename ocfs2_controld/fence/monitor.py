@@ -1,6 +1,6 @@
-"""Tests of the other nodes' fence devices: at start, in a rhythm, and when asked. Status shows what has failed.
+"""Tests the other nodes' fence devices at startup, periodically and on request. Status shows the failures.
 
-A node's own devices are tested by the others, who would use them: many machines cannot reach their own controller.
+A node's own devices are tested by the other nodes, which would use them. Many machines cannot reach their own BMC.
 """
 
 import asyncio
@@ -19,9 +19,9 @@ from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 
 FIRST_RETRY: Final = 10.0
-"""Seconds from a failed test to the next. The device may have one session, which another node's test had."""
+"""Seconds before a failed test is retried. The device may allow only one session, held by another node's test."""
 LONGEST_RETRY: Final = 3600.0
-"""The pause doubles up to this: a device locks the account of who tries a wrong password often."""
+"""Cap on the doubling retry delay. It backs off because devices lock an account after many wrong passwords."""
 
 
 class FenceMonitor(Plugin):
@@ -44,13 +44,13 @@ class FenceMonitor(Plugin):
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
-        """Test as soon as the engine has named the nodes."""
+        """Start testing as soon as corosync has reported the nodes."""
         self._server = await asyncio.start_unix_server(self._asked, self._path)
         self._path.chmod(0o600)
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
-        """Follow the nodes. One that comes is tested anew: only now can its device be seen to be right about it."""
+        """Track the nodes. One that joins is retested: only now can we check that its device reports it as on."""
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
         if state.engine is self._engine and fences == self._fences:
             return
@@ -64,13 +64,13 @@ class FenceMonitor(Plugin):
         self._stirred.set()
 
     async def close(self) -> None:
-        """Test no more."""
+        """Stop testing."""
         if self._server is not None:
             self._server.close()
         self._answer()
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """The report with the last tests."""
+        """Add the latest test results to the report."""
         tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
         agents = self.context.config.fencing.kind == "agents"
         sentence = "a lost node is switched off by fence agents" if agents else "a lost node is fenced by Pacemaker"
@@ -92,7 +92,7 @@ class FenceMonitor(Plugin):
         clock = asyncio.get_running_loop().time
         while True:
             self._stirred.clear()
-            # No test takes the device's one session from a fence.
+            # A test must not take the device's only session from a fence.
             name = None if self._fences else min(self._due, key=self._due.__getitem__, default=None)
             if name is None or self._due[name]:
                 self._answer()
@@ -107,7 +107,7 @@ class FenceMonitor(Plugin):
                     await self._stirred.wait()
 
     async def _test(self, name: str) -> float:
-        """Test a node's devices; seconds until the next time."""
+        """Test a node's devices, and return the seconds until the next test."""
         runs, config, engine = self._peers[name], self.context.config, self._engine
         method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
         try:

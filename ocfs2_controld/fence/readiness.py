@@ -1,4 +1,4 @@
-"""Keeps this node from mounting while the others could not fence it, as when sbd does not run."""
+"""Keeps this node from mounting while the others could not fence it, for example when sbd is not running."""
 
 import asyncio
 from typing import Final
@@ -26,7 +26,7 @@ class ReadinessWatch(Plugin):
         self._told: FencingReadiness | None = None
 
     async def start(self) -> None:
-        """Not ready until the first check has passed."""
+        """Report not ready until the first check has passed."""
         self._tell("it is not yet known whether the other nodes could fence this one")
         self.context.spawn(self._watch())
 

@@ -30,7 +30,7 @@ def fence_now(s: Step, connection: int, name: str) -> None:
 
 
 def _nodeid(state: State, name: str) -> int | None:
-    """Names only: a mistyped name must not be taken for another node's id."""
+    """Look a node up by name only: a mistyped name must not be taken for another node's id."""
     nodes = (*state.engine.nodes, *state.engine.former.values())
     return next((node.number for node in nodes if node.name == name), None)
 
@@ -54,7 +54,7 @@ def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | Non
 
 
 def _target(state: State, node: int) -> Life:
-    """The life that the fence ends: one that a group waits for or has as a member, else the one that we know."""
+    """Return the boot to fence: one that a group waits for or has as a member, else the one that we know."""
     table = state.table
     lives = [*needs_fence(table), *(x for g in table.groups.values() for x in g.members)] if table else []
     if node in state.present:

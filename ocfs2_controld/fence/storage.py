@@ -1,13 +1,13 @@
-"""What follows from fencing that leaves its target running, as SCSI reservations do. Pure.
+"""Rules for fencing that leaves its target running, as SCSI reservations do. Pure.
 
-A node whose fence has begun does not go on when the partition heals, because a power switch cannot be called back.
-With two nodes that would reset both: A has removed B's key, B has not noticed and is trying to remove A's, and the
-network heals. But the disk refuses a node without a key, so B's attempt can only fail. Hence:
+A node whose fence has begun does not continue when the partition heals, because a power fence cannot be cancelled. With
+two nodes that would reset both: A has removed B's key, B has not noticed and is trying to remove A's, and the network
+heals. But the disk refuses a node without a key, so B's attempt can only fail. Hence:
 
-- A statement names the nodes whose key is gone while the sender's own is there. Their pending fences of the sender are
-  void (group/reconcile.py).
-- A node whose fence call is running delays its statement to the target until the disk has decided.
-- A call that has failed is not stated as pending.
+- A Statement lists the nodes whose key is gone while the sender's own is present. Their pending fences of the sender
+  are stale (group/reconcile.py).
+- A node whose fence call is running delays its Statement to the target until the disk has decided.
+- A call that has failed is not reported as pending.
 """
 
 from libo2cb.events import Event, log
@@ -57,10 +57,10 @@ def key_removed(s: Step, node: int) -> None:
 
 
 def statement_due(state: State) -> float | None:
-    """Until when this daemon delays its statement; None if it does not.
+    """Return until when this daemon delays its Statement; None if it does not.
 
-    A and B fence each other, and the network heals while both keys are still there. If both stated now, both would
-    reset. The delay ends well before the grace time, after which the others expel a daemon that has not stated.
+    A and B fence each other, and the network heals while both keys are still present. If both sent their Statements
+    now, both would reset. The delay ends well before the grace time, after which the others expel a silent daemon.
     """
     keyless = state.fencing.keyless
     if keyless is None or state.channel.told:
@@ -71,7 +71,7 @@ def statement_due(state: State) -> float | None:
 
 
 def stated_table(state: State) -> GroupTable | None:
-    """The table for this daemon's statement, without the fences that it has announced and that are not running.
+    """Return the table for this daemon's Statement, without the fences that it has announced but is not running.
 
     One switch carries both corosync and iSCSI, and reboots. Both nodes' calls fail, and the network is back before
     their FenceFailed has been delivered.

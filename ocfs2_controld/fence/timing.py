@@ -1,7 +1,7 @@
-"""When a lost node may be fenced at the earliest. Pure.
+"""The earliest time at which a lost node may be fenced. Pure.
 
-To wait is always safe for the data: the node's mount groups are stopped meanwhile, as in a partition that may heal.
-Each wait here spares a healthy node, and each is bounded. `fence ack` and `fence now` wait for none of them.
+Waiting is always safe for the data: the node's mount groups are stopped meanwhile, as in a partition that may heal.
+Each wait here spares a healthy node, and each is bounded. `fence ack` and `fence now` skip all of them.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,7 @@ from protocol.identity import Life
 def daemon_left(s: Step, node: int) -> None:
     """Hold the fence of a node whose daemon has left the CPG group while the node was in the ring.
 
-    A corosync that stops in order ends its clients' membership before it leaves the ring. A node that loses power or
+    When corosync stops cleanly, it ends its clients' membership before it leaves the ring. A node that loses power or
     its network never does that, and is fenced without this delay.
     """
     _hold_for_restart(s, (node,), s.state.settings.restart_seconds, HoldCause.PEER_RESTART)
@@ -41,7 +41,7 @@ def corosync_returned(s: Step) -> None:
 
 
 def _hold_for_restart(s: Step, nodes: Iterable[int], seconds: float, cause: HoldCause) -> None:
-    """A hold is not renewed, or a corosync that restarts again and again would keep the volumes frozen."""
+    """Add holds but renew none, or a corosync that keeps restarting would keep the volumes frozen."""
     if seconds:
         _hold(s, [node for node in nodes if node not in s.state.fencing.holds], Hold(s.now + seconds, cause))
 
@@ -73,16 +73,16 @@ def _hold(s: Step, nodes: list[int], hold: Hold) -> None:
 
 
 def remaining_holds(state: State) -> FrozenMap[int, Hold]:
-    """The holds after a membership change: a node's statement ends its own."""
+    """Return the holds that remain after a membership change. A node's Statement ends its hold."""
     return FrozenMap({node: hold for node, hold in state.fencing.holds.items() if node not in state.present})
 
 
 def due_at(state: State, life: Life, now: float) -> float:
-    """When this life may be fenced at the earliest.
+    """Return the earliest time at which this boot may be fenced.
 
-    A device acts on a node, not on a life. B fails and boots again; its new life is in the ring, and its daemon is
-    about to state that the old one is over. To power B off now would kill the wrong life, so it gets the grace time
-    from its return. An unknown life gets the join delay: the node may only be slow to start.
+    A device acts on a node, not on a boot. B fails and reboots; it is in the ring again, and its daemon is about to
+    report the new boot. Powering B off now would kill the wrong boot, so B gets the grace time from its return. An
+    unknown boot gets the join delay, since the node may only be slow to start.
     """
     engine, settings = state.engine, state.settings
     due = now
@@ -103,7 +103,7 @@ def _has_head_start(state: State, node: int) -> bool:
 
 
 def _after_delay(state: State, life: Life, now: float) -> float:
-    """When the survivor's head start is over; now for every other node.
+    """Return when the survivor's head start ends, or `now` if the target is any other node.
 
     The link between A and B fails. With two_node each has quorum and powers the other off, and both are off. So B
     waits. If A is alive, B is off before the wait ends. The wait counts from the latest moment at which A may begin.
