@@ -1,4 +1,4 @@
-"""ocfs2_controld: keeps the mount groups of this node, and which nodes are alive in each."""
+"""ocfs2_controld: manages the mount groups of this node, and tracks which nodes are alive in each."""
 
 from libo2cb.daemon.imports import lean
 
@@ -34,11 +34,11 @@ with lean():
 
 NAME: Final = "ocfs2_controld"
 NOT_NEEDED: Final = 3
-"""Exit code: this driver has no use for the daemon. The unit takes it for success, and does not start it again."""
+"""Exit code when the driver does not need this daemon. The systemd unit treats it as success and does not restart."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the daemon; the exit code."""
+    """Run the daemon and return its exit code."""
     purpose = "Joins and leaves the groups of mounted filesystems, and tells the kernel who is alive in each."
     options = cli.parse(NAME, purpose, arguments)
     try:
@@ -59,9 +59,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _not_needed() -> int:
-    """With disk heartbeat the kernels alone say who is alive, and no mount asks a daemon: there is nothing to do here.
+    """Report that this daemon is not needed: with disk heartbeat the kernels track liveness, and mounts ask no daemon.
 
-    The service manager hears READY all the same: a unit that ends before is a failed one.
+    READY is still sent, because the service manager marks a unit that exits before it as failed.
     """
     why = "kernel.driver is classic: mounts ask no daemon, and o2cb_controld alone keeps the nodes"
     notify("READY=1", f"STATUS=not needed: {why}", wait=True)

@@ -1,7 +1,7 @@
-"""The mind of ocfs2_controld: (state, time, events) -> (state, actions), without I/O or clock.
+"""The state machine of ocfs2_controld: (state, time, events) -> (state, actions). It does no I/O and reads no clock.
 
-The same function runs in the daemon, in the simulation and in the exhaustive search. A step takes events in their
-order, then looks at each group that they concern, and ends with the words to say and the actions to do.
+The same function runs in the daemon, in the simulation and in the exhaustive search. A step handles its events in
+order, settles each group that they affect, and ends with the messages to send and the actions to run.
 """
 
 from collections.abc import Sequence
@@ -62,14 +62,14 @@ from protocol.group import Envelope, Expel, Goodbye, Statement
 
 
 def begin(settings: Settings) -> State:
-    """The state of a daemon that has just started."""
+    """Return the state of a daemon that has just started."""
     state = State(settings)
     settings.driver.begin(state)
     return state
 
 
 def step(state: State, now: float, events: Sequence[Event]) -> tuple[State, tuple[Action, ...]]:
-    """One step.
+    """Run one step.
 
     Args:
         state: the state before.
@@ -87,7 +87,7 @@ def step(state: State, now: float, events: Sequence[Event]) -> tuple[State, tupl
     return s.state, tuple(s.actions)
 
 
-def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (one case an event, each a line)
+def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (one case per event)
     match event:
         case EngineUp() | EngineDown() | Configured() | Members() | ShutdownAsked():
             handle_engine_event(s, event)
@@ -144,7 +144,10 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
 
 
 def _signal(s: Step, name: str) -> None:
-    """No quiet exit (law 15): while a group is live, no signal ends the daemon, and none is remembered."""
+    """Exit on a signal only if no group is live, or to make way for a successor (invariant 15).
+
+    A refused signal is not remembered.
+    """
     if s.state.locals and name == making_way.SIGNAL:
         s.state.ending = making_way.cause(why_in_use(s.state))
         s.do(log(Logged.REPLACED, "warning"), Exit(making_way.MADE_WAY, s.state.ending))
@@ -156,7 +159,7 @@ def _signal(s: Step, name: str) -> None:
     why = f"{name}, and no group is live"
     _send_messages(s)
     if s.state.member in s.state.channel.members:
-        # Nodes are often shut down together, so a goodbye counts in any change. Older daemons need the change's name.
+        # Nodes often shut down together, so a Goodbye is valid in any change. Older daemons need the change's name.
         change = s.state.channel.change if s.state.minor < quorum.RUNS_WITHOUT_QUORUM else None
         s.do(Multicast(Envelope(change, (Goodbye(),))))
     s.state.ending = why
@@ -178,7 +181,7 @@ def _mount_table(s: Step, event: MountsRead) -> None:
 
 
 def _find_strays(s: Step) -> None:
-    """Mounts whose clients asked nobody: no other node links this one for them, nor hears of its death there."""
+    """Track mounts that bypassed this daemon. No other node links this one for them, or learns there of its failure."""
     state = s.state
     alone = state.mounts.keys() - state.locals.keys()
     if alone != state.strays.keys():
@@ -186,7 +189,7 @@ def _find_strays(s: Step) -> None:
 
 
 def _settle(s: Step, events: Sequence[Event]) -> None:
-    """Look at everything that the events concern, until nothing follows any more."""
+    """Do everything that follows from the events, until nothing more does."""
     if s.state.ending is None:
         stop.reset_if_fenced(s)
         views.send_statement(s)
@@ -218,7 +221,7 @@ def _settle_groups(s: Step) -> None:
 
 
 def _send_messages(s: Step) -> None:
-    """Say the words of this step: those that name a view by themselves, the others in the name of the change."""
+    """Multicast this step's messages. Statement and Expel name their view; all others are tagged with the change."""
     if not s.messages:
         return
     free = tuple(w for w in s.messages if isinstance(w, Statement | Expel))

@@ -10,7 +10,7 @@ from ocfs2_controld.status.waits import waiting_since
 
 
 def next_wake(state: State, now: float) -> float | None:
-    """When the mind wants a Tick, if nothing else happens before; None for never."""
+    """Return when the state machine needs a Tick if nothing else happens first; None for never."""
     return min((at for at in _deadlines(state, now) if at > now), default=None)
 
 
@@ -30,13 +30,13 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     if state.locals and state.service is False:
         yield state.service_at
     for since in waiting_since(state):
-        # Looked at again in the same rhythm, for the reason may have changed.
+        # Check again at the same interval, since the reason may have changed.
         patience = state.settings.naming_seconds
         yield since + patience * max(1, (now - since) // patience + 1)
 
 
 def _filesystem_deadlines(state: State) -> Iterator[float]:
-    # Asked after each step, and most have nothing due: no more than a test for each.
+    # This runs after each step and most filesystems have nothing due, so keep it to plain tests.
     for local in state.locals.values():
         if local.deadline is not None:
             yield local.deadline
