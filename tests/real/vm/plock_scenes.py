@@ -140,6 +140,41 @@ def restarts(c: StockCluster) -> None:
     _end(holder, waiter, trier, other)
 
 
+def full_run(c: StockCluster) -> None:
+    """With /run full the daemon restarts, locks stay, and unlocks and closes work. New locks may get ENOLCK."""
+    file = new_file()
+    holder, trier = Locker(c, 1, file), Locker(c, 2, file)
+    assert holder("w 0 9") == "ok"
+    c.run(1, "mount -o remount,size=$(($(df -k --output=used /run | tail -1) + 64))k /run").worked()
+    c.run(1, "cat /dev/zero >/run/filler")
+    assert "No locks available" in c.run(1, f"locker bytes {new_file()} 3000 2>&1").out
+    c.stop(1, OCFS2)
+    c.start(1, OCFS2)
+    assert [trier("w 4 1"), holder("u 4 1"), trier("w 4 1"), holder("c 0 0"), trier("w 0 9")] == ["EAGAIN", *["ok"] * 4]
+    c.run(1, "rm /run/filler; mount -o remount,size=50% /run").worked()
+    _end(holder, trier)
+
+
+def damage(c: StockCluster) -> None:
+    """After damage to n1's journal nobody gets a lock that n1 may hold, until n1 has unmounted."""
+    file = new_file()
+    holder, local, remote = (Locker(c, node, file) for node in (1, 1, 2))
+    assert holder("w 0 9") == "ok"
+    c.stop(1, OCFS2)
+    c.run(1, "truncate -s 100 /run/ocfs2/plocks.journal").worked()
+    c.start(1, OCFS2)
+    assert [local("w 0 1"), remote("w 0 1"), holder("u 0 9")] == ["ENOLCK", "EAGAIN", "ok"]
+    remote.waits("W 0 1")
+    _end(holder, local)
+    c.umount(1).worked()
+    assert remote.answer() == "ok"
+    c.until("n1 has a new journal", lambda: not c.run(1, "test -e /run/ocfs2/plocks.journal").code)
+    c.mount(1).worked()
+    again = Locker(c, 1, file)
+    assert [again("w 0 1"), again("w 1 1")] == ["EAGAIN", "ok"]
+    _end(remote, again)
+
+
 def kills(c: StockCluster) -> None:
     """The daemon is killed at each system call from its read of three requests to the call after their answers."""
     file = new_file()

@@ -72,6 +72,8 @@ STEPS = {"ours": partial(_hand_over, "ours"), "theirs": partial(_hand_over, "dlm
         growth,
         scenes.rules,
         scenes.restarts,
+        scenes.full_run,
+        scenes.damage,
         scenes.kills,
         scenes.sqlite,
         scenes.sqlite_alone,
