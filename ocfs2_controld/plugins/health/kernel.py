@@ -93,11 +93,12 @@ class KernelReader:
             ocfs2: the mount points of those that belong to a mounted OCFS2. fs_state is not safe to read earlier.
             reads: the test reads that have not returned.
         """
-        replayed = tuple(self._replays())
         for line in self._log.read()[0] if self._log else ():
             self._aborts.read(line)
         recoveries = dict(self._recoveries(lockspaces))
         filesystems = dict((*self._ocfs2(ocfs2), *self._gfs2()))
+        # GFS2 sends the uevent before it unblocks, so in this order no replay is seen to end without its journal.
+        replayed = tuple(self._replays())
         disks = dict(self._disks({filesystem.device for filesystem in filesystems.values()}))
         endpoints, retransmits = self.endpoints(), {}
         if endpoints.port and len(endpoints.addresses) > 1:
