@@ -248,8 +248,9 @@ def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> 
             _, quorum = await world.membership(1)
             await ear.until(bool)
             await world.engine.do(3, "restart")
-            (event,) = await quorum.until(bool)
-            assert isinstance(event, Members)
+            # With corosync, the adapter first reloads a longer token, which is reported as Configured.
+            heard = await quorum.until(lambda events: any(isinstance(each, Members) for each in events))
+            (event,) = (each for each in heard if not isinstance(each, Configured))
             assert (event.members, event.joined, event.left) == (ALL, (3,), (3,))
             assert left(Reason.NODEDOWN, 3)(await ear.until(ring_of(*ALL)))
             assert quorum.events == []

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.client.join import GroupJoin, begin_group_join, complete_group_join, group_leave
+from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join, complete_group_join, group_leave
 from libo2cb.client.report import Unanswered, ask_report
 from libo2cb.client.report import ask as say
 from libo2cb.kernel.processes import Process
@@ -181,7 +181,8 @@ def test_a_mount_from_its_join_to_its_leave(running: Node) -> None:
     assert daemon.alive()
 
     node.mounts.leave("/mnt/a")
-    group_leave(node.superblock.uuid, socket_name=str(node.home.clients), trusted_uids=TRUSTED)
+    with contextlib.suppress(DaemonRefused):  # the daemon may have seen the mount go, and left already
+        group_leave(node.superblock.uuid, socket_name=str(node.home.clients), trusted_uids=TRUSTED)
     node.wait_for("the group is left", lambda r: not r.groups and r.live_regions == 0)
     assert node.links() == {}
     daemon.kill(signal.SIGTERM)

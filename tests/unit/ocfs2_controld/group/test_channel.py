@@ -191,7 +191,7 @@ def test_what_runs_by_an_elder_start_is_stopped_before_it_starts_anew() -> None:
     said = [a.event for a in turn.actions if isinstance(a, Log)]
     assert said[:2] == [Logged.GROUP_STOPPED, Logged.GROUP_STARTED]
     assert turn.state.local(F).started == group.start
-    assert Started(F, group.start) in turn.words
+    assert Started(F, group.start) in turn.messages
 
 
 OTHER = "protocol 2.0 is not ours, 1.0"
