@@ -61,7 +61,8 @@ def system_commands(days: int) -> dict[str, str]:
         "kernel/configfs.txt": f"{_SHOW} /sys/kernel/config/dlm /sys/kernel/config/cluster",
         "kernel/dlm.txt": f"{_SHOW} /sys/kernel/dlm",
         "kernel/dlm-waiters.txt": f"{_SHOW} {_DEBUGFS}/dlm/*_waiters {_DEBUGFS}/dlm/comms/*/state",
-        "kernel/ocfs2.txt": f"{_SHOW} /sys/fs/ocfs2/*stack* {_DEBUGFS}/ocfs2/*/fs_state",
+        # Not OCFS2's fs_state in debugfs: opening it during a mount, such as one that hangs, can panic the kernel.
+        "kernel/ocfs2.txt": f"{_SHOW} /sys/fs/ocfs2/*stack*",
         "kernel/gfs2.txt": f"{_SHOW} /sys/fs/gfs2/*/id /sys/fs/gfs2/*/withdraw /sys/fs/gfs2/*/lock_module",
         "kernel/blocked-tasks.txt": _BLOCKED_TASKS.strip(),
         "storage/block-devices.txt": "lsblk --output NAME,MAJ:MIN,SIZE,TYPE,STATE,VENDOR,MODEL",

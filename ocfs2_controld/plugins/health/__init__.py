@@ -5,6 +5,7 @@ finishes, only the kernel knows. This plugin reports that, and it acts in one pl
 before a join.
 
     sample.py    what the kernel's files say, and their parsers (pure)
+    ocfs2_log.py what the kernel's log says of OCFS2 volumes (pure)
     problems.py  which observations are problems (pure)
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)

@@ -12,6 +12,7 @@ from typing import Final
 from libo2cb.kernel.dlm.real import KernelLog
 from libo2cb.kernel.mounts import parse_mountinfo
 from ocfs2_controld.plugins.health import sample
+from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
 from ocfs2_controld.plugins.health.sample import Disk, Endpoints, Filesystem, LockRecovery, Sample
 
 _NETLINK_KOBJECT_UEVENT: Final = 15
@@ -63,7 +64,7 @@ class KernelReader:
 
     def __init__(self, root: Path = Path("/")) -> None:
         self._root = root
-        self._aborts = sample.AbortedJournals()
+        self.ocfs2_log = Ocfs2Log()
         self._log: KernelLog | None = None
         self._uevents: socket.socket | None = None
         self._opened = ExitStack()
@@ -90,22 +91,23 @@ class KernelReader:
 
         Args:
             lockspaces: those of this node.
-            ocfs2: the mount points of those that belong to a mounted OCFS2. fs_state is not safe to read earlier.
+            ocfs2: the mount points of those that belong to a mounted OCFS2.
             reads: the test reads that have not returned.
         """
         for line in self._log.read()[0] if self._log else ():
-            self._aborts.read(line)
+            self.ocfs2_log.read(line)
         recoveries = dict(self._recoveries(lockspaces))
-        filesystems = dict((*self._ocfs2(ocfs2), *self._gfs2()))
+        devices, filesystems = self._ocfs2_devices(ocfs2), dict(self._gfs2())
         # GFS2 sends the uevent before it unblocks, so in this order no replay is seen to end without its journal.
         replayed = tuple(self._replays())
-        disks = dict(self._disks({filesystem.device for filesystem in filesystems.values()}))
+        disks = dict(self._disks({*devices.values(), *(filesystem.device for filesystem in filesystems.values())}))
+        filesystems |= {name: self.ocfs2_log.filesystem(device, disks.get(device)) for name, device in devices.items()}
         endpoints, retransmits = self.endpoints(), {}
         if endpoints.port and len(endpoints.addresses) > 1:
             with suppress(*_UNREADABLE):
                 table = "tcp6" if any(":" in address for address in endpoints.addresses.values()) else "tcp"
                 retransmits = sample.parse_retransmits(self._text("proc/net", table), endpoints.port)
-        aborted, waiting = self._aborts.among(disks), frozenset(self._waiting(reads))
+        aborted, waiting = self.ocfs2_log.aborted(disks), frozenset(self._waiting(reads))
         return Sample(recoveries, filesystems, disks, endpoints, retransmits, aborted, replayed, waiting)
 
     def endpoints(self) -> Endpoints:
@@ -142,17 +144,13 @@ class KernelReader:
                 files = (self._text("sys/kernel/dlm", name, file) for file in ("recover_status", "recover_nodeid"))
                 yield name, sample.parse_recovery(*files)
 
-    def _ocfs2(self, mounted: Mapping[str, tuple[str, ...]]) -> Iterator[tuple[str, Filesystem]]:
-        devices: dict[str, int] | None = None
-        for name, points in mounted.items():
-            try:
-                yield name, sample.parse_fs_state(self._text("sys/kernel/debug/ocfs2", name, "fs_state"))
-            except _UNREADABLE:  # without debugfs at least the disk can be watched
-                if devices is None:
-                    mounts = parse_mountinfo((self._root / "proc/self/mountinfo").read_bytes())
-                    devices = {mount.mount_point: mount.device.device for mount in mounts}
-                if number := next((devices[point] for point in points if point in devices), 0):
-                    yield name, Filesystem(f"{os.major(number)}:{os.minor(number)}")
+    def _ocfs2_devices(self, mounted: Mapping[str, tuple[str, ...]]) -> dict[str, str]:
+        if not any(mounted.values()):
+            return {}
+        mounts = parse_mountinfo((self._root / "proc/self/mountinfo").read_bytes())
+        numbers = {mount.mount_point: mount.device.device for mount in mounts if mount.fstype == "ocfs2"}
+        found = {name: numbers[point] for name, points in mounted.items() for point in points if point in numbers}
+        return {name: f"{os.major(number)}:{os.minor(number)}" for name, number in found.items()}
 
     def _gfs2(self) -> Iterator[tuple[str, Filesystem]]:
         for table in (self._root / "sys/fs/gfs2").glob("*:*"):

@@ -78,8 +78,7 @@ class Monitor:
             for name, local in state.locals.items()
             if local.region
         }
-        # A filesystem that was unmounted lazily, or is left in another namespace, lives as long as its lockspace.
-        mounts = {name: state.local(name).mount_points or self._mounts.get(name, ()) for name in lockspaces}
+        mounts = {name: state.local(name).mount_points for name in lockspaces}
         self._mounts = {name: points for name, points in mounts.items() if points and is_volume(name)}
         if lockspaces != self._lockspaces:
             self._lockspaces = lockspaces

@@ -1,8 +1,7 @@
 """Follows the replay of failed nodes' journals. Pure.
 
-Any surviving node may do the replay, and every one can tell when it is over. OCFS2 lists the nodes that are still to be
-recovered, and counts the replays of each slot. GFS2 blocks its locks until all journals are replayed, and sends a
-uevent on the node that has done it.
+Any surviving node may do the replay. OCFS2 logs its begin and end, on that node alone. GFS2 blocks its locks on every
+node until all journals are replayed, and sends a uevent on the node that has done it.
 """
 
 from collections import deque

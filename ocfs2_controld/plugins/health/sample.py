@@ -1,6 +1,5 @@
 """One reading of the kernel's state, and the parsers of its files. Pure."""
 
-import re
 import struct
 from collections.abc import Mapping
 from ipaddress import IPv6Address, ip_address
@@ -10,11 +9,7 @@ from protocol.frozen import EMPTY, frozen
 
 _DLM_RS_DONE: Final = 0x40
 """In recover_status: this node has been through all steps of lock recovery."""
-_OCFS2_OSB_ERROR_FS: Final = 0x4
 _TCP_ESTABLISHED, _TCP_SYN_SENT = "01", "02"
-
-_JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
-_MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
 
 
 @frozen
@@ -37,8 +32,8 @@ class Filesystem:
     Attributes:
         device: "MAJOR:MINOR".
         gfs2: whether it is GFS2.
-        recovering: OCFS2: the nodes whose journals are still to be replayed.
-        generations: OCFS2: for each slot, how often its journal was replayed by any node.
+        recovering: OCFS2: the nodes whose journals this node is replaying.
+        generations: OCFS2: for each slot, how often its journal was replayed by this node.
         blocked: GFS2: locks are blocked until the journals of all failed nodes are replayed.
         error: OCFS2: it has found corruption.
         withdrawn: GFS2: it has withdrawn.
@@ -118,27 +113,6 @@ def parse_addr_list(text: str) -> str:
     return str(ip_address(text.split()[1]))
 
 
-def parse_fs_state(text: str) -> Filesystem:
-    """From OCFS2's fs_state in debugfs.
-
-    Raises:
-        ValueError: the text has another format.
-    """
-    device = re.match(r" *Device => Id: (\d+),(\d+)", text)
-    # The label may contain anything, so the last match counts.
-    flags = re.findall(r"(?m)^ *Volume => State: \d+ +Flags: (0x\w+)", text)
-    recovery = re.findall(r"(?m)^ *Recovery => Pid: \S+ +Nodes:(.*)", text)
-    if not (device and flags and recovery):
-        raise ValueError("unknown format of fs_state")
-    slots = re.findall(r"(?m)^[ *]+\d+ +(-?\d+)$", text.rpartition("Slots => ")[2])
-    return Filesystem(
-        f"{device[1]}:{device[2]}",
-        recovering=tuple(int(node) for node in recovery[-1].split() if node != "None"),
-        generations=tuple(map(int, slots)),
-        error=bool(int(flags[-1], 16) & _OCFS2_OSB_ERROR_FS),
-    )
-
-
 def parse_retransmits(table: str, port: int) -> dict[str, int]:
     """From /proc/net/tcp or tcp6: the peers whose connection on this port is retransmitting, and how often."""
     found: dict[str, int] = {}
@@ -168,26 +142,3 @@ def parse_replay_uevent(message: bytes) -> tuple[str, int] | None:
     if (fields.get("SUBSYSTEM"), fields.get("RECOVERY")) != ("gfs2", "Done") or not fields.get("JID", "").isdecimal():
         return None
     return fields.get("LOCKTABLE", "").partition(":")[2], int(fields["JID"])
-
-
-class AbortedJournals:
-    """Follows the kernel's log, which is the only place that shows an aborted jbd2 journal."""
-
-    def __init__(self) -> None:
-        self._lines = 0
-        self._aborted: dict[str, int] = {}
-        self._mounted: dict[str, int] = {}
-
-    def read(self, line: str) -> None:
-        """Take in one message."""
-        self._lines += 1
-        if found := _JOURNAL_ABORT.match(line):
-            self._aborted[found[1]] = self._lines
-        elif found := _MOUNT_OR_UNMOUNT.match(line):
-            self._mounted[f"{found[1]}:{found[2]}"] = self._lines
-
-    def among(self, disks: Mapping[str, Disk]) -> frozenset[str]:
-        """Those of these devices whose journal was aborted after their last mount."""
-        return frozenset(
-            device for device, disk in disks.items() if self._aborted.get(disk.name, 0) > self._mounted.get(device, 0)
-        )

@@ -172,10 +172,6 @@ def test_a_node_loses_its_disk_and_is_fenced_and_its_journals_are_replayed(clust
         cluster.run(2, f"set -e; date >>/mnt/0/file; sync /mnt/0/file; {failing}; date >>/mnt/0/file")
         notices(cluster, 2, "disk_failed", "journal_aborted")
         shows(cluster, 1, 2, "n2 has lost its disk", "Input/output error", "the journal is aborted on n2")
-        cluster.run(1, f"{dmsetup()} suspend --nolockfs vol").worked()  # so that the replay can be seen
-    cluster.until("the replay has begun", lambda: events(cluster, 1, "journal_replay_begun"))
-    shows(cluster, 1, 2, "vol0: the journal of n2 is being replayed")
-    cluster.run(1, f"{dmsetup()} resume vol").worked()
     shows(cluster, 1, 0, "vol0: the journal of n2 was replayed", "web: the journal of n2 was replayed", "DEGRADED")
     replayed = {entry["fs"]: (entry["name"], entry.get("journal")) for entry in events(cluster, 1, "journal_replayed")}
     assert replayed["web"] == replayed[cluster.disks[0].uuid] == ("n2", 1)

@@ -14,26 +14,39 @@ from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader
 from ocfs2_controld.plugins.health.messages import describe
 from ocfs2_controld.plugins.health.monitor import INTERVAL, PROBE_INTERVAL
+from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
 from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, Reach
 from ocfs2_controld.plugins.health.replays import ReplayTracker
-from ocfs2_controld.plugins.health.sample import AbortedJournals, parse_replay_uevent, parse_retransmits
+from ocfs2_controld.plugins.health.sample import parse_replay_uevent, parse_retransmits
 from protocol import health
 from protocol.health import Kind, Problem, Problems
 
 CAPTURES = Path(__file__).parents[4] / "data" / "kernel"
 DEVICE = "253:0"
 DISKS = {DEVICE: "dm-0", "254:16": "vdb", "254:32": "vdc"}
+OCFS2 = {"62B6E657BB9A414EAB3F5DD13FFB56BB": ("/mnt/0",), "AF1ECF419FE74C5D976C0812A07E198E": ("/mnt/1",)}
+MOUNTS = """==> proc/self/mountinfo <==
+40 20 253:0 / /mnt/0 rw - ocfs2 /dev/mapper/vol rw
+41 20 254:16 / /mnt/1 rw - ocfs2 /dev/vdb rw
+"""
+REPLAY = "ocfs2: {} replay journal (node 2, slot 1) on device (253,0)"
+
+
+def logged(*lines):
+    return "==> log <==\n", "\n".join(("==> log <==", *lines, ""))
+
+
 EDITS = {
     "healthy": (),
     "stuck": (
         ("recover_status <==\nff", "recover_status <==\n0"),
         ("00:00000000 00000000     0        0 13352", "01:00000280 00000005     0        0 13352"),
     ),
-    "aborted": (("==> log <==\n", "==> log <==\nAborting journal on device dm-0-24.\n"),),
-    "corrupt": (("Flags: 0x0", "Flags: 0x5"),),
+    "aborted": (logged("Aborting journal on device dm-0-24."),),
+    "corrupt": (logged("OCFS2: ERROR (device dm-0): ocfs2_validate_inode_block: Invalid dinode #5"),),
     "withdrawn": (("withdraw <==\n0", "withdraw <==\n1"),),
-    "replaying": (("Pid: -1  Nodes: None", "Pid: 412  Nodes: 2"), ("block <==\n0", "block <==\n1")),
-    "replayed": (("   1           0", "   1           1"),),
+    "replaying": (logged(REPLAY.format("Begin")), ("block <==\n0", "block <==\n1")),
+    "replayed": (logged(REPLAY.format("Begin"), REPLAY.format("End")),),
 }
 
 
@@ -43,7 +56,7 @@ def captured(tmp_path):
 
     def read(name, peers=(2,)):
         root = tmp_path / name
-        files = (CAPTURES / "healthy.txt").read_text() + "==> log <==\n==> sys/block/dm-0/dm/name <==\nvol\n"
+        files = (CAPTURES / "healthy.txt").read_text() + MOUNTS + "==> log <==\n==> sys/block/dm-0/dm/name <==\nvol\n"
         for disk in DISKS.values():
             files += f"==> sys/block/{disk}/stat <==\n7 0 56 1 9 0 72 2 0 4 3\n==> sys/block/{disk}/inflight <==\n0 0\n"
         for old, new in EDITS[name]:
@@ -57,11 +70,10 @@ def captured(tmp_path):
         for device, disk in DISKS.items():
             (root / "sys/dev/block" / device).symlink_to(root / "sys/block" / disk)
         lockspaces = {path.name: Lockspace(frozenset(peers), start=1) for path in root.glob("sys/kernel/dlm/*")}
-        sample = KernelReader(root).read(lockspaces, {path.name: () for path in root.glob("sys/kernel/debug/ocfs2/*")})
-        aborts = AbortedJournals()
+        reader = KernelReader(root)
         for line in (root / "log").read_text().splitlines():
-            aborts.read(line)
-        return lockspaces, replace(sample, aborted=aborts.among(sample.disks))
+            reader.ocfs2_log.read(line)
+        return lockspaces, reader.read(lockspaces, OCFS2)
 
     return read
 
@@ -102,11 +114,18 @@ def test_a_filesystem_that_has_given_up_is_a_problem_at_once(captured, name, kin
 
 
 def test_a_journal_that_was_aborted_before_this_mount_is_no_problem(captured):
-    disks, aborts = captured("healthy")[1].disks, AbortedJournals()
+    disks, aborts = captured("healthy")[1].disks, Ocfs2Log()
     aborts.read("Aborting journal on device dm-0-24.")
-    assert aborts.among(disks) == {DEVICE}
+    assert aborts.aborted(disks) == {DEVICE}
     aborts.read("ocfs2: Mounting device (253,0) on (node 1, slot 0) with ordered data mode.")
-    assert aborts.among(disks) == set()
+    assert aborts.aborted(disks) == set()
+
+
+def test_nothing_opens_the_debugfs_file_that_can_panic_the_kernel():
+    sources = (
+        path for package in ("libo2cb", "ocfs2_controld") for path in (CAPTURES.parents[2] / package).rglob("*.py")
+    )
+    assert [path for path in sources if re.search(r"""[/"']fs_state""", path.read_text())] == []
 
 
 def test_a_read_that_waits_for_the_disk_is_a_stall_but_one_that_waits_for_a_processor_is_not(captured):

@@ -1,0 +1,67 @@
+"""The state of OCFS2 volumes, as the kernel's log shows it. Pure.
+
+debugfs has most of this in fs_state, but that file must never be opened. It exists while the volume is still without a
+journal, and opening it then is a NULL dereference that panics the node (seen on Linux 6.12). A reader cannot rule out
+that the volume is being mounted again just as it opens the file.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from typing import Final
+
+from ocfs2_controld.plugins.health.sample import Disk, Filesystem
+
+_SLOTS: Final = range(255)
+_JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
+_ERROR: Final = re.compile(r"OCFS2: ERROR \(device (\S+)\): ")
+_MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
+_REPLAY: Final = re.compile(r"ocfs2: (Begin|End) replay journal \(node (\d+), slot (\d+)\) on device \((\d+),(\d+)\)")
+
+
+class Ocfs2Log:
+    """Follows the kernel's messages. Some name a device as "MAJOR:MINOR", and others as, for example, "dm-0"."""
+
+    def __init__(self) -> None:
+        self._lines = 0
+        self._aborted: dict[str, int] = {}
+        self._errors: dict[str, int] = {}
+        self._mounted: dict[str, int] = {}
+        self._replaying: dict[str, int] = {}
+        self._replays: defaultdict[str, Counter[int]] = defaultdict(Counter)
+
+    def read(self, line: str) -> None:
+        """Take in one message."""
+        self._lines += 1
+        if found := _JOURNAL_ABORT.match(line):
+            self._aborted[found[1]] = self._lines
+        elif found := _ERROR.match(line):
+            self._errors[found[1]] = self._lines
+        elif found := _MOUNT_OR_UNMOUNT.match(line):
+            device = f"{found[1]}:{found[2]}"
+            self._mounted[device] = self._lines
+            self._replaying.pop(device, None)
+        elif found := _REPLAY.match(line):
+            device = f"{found[4]}:{found[5]}"
+            if found[1] == "Begin":  # a volume has one recovery thread, so this ends a replay that has failed
+                self._replaying[device] = int(found[2])
+            else:
+                self._replaying.pop(device, None)
+                self._replays[device][int(found[3])] += 1
+
+    def aborted(self, disks: Mapping[str, Disk]) -> frozenset[str]:
+        """Those of these devices whose journal was aborted after their last mount."""
+        return frozenset(device for device, disk in disks.items() if self._since_mount(self._aborted, device, disk))
+
+    def filesystem(self, device: str, disk: Disk | None) -> Filesystem:
+        """The state of the volume on a device. `disk` is None if the device has been removed."""
+        replays = self._replays[device]
+        return Filesystem(
+            device,
+            recovering=(self._replaying[device],) if device in self._replaying else (),
+            generations=tuple(replays[slot] for slot in _SLOTS),
+            error=disk is not None and self._since_mount(self._errors, device, disk),
+        )
+
+    def _since_mount(self, lines: Mapping[str, int], device: str, disk: Disk) -> bool:
+        return lines.get(disk.name, 0) > self._mounted.get(device, 0)
