@@ -1,5 +1,6 @@
 """Makes each edit in a copy of the tree, and asks who notices."""
 
+import os
 import shutil
 import signal
 import subprocess
@@ -162,8 +163,12 @@ def _run(copy: Path, trial: Trial, mind: str, hints: Sequence[str], *, every: bo
         command.append("--without-stories")
     if hints:
         command += ["--first", *hints]
+    # Without the copy's bytecode, each trial would spend most of its time compiling.
+    environ = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     try:
-        done = subprocess.run(command, cwd=copy, capture_output=True, text=True, timeout=limit * PATIENCE, check=False)
+        done = subprocess.run(
+            command, cwd=copy, env=environ, capture_output=True, text=True, timeout=limit * PATIENCE, check=False
+        )
     except subprocess.TimeoutExpired:
         return Finding(Verdict.UNDECIDED, f"no end within {limit * PATIENCE} s")
     if done.returncode in {-signal.SIGXCPU, -signal.SIGKILL}:
