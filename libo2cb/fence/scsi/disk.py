@@ -5,6 +5,7 @@ fence_scsi first registers the caller, which lets a fenced node back in. So an a
 mpathpersist, but a guard that passes on only the commands that the step needs.
 """
 
+import os
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,10 +15,11 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
-from libo2cb.fence.running import FenceResult, execute
+from libo2cb.fence.running import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.wording import one_line
 from protocol.frozen import frozen
 
 MAX_ATTEMPTS: Final = 4
@@ -73,11 +75,14 @@ def tool_of(agent: FenceAgent) -> Tool | None:
     return next((tool for tool in (SG_PERSIST, MPATHPERSIST) if tool.option in agent.metadata.options), None)
 
 
-def guard(program: str, allowed: Iterable[str]) -> str:
-    """A command line that runs a program for reads and for commands with one of these arguments, and else fails."""
-    marks = "|".join(("-i", "-V", *allowed))
-    run = shlex.join(_words(program))
-    script = f'for a; do case $a in {marks}) exec {run} "$@";; esac; done; echo "refused: $*" >&2; exit 1'
+def guard(program: str, allowed: Sequence[str], errors: str = os.devnull) -> str:
+    """A command line that runs a program for reads and for commands with one of these arguments, and else fails.
+
+    What the program prints as errors for those commands goes to the file `errors`, because the agents discard it.
+    """
+    run, file = f'exec {shlex.join(_words(program))} "$@"', shlex.quote(errors)
+    writes = f"{'|'.join(allowed)}) [ -w {file} ] && exec 2>>{file}; {run};; " if allowed else ""
+    script = f'for a; do case $a in -i|-V) {run};; {writes}esac; done; echo "refused: $*" >&2; exit 1'
     return shlex.join(("/bin/sh", "-c", script, "guard"))
 
 
@@ -207,12 +212,15 @@ class Disk:
         """Call an agent for this disk alone: with several it would go on after losing the first."""
         guarded = copy(agent)
         kept = {k: v for k, v in agent.options.items() if k not in {"plug", "port", "nodename", "delay"}}
-        program = guard(agent.option(self.tool.option), allowed)
-        guarded.options = kept | {"devices": self.path, "key": f"{key:x}", self.tool.option: program}
-        try:
-            guarded.call(action)
-        except DeviceTrouble as trouble:
-            return trouble
+        # In memory: a fence has to work with every filesystem full.
+        with os.fdopen(os.memfd_create("errors"), errors="replace") as errors:
+            program = guard(agent.option(self.tool.option), allowed, f"/proc/{os.getpid()}/fd/{errors.fileno()}")
+            guarded.options = kept | {"devices": self.path, "key": f"{key:x}", self.tool.option: program}
+            try:
+                guarded.call(action)
+            except DeviceTrouble as trouble:
+                cause = one_line(errors.read(TEXT_CHARACTERS))
+                return DeviceTrouble(f"{trouble}; {cause}", trouble.do) if cause else trouble
         return None
 
 

@@ -69,17 +69,17 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
         single = next(unit.name for unit in units if not _wwid(unit))
         raise Failure(f"/dev/{single} is no multipath device, unlike the others: run `multipath -a /dev/{single}`")
     names = {_stable_name(unit): unit for unit in units}
-    wwids = sorted(filter(None, map(_wwid, units)))
+    multipath = any(map(_wwid, units))
 
-    kind = "fence_mpath" if wwids else "fence_scsi"
+    kind = "fence_mpath" if multipath else "fence_scsi"
     like = next((table for table in old if kind in table.agent), FenceDevice(agent=kind))
     agent = FenceAgent(like, fencing.timeout)
     answers = {name: _capabilities(name, agent, fencing.timeout) for name in sorted(names)}
     options: dict[str, object] = {**dict(like.options), "devices": ",".join(answers)}
     notes = [f"{name} supports reservations{f' (it {why})' if (why := units[names[name]]) else ''}" for name in answers]
-    if not wwids:
+    if not multipath:
         options["key_value"] = "hash"
-    if not wwids and all(re.search(r"PTPL_C\): 1", answer) for answer in answers.values()):
+    if not multipath and all(re.search(r"PTPL_C\): 1", answer) for answer in answers.values()):
         options["aptpl"] = True
     else:
         notes.append("if the storage loses its keys in a restart, run on every node: ocfs2_ctl fence unfence")
@@ -89,7 +89,7 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     # The disk decides between two nodes, so neither has to wait, unless the operator prefers one.
     undelayed = len(old) == len(fencing.device) and fencing.delay is None and fencing.survivor is None
     table = {"agent": like.agent, "options": options} | ({"secrets": str(like.secrets)} if like.secrets else {})
-    changes: list[Change] = list(_multipath(wwids)) if wwids else []
+    changes: list[Change] = list(_multipath()) if multipath else []
     changes.append(edit_configuration(path, table, _is_replaced, {"delay": 0} if undelayed else {}))
     return Plan(tuple(answers), tuple(notes), tuple(changes))
 
@@ -162,12 +162,13 @@ def _check_keys(engine: EngineUp, disks: Iterable[str], agent: FenceAgent, timeo
     return notes
 
 
-def _multipath(wwids: Sequence[str]) -> Iterator[Change]:
-    """To register a path that returns, multipathd must know the key. With "file" mpathpersist tells it."""
-    entries = "".join(f'    multipath {{\n        wwid "{it}"\n        reservation_key file\n    }}\n' for it in wwids)
-    change = edit_file(
-        MULTIPATH_FILE, lambda _: f"# Written by ocfs2_ctl fence setup scsi.\nmultipaths {{\n{entries}}}\n"
-    )
+def _multipath() -> Iterator[Change]:
+    """Have mpathpersist record this node's key. It does not preempt otherwise, and multipathd needs it for new paths.
+
+    The setting has to be a default. mpathpersist 0.9.4 does not read the section of a single device.
+    """
+    text = "# Written by ocfs2_ctl fence setup scsi.\ndefaults {\n    reservation_key file\n}\n"
+    change = edit_file(MULTIPATH_FILE, lambda _: text)
     if change.text != change.old_text:
         yield change
         yield Command("Have multipathd read it", ("multipathd", "reconfigure"))

@@ -1,5 +1,6 @@
 """Fences by Debian's fence_scsi and fence_mpath, one call at a time. Node n has the key n."""
 
+import re
 import subprocess
 
 import pytest
@@ -120,8 +121,8 @@ def test_already_off_counts_for_nothing_after_a_restart_of_the_target(tmp_path):
 def test_a_disk_that_refuses_or_is_gone_fails_the_fence(tmp_path):
     storage = Storage(tmp_path)
     n1, _ = pair(storage)
-    storage.luns[0].before("n1", "preempt", "false")
-    assert "key 0x2 is still on" in n1.fence().text
+    storage.luns[0].before("n1", "preempt", "echo Illegal request >&2; false")
+    assert re.search("key 0x2 is still on .*Illegal request", n1.fence().text)
     storage.luns[0].path.unlink()
     assert "no such device" in n1.fence().text
 

@@ -79,7 +79,7 @@ def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
     assert machine.set_up(path) == 0
     (table,) = load(machine.config).fencing.device
     assert (table.agent, table.options) == ("fence_mpath", (("devices", f"{machine.by_id}/dm-uuid-mpath-31"),))
-    assert 'wwid "31"\n        reservation_key file' in scsi.MULTIPATH_FILE.read_text()
+    assert "defaults {\n    reservation_key file" in scsi.MULTIPATH_FILE.read_text()
     assert (tmp_path / "multipathd").read_text() == "reconfigure\n"
     with pytest.raises(Failure, match="/dev/sdc is no multipath device"):
         machine.plan(machine.lun("sdc", "2").path)
