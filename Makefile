@@ -3,6 +3,7 @@
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
 # make test    every part once, in some ten minutes; as root on Debian it installs what it needs, and asks first
 # make long    what takes longer: half an hour. tests/README.md has the commands of what takes longer still
+# make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
 # make bench   timings beside their floor, as JSON
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
@@ -12,7 +13,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: demo demo-kernel kernel test long check bench deb test-deb clean venv lint system
+.PHONY: demo demo-kernel kernel test long check bench deb test-deb proofs clean venv lint system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -83,6 +84,9 @@ test: system kernel lint
 
 long: system kernel
 	$(PYTEST) -m 'long and not apart'
+
+proofs: $(STAMP)
+	$(BIN)/pytest -m apart tests/simulation tests/search tests/mutation tests/process/test_soak.py
 
 bench: $(STAMP)
 	@$(BIN)/python -m tests.bench

@@ -81,14 +81,15 @@ def test_who_noticed_an_edit_last_notices_it_again() -> None:
 
 
 @pytest.mark.long
-def test_somebody_notices_each_edit() -> None:
-    """All of them, with who noticed last asked first; the form with many seeds is `python -m tests.mutation`."""
+@pytest.mark.parametrize("every", [4, pytest.param(1, marks=pytest.mark.apart)])
+def test_somebody_notices_each_edit(every: int) -> None:
+    """CI tries a sample. The form with many seeds is `python -m tests.mutation`."""
     trial = Trial(SHORT_SEEDS)
     with tree() as copy:
         clean = tried(copy, None, trial)
     assert clean.verdict is Verdict.MISSED, f"the unedited tree is not clean: {clean.by}"
     excused = set(ARGUED)
-    kinds = {m.name: judged(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS, trial, jobs=2)}
+    kinds = {m.name: judged(m, f, excused, whole=True) for m, f in tried_all(MUTATIONS[::every], trial, jobs=2)}
     assert {name: text for name, (kind, text) in kinds.items() if kind not in {"caught", "argued"}} == {}
 
 

@@ -38,7 +38,7 @@ def test_a_few_rounds_of_the_soak() -> None:
 
 
 @pytest.mark.process
-@pytest.mark.long
+@pytest.mark.apart
 def test_five_minutes_of_the_soak() -> None:
     """Memory does not grow, descriptors are equal at rest, no law is broken."""
     result = soak(5.0, seed=2, nodes=3)

@@ -61,7 +61,7 @@ def test_two_searches_find_the_same_states() -> None:
     assert (one.states, one.steps, one.rests, one.endings) == (two.states, two.steps, two.rests, two.endings)
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_every_world_as_far_as_four_minutes_go(capsys: pytest.CaptureFixture[str]) -> None:
     code, said = main(["--all", "--seconds", "240"]), capsys.readouterr().out
     assert code == 0, said

@@ -49,8 +49,11 @@ def test_a_node_that_had_unmounted_before_it_was_called_off_may_mount_again():
 
 
 @pytest.mark.long
-def test_no_seed_of_two_thousand_breaks_a_law() -> None:
-    failed = [line for line in everywhere(10_000, 12_000) if not line.startswith("seed 11541: Broken: law 17: ")]
+@pytest.mark.parametrize("seeds", [250, pytest.param(2000, marks=pytest.mark.apart)])
+def test_no_seed_of_many_breaks_a_law(seeds: int) -> None:
+    failed = [
+        line for line in everywhere(10_000, 10_000 + seeds) if not line.startswith("seed 11541: Broken: law 17: ")
+    ]
     assert failed == [], "look at one: python -m tests.simulation --seed N --shrink"
 
 

@@ -1,4 +1,4 @@
-"""Faults from a seed: some five minutes of them; apart, the same over knet."""
+"""Faults from a seed: each of them once; outside CI twice, and also over knet."""
 
 from typing import Final
 
@@ -40,11 +40,14 @@ def test_what_the_rounds_of_every_run_have_in_them() -> None:
 
 @pytest.mark.process
 @pytest.mark.long
-@pytest.mark.parametrize("transport", ["udpu", pytest.param("knet", marks=pytest.mark.apart)])
-def test_two_turns_of_all_faults(transport: str) -> None:
-    settings = nemesis.settings_of(transport)
-    done = nemesis.run(seed=SEED, rounds=ROUNDS, minutes=None, nodes=len(NODES), settings=settings)
-    assert done["rounds"] == ROUNDS
+@pytest.mark.parametrize(
+    ("transport", "turns"),
+    [("udpu", 1), *(pytest.param(each, 2, marks=pytest.mark.apart) for each in ("udpu", "knet"))],
+)
+def test_turns_of_all_faults(transport: str, turns: int) -> None:
+    settings, rounds = nemesis.settings_of(transport), turns * len(nemesis.FAULTS)
+    done = nemesis.run(seed=SEED, rounds=rounds, minutes=None, nodes=len(NODES), settings=settings)
+    assert done["rounds"] == rounds
     for what, daemon in nemesis.FAULTS:
         fault = nemesis.named(what, daemon)
-        assert done[fault] >= 2, f"{fault} was done {done[fault]} times only: {done}"
+        assert done[fault] >= turns, f"{fault} was done {done[fault]} times only: {done}"

@@ -8,13 +8,11 @@ from tests.real.vm.lab import Regions, VmLab
 IN_LONG = {
     *(("0", kill) for kill in stories.KILLS),
     # A link that stood before ocfs2_controld was killed has no lock behind it: o2cb_controld's own look alone holds it.
-    *((name, "ocfs2") for name in ("1", "3", "4", "8", "9b", "11", "12", "13")),
+    *((name, "ocfs2") for name in ("1", "8")),
     # The queue is stored nowhere: the next o2cb_controld finds it in what stands and what is wanted.
-    *((name, "o2cb") for name in ("2", "5", "6", "7", "9a", "10")),
-    # What these show is in the memory of a daemon that is not killed.
-    *((name, "none") for name in ("14", "15")),
+    ("5", "o2cb"),
 }
-"""Each story at least once, some 15 s each; `make test` has the race alone."""
+"""A sample: tests/process runs every story on the sandbox, and `make test` has the race alone."""
 SECONDS = 900.0
 
 
