@@ -9,10 +9,12 @@ An entry is made aside and comes into its place by one rename(2), under a lock t
 maker: it is whole or not there, whoever asks at the same time.
 """
 
+import compileall
 import fcntl
 import functools
 import hashlib
 import os
+import py_compile
 import re
 import shutil
 import subprocess
@@ -171,6 +173,16 @@ def unpacked(*names: str) -> Path:
             unpack(package, new)
 
     return entry(f"{names[0]}-{digest(package.entry for package in packages)}", make)
+
+
+@functools.cache
+def compiled(tree: Path) -> Path:
+    """Add bytecode for the Python libraries among unpacked files, which an emulated guest takes seconds to compile."""
+    mode = py_compile.PycInvalidationMode.UNCHECKED_HASH  # a guest's copies have other dates
+    for folder in ("usr/lib/python3", "usr/share/fence"):
+        if (tree / folder).is_dir():
+            compileall.compile_dir(tree / folder, quiet=2, force=True, invalidation_mode=mode)
+    return tree
 
 
 def unpack(package: Package, into: Path) -> None:

@@ -226,7 +226,8 @@ class StockCluster(Cluster):
 
     def install(self, number: int, *packages: str) -> None:
         """Give a guest the files of Debian's packages. None of their scripts is run."""
-        pack = f"tar -C {shlex.quote(str(cache.unpacked(*packages)))} --exclude=./usr/share/{{doc,man,locale}} -c ."
+        tree = cache.compiled(cache.unpacked(*packages))
+        pack = f"tar -C {shlex.quote(str(tree))} --exclude=./usr/share/{{doc,man,locale}} -c ."
         self.run(number, f"{pack} | tar -C / -xm --keep-directory-symlink --skip-old-files").worked()
 
     def _corosync(self, number: int) -> None:

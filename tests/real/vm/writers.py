@@ -74,6 +74,18 @@ class Writers:
         self._checked = files
         return len(due)
 
+    def verify(self, reader: int) -> int:
+        """End, unmount, run fsck, and check all files on a new mount, so that they come from the disk. How many."""
+        cluster = self._cluster
+        self.end()
+        cluster.umount_all()
+        for volume in range(cluster.rig.volumes):
+            cluster.fsck(volume)
+        cluster.mount_all(reader)
+        files = self.check(reader, again=True)
+        cluster.umount_all()
+        return files
+
 
 def _said(log: Path) -> list[list[str]]:
     """The whole lines of a writer, which must have met no error."""

@@ -26,8 +26,21 @@ MULTIPATH_PACKAGES: Final = ("multipath-tools", "liburcu8", "udev", "libsystemd-
 
 _SHIM: Final = """
 mv {program} {program}.real
-printf '%s\\n' '#!/bin/bash' 'exec {program}.real "${{@/#{abort}/{preempt}}}"' >{program}
+printf '%s\\n' '#!/bin/sh' 'for a; do shift; [ "$a" = {abort} ] && a={preempt}; set -- "$@" "$a"; done' \\
+  'exec {program}.real "$@"' >{program}
 chmod +x {program}
+"""
+_PROBE: Final = f"""
+import mmap, os, sys, time
+sector, disks = mmap.mmap(-1, {SECTOR}), [os.open(path, os.O_WRONLY | os.O_DIRECT) for path in sys.argv[2:]]
+while True:
+    sector[:] = os.urandom({SECTOR})
+    for disk in disks:
+        try:
+            os.pwrite(disk, sector, int(sys.argv[1]))
+        except OSError:
+            pass
+    time.sleep(0.5)
 """
 _MULTIPATH: Final = """
 printf '%s\\n' 'defaults {' 'find_multipaths no' '}' >/etc/multipath.conf
@@ -73,7 +86,7 @@ class ScsiCluster(StockCluster):
     def __init__(self, storage: Storage, lab: VmLab, rig: Rig) -> None:
         # Here and not in the threads of the nodes: two apt at once fail.
         cache.unpacked(*rig.packages)
-        self._agents = storage_agents(storage.release)
+        self._agents = cache.compiled(storage_agents(storage.release))
         self._qemu = cache.unpacked(*QEMU_PACKAGES) / "usr/lib/x86_64-linux-gnu"
         self._tgt = cache.unpacked("tgt") / "usr/sbin"
         super().__init__(lab, rig)
@@ -117,7 +130,7 @@ class ScsiCluster(StockCluster):
 
     def _prepare(self, number: int) -> None:
         super()._prepare(number)
-        agents = "usr/share/fence/fencing.py usr/sbin/fence_scsi usr/sbin/fence_mpath"
+        agents = "usr/share/fence usr/sbin/fence_scsi usr/sbin/fence_mpath"
         script = f"""
             set -e
             tar -C {shlex.quote(str(self._agents))} -c {agents} | tar -C / -xm --keep-directory-symlink
@@ -145,10 +158,9 @@ class ScsiCluster(StockCluster):
 
     def begin_probe(self, number: int) -> None:
         """Have a node overwrite its sectors again and again. That needs no lock, so only the disk can stop it."""
-        seek = self._sector(number) // SECTOR
-        dd = f"dd if=/dev/urandom bs={SECTOR} seek={seek} count=1 oflag=direct conv=notrunc status=none"
-        writes = "; ".join(f"{dd} of={disk.device}" for disk in self.disks)
-        self.begin(number, f"sh -c 'while sleep 1; do {writes}; done'", "probe")
+        self._put(number, "/run/probe.py", _PROBE)
+        disks = " ".join(disk.device for disk in self.disks)
+        self.begin(number, f"python3 -IS /run/probe.py {self._sector(number)} {disks}", "probe")
 
     def probed(self, number: int) -> list[bytes]:
         """What the node has last written to its sector of each LUN."""

@@ -71,7 +71,7 @@ class Series:
         writers.go_on(*survivors)
         assert cluster.on == survivors
         assert cluster.probed(loser) == last_written, f"n{loser} has written after its fence was proved"
-        files = self._verify(survivors[0])
+        files = writers.verify(survivors[0])
         times = f"n{loser} fenced after {proved:.0f} s, writes resumed after {resumed:.0f} s"
         return f"{failure}: {times}, {files} files whole"
 
@@ -97,18 +97,6 @@ class Series:
         """By node, its lines of this event that are not in an earlier result. Nodes without any are left out."""
         lines = {node: self._cluster.lines(node, OCFS2, event) for node in self._cluster.guests}
         return {node: new for node, each in lines.items() if (new := each[len((after or {}).get(node, ())) :])}
-
-    def _verify(self, reader: int) -> int:
-        """The files are read after a new mount, so that they come from the disk."""
-        cluster = self._cluster
-        self._writers.end()
-        cluster.umount_all()
-        for volume in range(len(cluster.disks)):
-            cluster.fsck(volume)
-        cluster.mount_all(reader)
-        files = self._writers.check(reader, again=True)
-        cluster.umount_all()
-        return files
 
 
 def main() -> None:
