@@ -53,7 +53,7 @@ class RealDlm(RealFs):
 
 
 class Uevents:
-    """Reads lockspace uevents from netlink."""
+    """Reads the kernel's uevents from netlink."""
 
     def __init__(self, kept: int | None = None) -> None:
         if kept is not None:
@@ -79,8 +79,13 @@ class Uevents:
         return self._socket.fileno()
 
     def read(self) -> tuple[list[tuple[str, str]], bool]:
-        """Return all new events, and True if none was lost."""
-        found: list[tuple[str, str]] = []
+        """Return all new events of lockspaces, and True if none was lost."""
+        messages, whole = self.receive()
+        return list(filter(None, map(_event, messages))), whole
+
+    def receive(self) -> tuple[list[bytes], bool]:
+        """Return all new uevents of any subsystem, unparsed, and True if none was lost."""
+        found: list[bytes] = []
         whole = True
         while True:
             try:
@@ -93,8 +98,8 @@ class Uevents:
                 whole = False
                 continue
             # Any root process can send to this group too; only the kernel has sender id 0.
-            if sender == 0 and (event := _event(data)):
-                found.append(event)
+            if sender == 0:
+                found.append(data)
 
     def close(self) -> None:
         """Close the socket."""

@@ -1,7 +1,6 @@
 """Reads the kernel's state, and probes disks. Every function here may block, so none runs on the event loop."""
 
 import os
-import socket
 import subprocess
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
@@ -9,15 +8,12 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import Final
 
-from libo2cb.kernel.dlm.real import KernelLog
+from libo2cb.kernel.dlm.real import KernelLog, Uevents
 from libo2cb.kernel.mounts import parse_mountinfo
 from ocfs2_controld.plugins.health import sample
 from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
 from ocfs2_controld.plugins.health.sample import Disk, Endpoints, Filesystem, LockRecovery, Sample
 
-_NETLINK_KOBJECT_UEVENT: Final = 15
-_KERNEL_GROUP: Final = 1
-_UEVENT_BYTES: Final = 8192
 _WRITES_FIELD: Final = 4
 """In a block device's file `stat`."""
 _UNREADABLE: Final = (OSError, ValueError, IndexError)
@@ -66,7 +62,7 @@ class KernelReader:
         self._root = root
         self.ocfs2_log = Ocfs2Log()
         self._log: KernelLog | None = None
-        self._uevents: socket.socket | None = None
+        self._uevents: Uevents | None = None
         self._opened = ExitStack()
 
     def open(self) -> None:
@@ -76,9 +72,7 @@ class KernelReader:
             OSError: they cannot be opened.
         """
         self._log = self._opened.enter_context(closing(KernelLog()))
-        kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
-        self._uevents = self._opened.enter_context(socket.socket(socket.AF_NETLINK, kind, _NETLINK_KOBJECT_UEVENT))
-        self._uevents.bind((0, _KERNEL_GROUP))
+        self._uevents = self._opened.enter_context(closing(Uevents()))
 
     def close(self) -> None:
         """Stop following them."""
@@ -99,7 +93,7 @@ class KernelReader:
         recoveries = dict(self._recoveries(lockspaces))
         devices, filesystems = self._ocfs2_devices(ocfs2), dict(self._gfs2())
         # GFS2 sends the uevent before it unblocks, so in this order no replay is seen to end without its journal.
-        replayed = tuple(self._replays())
+        replayed = tuple(self._replays(devices))
         disks = dict(self._disks({*devices.values(), *(filesystem.device for filesystem in filesystems.values())}))
         filesystems |= {name: self.ocfs2_log.filesystem(device, disks.get(device)) for name, device in devices.items()}
         endpoints, retransmits = self.endpoints(), {}
@@ -124,13 +118,13 @@ class KernelReader:
     def _text(self, *parts: str | Path) -> str:
         return os.fsdecode(self._root.joinpath(*parts).read_bytes())
 
-    def _replays(self) -> Iterator[tuple[str, int]]:
-        # After an overflow (ENOBUFS) only a journal's number is lost, and the rest is read next time.
-        with suppress(OSError):
-            while self._uevents:
-                message, (sender, _) = self._uevents.recvfrom(_UEVENT_BYTES)
-                if sender == 0 and (replay := sample.parse_replay_uevent(message)):
-                    yield replay
+    def _replays(self, ocfs2_devices: Mapping[str, str]) -> Iterator[tuple[str, int]]:
+        # If uevents were lost, only a journal's number is missing.
+        yield from filter(None, map(sample.parse_replay_uevent, self._uevents.receive()[0] if self._uevents else ()))
+        lockspaces = {device: name for name, device in ocfs2_devices.items()}
+        yield from (
+            (lockspaces[device], slot) for device, slot in self.ocfs2_log.take_replays() if device in lockspaces
+        )
 
     def _waiting(self, reads: Iterable[DiskRead]) -> Iterator[int]:
         for pid in (read.pid for read in reads):

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -87,13 +87,17 @@ class Monitor:
 
     async def run(self) -> None:
         """Sample for ever; but not at all while there is nothing to watch."""
+        replayed: tuple[tuple[str, int], ...] = ()
         while True:
             self._changed.clear()
             lockspaces, readers = self._lockspaces, [disk.read for disk in self._disks.values() if disk.read]
             with suppress(OSError):  # no thread or descriptor to spare: try again next time
-                self._sample = await in_thread(partial(self._reader.read, lockspaces, self._mounts, readers), "health")
+                sample = await in_thread(partial(self._reader.read, lockspaces, self._mounts, readers), "health")
+                replayed += sample.replayed  # the kernel reports each only once
+                self._sample = replace(sample, replayed=replayed)
                 if lockspaces is self._lockspaces:  # or else the sample may be from before a STOP
                     self._judge()
+                    replayed = ()
             await asyncio.sleep(REPLAY_INTERVAL)
             if not self.replays.expecting:
                 idle = not (self._lockspaces or self._sample.filesystems)

@@ -6,13 +6,11 @@ that the volume is being mounted again just as it opens the file.
 """
 
 import re
-from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Final
 
 from ocfs2_controld.plugins.health.sample import Disk, Filesystem
 
-_SLOTS: Final = range(255)
 _JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
 _ERROR: Final = re.compile(r"OCFS2: ERROR \(device (\S+)\): ")
 _MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
@@ -28,7 +26,7 @@ class Ocfs2Log:
         self._errors: dict[str, int] = {}
         self._mounted: dict[str, int] = {}
         self._replaying: dict[str, int] = {}
-        self._replays: defaultdict[str, Counter[int]] = defaultdict(Counter)
+        self._replays: list[tuple[str, int]] = []
 
     def read(self, line: str) -> None:
         """Take in one message."""
@@ -47,7 +45,12 @@ class Ocfs2Log:
                 self._replaying[device] = int(found[2])
             else:
                 self._replaying.pop(device, None)
-                self._replays[device][int(found[3])] += 1
+                self._replays.append((device, int(found[3])))
+
+    def take_replays(self) -> list[tuple[str, int]]:
+        """Device and slot of each replay that has ended since the last call."""
+        replays, self._replays = self._replays, []
+        return replays
 
     def aborted(self, disks: Mapping[str, Disk]) -> frozenset[str]:
         """Those of these devices whose journal was aborted after their last mount."""
@@ -55,11 +58,9 @@ class Ocfs2Log:
 
     def filesystem(self, device: str, disk: Disk | None) -> Filesystem:
         """The state of the volume on a device. `disk` is None if the device has been removed."""
-        replays = self._replays[device]
         return Filesystem(
             device,
             recovering=(self._replaying[device],) if device in self._replaying else (),
-            generations=tuple(replays[slot] for slot in _SLOTS),
             error=disk is not None and self._since_mount(self._errors, device, disk),
         )
 

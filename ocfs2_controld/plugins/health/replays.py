@@ -5,12 +5,12 @@ node until all journals are replayed, and sends a uevent on the node that has do
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from ocfs2_controld.plugins.health.problems import Lockspace
-from ocfs2_controld.plugins.health.sample import Filesystem, Sample
+from ocfs2_controld.plugins.health.sample import Sample
 from protocol.frozen import frozen
 
 MAX_FINISHED: Final = 8
@@ -40,7 +40,6 @@ class Replay:
 
 @dataclass(slots=True)
 class _Volume:
-    generations: tuple[int, ...] = ()
     failed: set[int] = field(default_factory=set)
     journals: set[int] = field(default_factory=set)
     began: float | None = None
@@ -73,8 +72,11 @@ class ReplayTracker:
         for name, filesystem in sample.filesystems.items():
             if name not in lockspaces or filesystem.withdrawn:
                 continue
-            volume = self._volumes[name] = known.get(name) or _Volume(filesystem.generations)
-            _observe(volume, filesystem, (jid for of, jid in sample.replayed if of == name))
+            volume = self._volumes[name] = known.get(name) or _Volume()
+            # A volume's first sample may have old log lines, and the first mount of a GFS2 reports clean journals.
+            if name in known and (volume.failed or not filesystem.gfs2):
+                volume.journals.update(journal for lockspace, journal in sample.replayed if lockspace == name)
+            volume.failed.update(filesystem.recovering)
             recovery = sample.recoveries.get(name)
             if lockspaces[name].start is None or recovery is None or not recovery.done:
                 volume.began = None
@@ -84,19 +86,11 @@ class ReplayTracker:
                     running += (Replay(name, node, began) for node in sorted(filesystem.recovering or volume.failed))
                 elif (done := filesystem.gfs2 or bool(volume.journals)) or now - began > WAIT_SECONDS:
                     ended += _finished(name, volume, began, now) if done else ()
-                    self._volumes[name] = _Volume(volume.generations)
+                    self._volumes[name] = _Volume()
         self.note_failures(lockspaces)
         self.running = tuple(running)
         self.finished.extend(ended)
         return ended
-
-
-def _observe(volume: _Volume, filesystem: Filesystem, replayed: Iterable[int]) -> None:
-    counts = zip(volume.generations, filesystem.generations, strict=False)
-    volume.journals |= {slot for slot, (old, new) in enumerate(counts) if old != new}
-    volume.journals.update(replayed if volume.failed else ())  # the first mount of a GFS2 reports clean journals too
-    volume.generations = filesystem.generations
-    volume.failed.update(filesystem.recovering)
 
 
 def _finished(name: str, volume: _Volume, began: float, now: float) -> list[Replay]:

@@ -33,7 +33,6 @@ class Filesystem:
         device: "MAJOR:MINOR".
         gfs2: whether it is GFS2.
         recovering: OCFS2: the nodes whose journals this node is replaying.
-        generations: OCFS2: for each slot, how often its journal was replayed by this node.
         blocked: GFS2: locks are blocked until the journals of all failed nodes are replayed.
         error: OCFS2: it has found corruption.
         withdrawn: GFS2: it has withdrawn.
@@ -42,7 +41,6 @@ class Filesystem:
     device: str
     gfs2: bool = False
     recovering: tuple[int, ...] = ()
-    generations: tuple[int, ...] = ()
     blocked: bool = False
     error: bool = False
     withdrawn: bool = False
@@ -89,7 +87,7 @@ class Sample:
         endpoints: the DLM's.
         retransmits: by peer address, how often the oldest unacknowledged packet of a DLM connection was sent again.
         aborted: the devices, as "MAJOR:MINOR", whose journal has been aborted since they were mounted.
-        replayed: GFS2: lockspace and journal of each replay that this node has finished since the previous sample.
+        replayed: lockspace and journal of each replay that this node has finished since the previous sample.
         waiting: the pids of the test reads that wait for I/O, and not just for a processor.
     """
 

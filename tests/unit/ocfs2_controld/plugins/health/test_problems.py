@@ -184,9 +184,11 @@ def test_a_replay_is_followed_from_the_failure_to_its_end(captured):
     assert (tracker.running, tracker.expecting) == ((), False)
     assert tracker.update(10, lockspaces, during) == []
     assert {(x.lockspace, x.node) for x in tracker.running} == {(volume, 2), ("web", 2)}
-    ended = tracker.update(13, lockspaces, replace(done, replayed=(parse_replay_uevent(uevent),)))
+    ended = tracker.update(13, lockspaces, replace(done, replayed=(*done.replayed, parse_replay_uevent(uevent))))
     assert {(x.lockspace, x.node, x.journal, x.ended - x.began) for x in ended} == {(volume, 2, 1, 3), ("web", 2, 1, 3)}
-    assert (tracker.update(15, lockspaces, done), tracker.running, tracker.expecting) == ([], (), False)
+    later = tracker.update(15, lockspaces, replace(done, replayed=()))
+    assert (later, tracker.running, tracker.expecting) == ([], (), False)
+    assert ReplayTracker().update(0, lockspaces, done) == [], "a new daemon finds the old lines in the kernel's log"
 
 
 @pytest.mark.parametrize("kind", list(Kind))
