@@ -41,14 +41,14 @@ class Sbd(NamedTuple):
 
     def header(self, disk: str) -> Header:
         """Read a disk's header."""
-        found = dict(re.findall(r"Timeout \((\w+)\) *: *(\d+)", self.run([disk], "dump")))
+        found = dict(re.findall(r"Timeout \((\w+)\) *: *(\d{1,10})\b", self.run([disk], "dump")))
         if not found.keys() >= {"watchdog", "msgwait"}:
             raise DeviceTrouble(f"{disk} has no sbd header", "run ocfs2_ctl fence setup sbd")
         return Header(int(found["watchdog"]), int(found["msgwait"]))
 
     def slots(self, disk: str) -> dict[int, str]:
         """The node name of each allocated slot."""
-        return {int(slot): name for slot, name in re.findall(r"(?m)^(\d+)\s+(\S+)", self.run([disk], "list"))}
+        return {int(slot): name for slot, name in re.findall(r"(?m)^(\d{1,10})\s+(\S+)", self.run([disk], "list"))}
 
     def run(self, disks: Sequence[str], *words: str, waits: float = 0.0) -> str:
         """The output of a command.

@@ -5,23 +5,26 @@ from the seed, so a failure can be repeated.
 """
 
 import argparse
+import json
 import os
 import random
 import re
 import sys
-import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
+from xml.etree import ElementTree as ET
 
 from hypothesis import HealthCheck, given, settings
 
 from libo2cb import config
+from libo2cb.bug_report.secrets import Censor
 from libo2cb.check import fstab
 from libo2cb.check.messages import CheckMessage
 from libo2cb.cluster_conf import read_cluster_conf
+from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
 from libo2cb.daemon import last_end, pidfile
 from libo2cb.dlm_conf import parse_dlm_conf
@@ -29,7 +32,10 @@ from libo2cb.engine.corosync import nodelist, quorum_device, votes
 from libo2cb.fence import secret_file
 from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.scsi import disk
-from libo2cb.history import logs
+from libo2cb.fence.setup.config_edit import with_device
+from libo2cb.history import logs, svg
+from libo2cb.history import text as history_text
+from libo2cb.history.incidents import incidents
 from libo2cb.kernel import superblock
 from libo2cb.kernel.dlm.told import Told
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
@@ -38,12 +44,15 @@ from libo2cb.sandbox.engine import wire
 from libo2cb.sandbox.plan import Plan
 from libo2cb.status import schema
 from libo2cb.tools import mount_options
+from libo2cb.tools.common import Failure
 from libo2cb.tools.convert_dlm import translate
 from libo2cb.tools.salvage import without_mistakes
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, health, ordering, plocks, reservations
 from protocol.framing import BadMessage, Decoder
+from tests.fuzz.system_parsers import SYSTEM_PARSERS
+from tests.fuzz.target import Parser, as_text, in_file
 from tests.unit import samples
 from tests.unit.libo2cb.kernel.test_superblock import AT, IMAGE
 from tests.unit.libo2cb.tools import test_convert, test_convert_dlm
@@ -73,15 +82,8 @@ LOG_LINES: Final = (
     b"2026-11-20T14:02:31+01:00 n1 corosync[7]:   [TOTEM ] Token has not been received in 2250 ms",
     b'{"__REALTIME_TIMESTAMP":"1795183351000000","MESSAGE":"dlm: F: dlm_recover 3 generation 2 done: 4 ms"}',
 )
+HISTORY: Final = Path(__file__).parents[1] / "data" / "history"
 _WORD: Final = re.compile(rb'"[^"\n]*"|\w+')
-
-
-class Parser(NamedTuple):
-    """How to call a parser with bytes, inputs that it accepts, and the errors with which it refuses others."""
-
-    call: Callable[[bytes], object]
-    samples: Sequence[bytes]
-    errors: tuple[type[Exception], ...] = ()
 
 
 def mutated(chance: random.Random, examples: Sequence[bytes]) -> bytes:
@@ -99,27 +101,25 @@ def mutated(chance: random.Random, examples: Sequence[bytes]) -> bytes:
     return data
 
 
-def _in_file(read: Callable[[Path], object], name: str = "input") -> Callable[[bytes], object]:
-    def call(data: bytes) -> object:
-        with tempfile.TemporaryDirectory() as directory:
-            path = Path(directory, name)
-            path.touch(0o600)
-            path.write_bytes(data)
-            return read(path)
-
-    return call
-
-
-def _as_text(parse: Callable[[str], object]) -> Callable[[bytes], object]:
-    return lambda data: parse(data.decode("utf-8", "surrogateescape"))
-
-
 def _configuration(path: Path) -> object:
     try:
         return config.load(path)
     except config.ConfigError as error:
         without_mistakes(error)
         raise
+
+
+def _edited(path: Path) -> None:
+    config.load(path)
+    with_device(plain(read_text(path)), {"agent": "fence_sbd"}, lambda table: table["agent"] == "fence_scsi")
+
+
+def _history(data: bytes) -> None:
+    entries = (found[1] for found in map(logs.parse, data.split(b"\n")) if found)
+    found = incidents(sorted(entries, key=lambda entry: entry.time))
+    ET.fromstring(svg.draw(found))  # noqa: S314 (our own output)
+    json.loads(history_text.document(found))
+    list(history_text.lines(found))
 
 
 def _dlm_conf(text: str) -> None:
@@ -162,21 +162,25 @@ def parsers() -> dict[str, Parser]:
     toml = [body.encode() for page in sorted(DOCS.glob("*.md")) for info, body in blocks(page) if info == "toml"]
     refresh = grow.Refresh("LVM-" + "a" * 64, 1 << 30, "F", "vg")
     problems = health.Problems((health.Problem(health.Kind.WITHDRAWN, ("F",)),))
+    probes = (problems, health.Joining("F"), health.Ping(1), health.ProbeMe(2, 1), health.Probed(2, 1, blocked=True))
     ours, size = handshake.standard(7777, dlm="tcp"), dlm_tool.HEADER.size
     request = dlm_tool.HEADER.pack(dlm_tool.MAGIC, dlm_tool.VERSION, 4, 0, size, 0, 0, 0, b"F")
     reports = (samples.healthy(), samples.dead(), samples.queued())
     bad_file, bad_message = (config.ConfigError,), (BadMessage,)
     return {
-        "controld.toml": Parser(_in_file(_configuration), toml, bad_file),
-        "cluster.conf": Parser(_in_file(read_cluster_conf), [test_convert.CONF.encode()], bad_file),
-        "dlm.conf": Parser(_as_text(_dlm_conf), [test_convert_dlm.CONF.encode(), b"fence_all fence_x a=1\n"], bad_file),
+        **SYSTEM_PARSERS,
+        "controld.toml": Parser(in_file(_configuration), toml, bad_file),
+        "controld.toml, edited": Parser(in_file(_edited), toml, (config.ConfigError, Failure)),
+        "controld.toml, censored": Parser(in_file(lambda path: Censor(path).apply("password=a b")), toml),
+        "cluster.conf": Parser(in_file(read_cluster_conf), [test_convert.CONF.encode()], bad_file),
+        "dlm.conf": Parser(as_text(_dlm_conf), [test_convert_dlm.CONF.encode(), b"fence_all fence_x a=1\n"], bad_file),
         "secrets": Parser(
-            _in_file(lambda path: (secret_file.lines_with_comment(path), secret_file.read_secrets(path))),
+            in_file(lambda path: (secret_file.lines_with_comment(path), secret_file.read_secrets(path))),
             [b"# ipmi\npassword = 'a b' # old\nkey=1\n"],
             (secret_file.DeviceTrouble,),
         ),
-        "fstab": Parser(_as_text(fstab.parse), [b'LABEL="v\\040m" /srv ocfs2 _netdev,nofail 0 0\n']),
-        "mount options": Parser(_as_text(lambda text: mount_options.parse([text])), [b'ro,x-a=1,context="a,b",acl']),
+        "fstab": Parser(as_text(fstab.parse), [b'LABEL="v\\040m" /srv ocfs2 _netdev,nofail 0 0\n']),
+        "mount options": Parser(as_text(lambda text: mount_options.parse([text])), [b'ro,x-a=1,context="a,b",acl']),
         "mountinfo": Parser(parse_mountinfo, [b"36 35 8:16 / /srv/v\\040m rw shared:1 - ocfs2 /dev/sdb rw\n"]),
         "superblock": Parser(
             lambda data: superblock.parse_superblock(IMAGE[:AT] + data + IMAGE[AT + len(data) : AT + 4096]),
@@ -184,11 +188,11 @@ def parsers() -> dict[str, Parser]:
             (superblock.SuperblockError,),
         ),
         "kernel log": Parser(
-            _as_text(lambda text: [*map(Told().logged, (line[:1024] for line in text.split("\n")))]),
+            as_text(lambda text: [*map(Told().logged, (line[:1024] for line in text.split("\n")))]),
             [b"dlm: F: joining the lockspace group...\ndlm: F: dlm_recover 1\ndlm: F: group event done 0"],
         ),
         "cmap": Parser(
-            _as_text(_cmap),
+            as_text(_cmap),
             [
                 (
                     b"totem.cluster_name prod\nquorum.two_node 1\nquorum.expected_votes 2\nnodelist.node.0.nodeid 1\n"
@@ -199,7 +203,7 @@ def parsers() -> dict[str, Parser]:
             ],
         ),
         "agent metadata": Parser(
-            _as_text(lambda text: parse_metadata(os.fsencode(text).decode("utf-8", "replace"))),
+            as_text(lambda text: parse_metadata(os.fsencode(text).decode("utf-8", "replace"))),
             [
                 (
                     b'<resource-agent name="fence_x"><parameter name="ip" obsoletes="ipaddr"><content default="1"/>'
@@ -207,11 +211,12 @@ def parsers() -> dict[str, Parser]:
                 )
             ],
         ),
-        "sg_persist": Parser(_as_text(lambda text: disk.parse("/dev/sdb", *text.partition("\n\n")[::2])), [SG_PERSIST]),
-        "corosync-quorumtool": Parser(_as_text(quorum_device.parse), [QUORUMTOOL]),
+        "sg_persist": Parser(as_text(lambda text: disk.parse("/dev/sdb", *text.partition("\n\n")[::2])), [SG_PERSIST]),
+        "corosync-quorumtool": Parser(as_text(quorum_device.parse), [QUORUMTOOL]),
         "logs": Parser(logs.parse, LOG_LINES),
+        "history": Parser(_history, [(HISTORY / "n1.log").read_bytes()]),
         "gfs2 superblock": Parser(
-            lambda data: _in_file(lambda path: read_gfs2_superblock(str(path)))(bytes(65536) + data),
+            lambda data: in_file(lambda path: read_gfs2_superblock(str(path)))(bytes(65536) + data),
             [
                 bytes.fromhex("0116197000000001")
                 + bytes(88)
@@ -220,19 +225,19 @@ def parsers() -> dict[str, Parser]:
             ],
         ),
         "plock journal": Parser(
-            _in_file(lambda path: [*journal.Journal(path, "boot").load()]),
-            [_in_file(_journal)(b"")],
+            in_file(lambda path: [*journal.Journal(path, "boot").load()]),
+            [in_file(_journal)(b"")],
             (journal.JournalMissing, journal.JournalDamaged),
         ),
         "reservations": Parser(
             reservations.decode, [reservations.encode(reservations.Announcement(7, disks=("naa.5",)))], bad_message
         ),
-        "pid file": Parser(_in_file(pidfile.content), [b"4711 123456\n"]),
+        "pid file": Parser(in_file(pidfile.content), [b"4711 123456\n"]),
         "last end": Parser(
-            _in_file(lambda path: last_end.read(path.parent, "d"), "d.ended"), [b'{"cause":"x","at":"y","pid":1}']
+            in_file(lambda path: last_end.read(path.parent, "d"), "d.ended"), [b'{"cause":"x","at":"y","pid":1}']
         ),
         "report": Parser(
-            _as_text(lambda text: schema.parse(text, schema.Ocfs2Report if "groups" in text else schema.O2cbReport)),
+            as_text(lambda text: schema.parse(text, schema.Ocfs2Report if "groups" in text else schema.O2cbReport)),
             [schema.dump(report).encode() for facts in reports for report in (facts.o2cb, facts.ocfs2) if report],
             (schema.ReportError,),
         ),
@@ -251,11 +256,11 @@ def parsers() -> dict[str, Parser]:
             bad_message,
         ),
         "check": Parser(CheckMessage.decode, [CheckMessage("look!", "1/2", nodes={"1": "n1"}).encode()]),
-        "health": Parser(health.decode, [health.encode(problems)]),
+        "health": Parser(health.decode, [*map(health.encode, probes)]),
         "dlm_tool": Parser(lambda data: dlm_tool.parse(data[:size].ljust(size, b"\0")), [request], bad_message),
         "dlm_controld": Parser(dlm_controld.running_version, [dlm_controld.handshake(1)]),
         "sandbox plan": Parser(
-            _in_file(Plan.read),
+            in_file(Plan.read),
             [b'{"cluster": "demo", "two_node": false, "seed": 1, "nodes": [[1, "n1", "127.0.0.1"]]}'],
             (ValueError,),
         ),

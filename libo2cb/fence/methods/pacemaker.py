@@ -102,7 +102,7 @@ class PacemakerMethod(FenceMethod):
 
     def _baselines(self) -> dict[str, Baseline]:
         if self.context.run_dir is not None:
-            with suppress(OSError, ValueError):
+            with suppress(OSError, ValueError, TypeError, AttributeError, RecursionError):
                 plain = json.loads((self.context.run_dir / BASELINES).read_text())
                 return {name: Baseline(boot, frozenset(ids), settled) for name, (boot, ids, settled) in plain.items()}
         return {}

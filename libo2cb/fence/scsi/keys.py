@@ -93,7 +93,7 @@ class Keys:
 
     def _position(self, name: str) -> int:
         for field in ("name", r"ring\d_addr"):
-            if found := re.search(rf"\.(\d+)\.{field} \(str\) = {re.escape(name)}$", self._nodelist, re.MULTILINE):
+            if found := re.search(rf"(?m)\.(\d{{1,10}})\.{field} \(str\) = {re.escape(name)}$", self._nodelist):
                 return int(found[1])
         raise DeviceTrouble(
             f"{name} has no key, because the nodelist has no such name", "correct plug in controld.toml"

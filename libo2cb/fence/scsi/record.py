@@ -52,5 +52,5 @@ def load(run_dir: Path | None) -> Record | None:
         nodes = tuple(Node(**node | {"disks": frozenset(node["disks"])}) for node in cluster["nodes"])
         registration = Registration(own["key"], frozenset(own["disks"]), frozenset(own["lost"]), own["fenced"])
         return Record(data["boot"], registration, Cluster(**cluster | {"nodes": nodes}))
-    except (OSError, ValueError, LookupError, TypeError):
+    except (OSError, ValueError, LookupError, TypeError, RecursionError):
         return None
