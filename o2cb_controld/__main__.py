@@ -51,10 +51,10 @@ def _serve(config: Config, end: LastEnd) -> int:
     ring = LineRing(config.status.ring)
     logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
     locks = LockDirectory(config.sockets.run)
-    hands = KernelExecutor(choose_tree(config, kernel), choose_mounts(config), locks)
+    executor = KernelExecutor(choose_tree(config, kernel), choose_mounts(config), locks)
     membership = choose.membership(config, NAME)
     try:
-        daemon = Daemon(config, Ports(membership, hands, frozenset({0, os.geteuid()})), logger)
+        daemon = Daemon(config, Ports(membership, executor, frozenset({0, os.geteuid()})), logger)
         return asyncio.run(memory.level(daemon.run()))
     finally:
         logger.close()

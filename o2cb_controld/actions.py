@@ -11,7 +11,7 @@ from protocol.ordering import Refused as LockRefused
 
 @frozen
 class ReadKernel:
-    """Read the list of clusters, and the node entries of this one. Result: KernelRead or KernelUnread."""
+    """Read the list of clusters, and the node entries of this one. Result: KernelRead or KernelReadFailed."""
 
     cluster: str
 
@@ -90,7 +90,7 @@ class Grant:
 
 
 @frozen
-class Say:
+class SendMessage:
     """Send a message of the ordering protocol."""
 
     connection: int
@@ -98,7 +98,7 @@ class Say:
 
 
 @frozen
-class Drop:
+class DropConnection:
     """Close a connection that violated the protocol. Result: Closed."""
 
     connection: int
@@ -107,7 +107,7 @@ class Drop:
 
 @frozen
 class ClaimService:
-    """flock(LOCK_EX|LOCK_NB) on the service lock. Result: ServiceLock."""
+    """flock(LOCK_EX|LOCK_NB) on the service lock. Result: ServiceLockResult."""
 
 
 @frozen
@@ -116,8 +116,8 @@ class ReleaseService:
 
 
 @frozen
-class LookForUse:
-    """Look for links, regions and mounts of the cluster, or of any cluster if None. Result: UseFound."""
+class FindUsers:
+    """Look for links, regions and mounts of the cluster, or of any cluster if None. Result: UsersFound."""
 
     cluster: str | None
 
@@ -167,11 +167,11 @@ Action: TypeAlias = (
     | MakeNode
     | RemoveNode
     | Grant
-    | Say
-    | Drop
+    | SendMessage
+    | DropConnection
     | ClaimService
     | ReleaseService
-    | LookForUse
+    | FindUsers
     | AnswerShutdown
     | Ready
     | NotReady

@@ -9,7 +9,7 @@ The transitions, in order:
     release     the change is no longer needed or allowed: release the lock
     change      no link exists: remove the obsolete directory, or create the wanted one
     refused     the kernel returned an error: release the lock, and retry after a delay
-    made_room   the directory is removed: create its replacement under the same lock
+    recreate   the directory is removed: create its replacement under the same lock
     done        the wanted entry exists: release the lock
     cancel      the existing entry became wanted again while the change waited
 
@@ -37,30 +37,30 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel.port import StandingNode
 from libo2cb.wording import errno_words
-from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, Say, TryLock, Unlock
+from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, SendMessage, TryLock, Unlock
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.events import Answer, CallFailed, LinksListed, LockBusy, LockTaken, Made, Removed
-from o2cb_controld.state import AT_REST, IN_FLIGHT, KEPT_BACK, Cause, Node, Pin, State, Step
-from o2cb_controld.status.reasons import of_cause, what, why
-from o2cb_controld.topology import ORPHANS, Held, Make, Need, Nothing, Remove
+from o2cb_controld.events import CallFailed, LinksListed, LockBusy, LockTaken, NodeMade, NodeRemoved, NodeResult
+from o2cb_controld.state import BLOCKED, IN_FLIGHT, SETTLED, Cause, Phase, Pin, State, Step
+from o2cb_controld.status.reasons import describe_cause, describe_change, why_queued
+from o2cb_controld.topology import ORPHANS, Conflict, Make, Need, Nothing, Remove
 from protocol.ordering import Waiting
 
-LOOK_AGAIN = 1.0
+RETRY_SECONDS = 1.0
 """Retry interval in seconds, and so the longest delay that a lost UNLOCKED can cause."""
-LOOK_AT_LEISURE = 600.0
+IDLE_RETRY_SECONDS = 600.0
 """Retry interval in seconds when nothing is waiting for the change."""
-LONGEST_PAUSE = 5.0
+MAX_BACKOFF_SECONDS = 5.0
 """Cap in seconds on the backoff after kernel errors."""
 LOCKED = Cause(Pin.LOCK)
 
 
-class Cue(Enum):
+class Input(Enum):
     """The inputs of a change."""
 
-    AGREES = "wanted and standing agree"
+    MATCHES = "wanted and standing agree"
     DIFFERS = "they differ, and the change may be tried"
-    BARS = "they differ, and the change may not be tried"
-    LOOK = "the pause is over, or the lock was given up"
+    DEFERRED = "they differ, and the change may not be tried"
+    RETRY = "the pause is over, or the lock was given up"
     TAKEN = "exclusive lock taken"
     BUSY = "exclusive lock not to be had"
     FREE = "no link to it"
@@ -73,54 +73,58 @@ class Cue(Enum):
 # Transitions.
 
 
-def bar(s: Step, number: int, *_: object) -> None:
+def defer(s: Step, number: int, *_: object) -> None:
     """Defer the change. Log once if another entry blocks it; an outage of corosync is logged elsewhere, for all."""
     slot, need = s.slot(number), s.state.need(number)
-    slot.phase, slot.cause = Node.BARRED, None
-    if not isinstance(need, Held) or not s.state.acting:
+    slot.phase, slot.cause = Phase.DEFERRED, None
+    if not isinstance(need, Conflict) or not s.state.may_change:
         return
-    reason = _sentence(s.state, number, why(s.state, number, need))
-    if reason != slot.told:
-        slot.told = reason
-        name = s.state.called(need.identity.name)
+    reason = _wait_message(s.state, number, why_queued(s.state, number, need))
+    if reason != slot.last_reason:
+        slot.last_reason = reason
+        name = s.state.display_name(need.identity.name)
         s.do(log(Event.CHANGE_QUEUED, number=number, name=name, links=[], cause=reason))
 
 
 def lock(s: Step, number: int, *_: object) -> None:
     """Request the exclusive lock."""
     DRIVERS[s.state.driver].listing_links(s, number)
-    s.slot(number).phase = Node.LOCKING
+    s.slot(number).phase = Phase.LOCKING
     s.do(TryLock(number))
 
 
-def pin(s: Step, number: int, _: Cue, cause: Cause) -> None:
+def wait(s: Step, number: int, _: Input, cause: Cause) -> None:
     """Wait for the lock or links to be released. Report that once, in the log and to the possible holders."""
     slot = s.slot(number)
     _unlock(s, number)
     if isinstance(s.state.need(number), Nothing):
-        s.rest(number)
+        s.clear_slot(number)
         s.do(log(Event.CHANGE_CANCELLED, number=number))
         return
     # ocfs2_controld may drop a grant without sending UNLOCKED, so retry soon if a newer request is waiting.
     asked = cause.pin is Pin.LOCK and any(r.identity.number == number for r in s.state.requests.values())
     unawaited = number in s.state.difference().renewed() and not asked
     if cause != slot.cause:
-        s.do(_queued(s.state, number, cause))
-    slot.phase, slot.cause, slot.look_at = Node.PINNED, cause, s.now + (LOOK_AT_LEISURE if unawaited else LOOK_AGAIN)
-    reason = _sentence(s.state, number, of_cause(cause))
-    if number != ORPHANS and reason != slot.told and not unawaited:
-        slot.told = reason
-        s.do(*[Say(peer, Waiting(number, reason)) for peer in sorted(s.state.peers)])
+        s.do(_queued_log(s.state, number, cause))
+    slot.phase, slot.cause, slot.retry_at = (
+        Phase.PINNED,
+        cause,
+        s.now + (IDLE_RETRY_SECONDS if unawaited else RETRY_SECONDS),
+    )
+    reason = _wait_message(s.state, number, describe_cause(cause))
+    if number != ORPHANS and reason != slot.last_reason and not unawaited:
+        slot.last_reason = reason
+        s.do(*[SendMessage(peer, Waiting(number, reason)) for peer in sorted(s.state.peers)])
 
 
 def list_links(s: Step, number: int, *_: object) -> None:
     """List the links under the lock, if there is still something to change."""
     directory = _directory(s.state.need(number))
-    if directory is None or not s.state.acting:
+    if directory is None or not s.state.may_change:
         release(s, number)
         return
     slot = s.slot(number)
-    slot.phase, slot.directory = Node.LOOKING, directory
+    slot.phase, slot.directory = Phase.LISTING, directory
     s.do(ListLinks(number, directory))
 
 
@@ -128,28 +132,28 @@ def release(s: Step, number: int) -> None:
     """Release the lock: the existing entry is wanted again, or the change is not allowed for now."""
     s.do(Unlock(number))
     if isinstance(s.state.need(number), Nothing):
-        s.rest(number)
+        s.clear_slot(number)
         s.do(log(Event.CHANGE_CANCELLED, number=number))
     else:
         slot = s.slot(number)
-        slot.phase, slot.cause = Node.BARRED, None
+        slot.phase, slot.cause = Phase.DEFERRED, None
 
 
-def change(s: Step, number: int, *_: object) -> None:
+def apply(s: Step, number: int, *_: object) -> None:
     """Remove or create the entry, if the directory whose links were listed is still the one to change."""
     slot, need = s.slot(number), s.state.need(number)
-    if _directory(need) != slot.directory or not s.state.acting:
+    if _directory(need) != slot.directory or not s.state.may_change:
         list_links(s, number)
     elif isinstance(need, Remove):
-        slot.phase = Node.REMOVING
+        slot.phase = Phase.REMOVING
         s.do(RemoveNode(number, need.name))
     elif isinstance(need, Make):
         DRIVERS[s.state.driver].creating(s, number)
-        slot.phase = Node.MAKING
+        slot.phase = Phase.MAKING
         s.do(MakeNode(need.identity, local=number == s.state.engine.local))
 
 
-def refused(s: Step, number: int, _: Cue, cause: Cause) -> None:
+def back_off(s: Step, number: int, _: Input, cause: Cause) -> None:
     """Handle a kernel error: release the lock and retry with backoff."""
     slot = s.slot(number)
     DRIVERS[s.state.driver].change_failed(s, number)
@@ -158,28 +162,28 @@ def refused(s: Step, number: int, _: Cue, cause: Cause) -> None:
         name, words = _name(s.state, number), errno_words(cause.errno)
         s.do(
             log(Event.NODE_REFUSED, "warning", number=number, name=name, errno=cause.errno, cause=words),
-            _queued(s.state, number, cause),
+            _queued_log(s.state, number, cause),
         )
-    slot.pause = min(slot.pause * 2 or LOOK_AGAIN, LONGEST_PAUSE)
-    slot.phase, slot.cause, slot.look_at = Node.REFUSED, cause, s.now + slot.pause
+    slot.backoff = min(slot.backoff * 2 or RETRY_SECONDS, MAX_BACKOFF_SECONDS)
+    slot.phase, slot.cause, slot.retry_at = Phase.REFUSED, cause, s.now + slot.backoff
     if cause.errno != EBUSY:  # our view of configfs is out of date
         s.do(ReadKernel(s.state.engine.cluster))
 
 
-def made_room(s: Step, number: int, *_: object) -> None:
+def recreate(s: Step, number: int, *_: object) -> None:
     """Recreate the entry at once if it is wanted; nobody can have linked it while the lock is held."""
     slot = s.slot(number)
-    slot.cause, slot.pause = None, 0.0
+    slot.cause, slot.backoff = None, 0.0
     if isinstance(s.state.need(number), Make):
-        change(s, number)
+        apply(s, number)
     else:
-        done(s, number)
+        finish(s, number)
 
 
-def done(s: Step, number: int, *_: object) -> None:
+def finish(s: Step, number: int, *_: object) -> None:
     """Release the lock after a change. If something else is wanted by now, list the links again instead."""
     if isinstance(s.state.need(number), Nothing):
-        s.rest(number)
+        s.clear_slot(number)
         s.do(Unlock(number))
     else:
         list_links(s, number)
@@ -188,23 +192,23 @@ def done(s: Step, number: int, *_: object) -> None:
 def cancel(s: Step, number: int, *_: object) -> None:
     """Drop the change, because the existing entry is wanted again. Log that if the change was logged."""
     slot = s.state.slots[number]
-    s.rest(number)
-    if slot.cause is not None or slot.told:
+    s.clear_slot(number)
+    if slot.cause is not None or slot.last_reason:
         s.do(log(Event.CHANGE_CANCELLED, number=number))
 
 
 # Inputs that cause no transition.
 
 
-def _stay(*_: object) -> None:
+def _ignore(*_: object) -> None:
     """Do nothing."""
 
 
-def _stray(s: Step, number: int, cue: Cue, _: Cause) -> None:
+def _unexpected(s: Step, number: int, event: Input, _: Cause) -> None:
     """Log an unexpected result, and release the lock if it came with one."""
-    if cue is Cue.TAKEN:
+    if event is Input.TAKEN:
         s.do(Unlock(number))
-    s.surprise(s.state.phase(number).name, f"{cue.name} of number {number}")
+    s.surprise(s.state.phase(number).name, f"{event.name} of number {number}")
 
 
 # Helpers.
@@ -212,7 +216,7 @@ def _stray(s: Step, number: int, cue: Cue, _: Cause) -> None:
 
 def _unlock(s: Step, number: int) -> None:
     """Release the lock, unless it was only requested."""
-    if s.state.phase(number) is not Node.LOCKING:
+    if s.state.phase(number) is not Phase.LOCKING:
         s.do(Unlock(number))
 
 
@@ -229,118 +233,118 @@ def _directory(need: Need) -> str | None:
 
 def _name(state: State, number: int) -> str:
     directory = state.slots[number].directory
-    return state.called(directory) if directory else state.name_of(number)
+    return state.display_name(directory) if directory else state.name_of(number)
 
 
-def _sentence(state: State, number: int, reason: str) -> str:
-    return f"{what(state, number, state.need(number))} waits: {reason}"
+def _wait_message(state: State, number: int, reason: str) -> str:
+    return f"{describe_change(state, number, state.need(number))} waits: {reason}"
 
 
-def _queued(state: State, number: int, cause: Cause) -> Log:
-    sentence = _sentence(state, number, of_cause(cause))
+def _queued_log(state: State, number: int, cause: Cause) -> Log:
+    sentence = _wait_message(state, number, describe_cause(cause))
     name, links = _name(state, number), list(cause.regions)
     return log(Event.CHANGE_QUEUED, number=number, name=name, links=links, cause=sentence)
 
 
-Rule: TypeAlias = Callable[[Step, int, Cue, Cause], None]
-_FREE = (*AT_REST, Node.BARRED)
+Rule: TypeAlias = Callable[[Step, int, Input, Cause], None]
+_FREE = (*SETTLED, Phase.DEFERRED)
 """Phases with no pending result and no known obstacle."""
 
-NODE: Table[Node, Cue, Rule] = Table.of(
+NODE: Table[Phase, Input, Rule] = Table.of(
     "One number's change",
-    Node,
+    Phase,
     {
-        Cue.AGREES: Row(_stay, dict.fromkeys((Node.BARRED, *KEPT_BACK), to(cancel, *AT_REST))),
-        # PINNED and REFUSED wait for LOOK, so that unrelated events do not cause kernel calls.
-        Cue.DIFFERS: Row(_stay, dict.fromkeys(_FREE, to(lock, Node.LOCKING))),
-        Cue.BARS: Row(_stay, dict.fromkeys((*_FREE, *KEPT_BACK), to(bar, Node.BARRED))),
-        Cue.LOOK: Row(_stay, dict.fromkeys(KEPT_BACK, to(lock, Node.LOCKING))),
-        Cue.TAKEN: Row(_stray, {Node.LOCKING: to(list_links, Node.LOOKING, *_FREE)}),
-        Cue.BUSY: Row(_stray, {Node.LOCKING: to(pin, Node.PINNED, *AT_REST)}),
-        Cue.FREE: Row(_stray, {Node.LOOKING: to(change, Node.REMOVING, Node.MAKING, *_FREE)}),
-        Cue.LINKED: Row(_stray, {Node.LOOKING: to(pin, Node.PINNED, *AT_REST)}),
-        Cue.REMOVED: Row(_stray, {Node.REMOVING: to(made_room, Node.MAKING, Node.LOOKING, *_FREE)}),
-        Cue.MADE: Row(_stray, {Node.MAKING: to(done, Node.LOOKING, *_FREE)}),
-        Cue.FAILED: Row(_stray, dict.fromkeys(IN_FLIGHT, to(refused, Node.REFUSED))),
+        Input.MATCHES: Row(_ignore, dict.fromkeys((Phase.DEFERRED, *BLOCKED), to(cancel, *SETTLED))),
+        # PINNED and REFUSED wait for RETRY, so that unrelated events do not cause kernel calls.
+        Input.DIFFERS: Row(_ignore, dict.fromkeys(_FREE, to(lock, Phase.LOCKING))),
+        Input.DEFERRED: Row(_ignore, dict.fromkeys((*_FREE, *BLOCKED), to(defer, Phase.DEFERRED))),
+        Input.RETRY: Row(_ignore, dict.fromkeys(BLOCKED, to(lock, Phase.LOCKING))),
+        Input.TAKEN: Row(_unexpected, {Phase.LOCKING: to(list_links, Phase.LISTING, *_FREE)}),
+        Input.BUSY: Row(_unexpected, {Phase.LOCKING: to(wait, Phase.PINNED, *SETTLED)}),
+        Input.FREE: Row(_unexpected, {Phase.LISTING: to(apply, Phase.REMOVING, Phase.MAKING, *_FREE)}),
+        Input.LINKED: Row(_unexpected, {Phase.LISTING: to(wait, Phase.PINNED, *SETTLED)}),
+        Input.REMOVED: Row(_unexpected, {Phase.REMOVING: to(recreate, Phase.MAKING, Phase.LISTING, *_FREE)}),
+        Input.MADE: Row(_unexpected, {Phase.MAKING: to(finish, Phase.LISTING, *_FREE)}),
+        Input.FAILED: Row(_unexpected, dict.fromkeys(IN_FLIGHT, to(back_off, Phase.REFUSED))),
     },
 )
 
 
-def dispatch(s: Step, number: int, cue: Cue, cause: Cause = LOCKED) -> None:
+def dispatch(s: Step, number: int, event: Input, cause: Cause = LOCKED) -> None:
     """Pass an input to one node's change.
 
     Args:
         s: the step.
         number: the node number, or ORPHANS.
-        cue: the input.
+        event: the input.
         cause: the obstacle, for BUSY, LINKED and FAILED.
     """
-    NODE[s.state.phase(number), cue].rule(s, number, cue, cause)
+    NODE[s.state.phase(number), event].rule(s, number, event, cause)
 
 
-def handle_result(s: Step, answer: Answer) -> None:
+def handle_result(s: Step, answer: NodeResult) -> None:
     """Handle the result of a kernel or lock operation."""
     match answer:
         case LockTaken(number):
-            dispatch(s, number, Cue.TAKEN)
+            dispatch(s, number, Input.TAKEN)
         case LockBusy(number):
-            dispatch(s, number, Cue.BUSY)
+            dispatch(s, number, Input.BUSY)
         case LinksListed(number, regions, blind):
-            _listed(s, number, regions, blind=blind)
+            _handle_links(s, number, regions, blind=blind)
         case CallFailed(number, errno):
-            dispatch(s, number, Cue.FAILED, Cause(Pin.KERNEL, errno=errno))
-        case Removed(number, name):
+            dispatch(s, number, Input.FAILED, Cause(Pin.KERNEL, errno=errno))
+        case NodeRemoved(number, name):
             unknown = StandingNode(name, number, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
-            gone = next((x for x in s.state.standing if x.name == name), unknown)
-            s.state.standing = tuple(x for x in s.state.standing if x.name != name)
+            gone = next((x for x in s.state.entries if x.name == name), unknown)
+            s.state.entries = tuple(x for x in s.state.entries if x.name != name)
             DRIVERS[s.state.driver].removed(s, number)
-            called = s.state.called(name)
+            called = s.state.display_name(name)
             s.do(log(Event.NODE_REMOVED, number=gone.number, name=called, address=gone.address, port=gone.port))
-            dispatch(s, number, Cue.REMOVED)
-        case Made(number, i, local):
+            dispatch(s, number, Input.REMOVED)
+        case NodeMade(number, i, local):
             new = StandingNode(i.name, i.number, i.address, i.port, local)
-            s.state.standing = tuple(sorted((*(x for x in s.state.standing if x.name != i.name), new)))
-            called = s.state.called(i.name)
+            s.state.entries = tuple(sorted((*(x for x in s.state.entries if x.name != i.name), new)))
+            called = s.state.display_name(i.name)
             s.do(log(Event.NODE_MADE, number=number, name=called, address=i.address, port=i.port))
-            dispatch(s, number, Cue.MADE)
+            dispatch(s, number, Input.MADE)
 
 
-def _listed(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> None:
+def _handle_links(s: Step, number: int, regions: tuple[str, ...], *, blind: bool) -> None:
     """Handle the list of regions in which a node is linked, or heartbeats."""
     cause = DRIVERS[s.state.driver].pin(s.state, number, tuple(sorted(regions)), blind=blind)
     if cause is None:
-        dispatch(s, number, Cue.FREE)
+        dispatch(s, number, Input.FREE)
         return
     if regions:
         s.linked = number
-    dispatch(s, number, Cue.LINKED, cause)
+    dispatch(s, number, Input.LINKED, cause)
 
 
 def reconcile(s: Step) -> None:
     """Compare each wanted entry with the existing one, and start the changes that may start."""
-    difference, acting = s.state.difference(), s.state.acting
+    difference, acting = s.state.difference(), s.state.may_change
     slots = s.state.slots
     for number in sorted({*difference.differing(), *slots}):
         need, slot = difference.need(number), slots.get(number)
         if slot is None and not acting:
             continue
         if isinstance(need, Nothing):
-            wish = Cue.AGREES
+            request = Input.MATCHES
         else:
-            wish = Cue.DIFFERS if acting and not isinstance(need, Held) else Cue.BARS
-        dispatch(s, number, wish)
+            request = Input.DIFFERS if acting and not isinstance(need, Conflict) else Input.DEFERRED
+        dispatch(s, number, request)
 
 
-def hurry(s: Step) -> None:
-    """Bring forward the slow retries (LOOK_AT_LEISURE) of changes that something is now waiting for."""
+def expedite_retries(s: Step) -> None:
+    """Bring forward the slow retries (IDLE_RETRY_SECONDS) of changes that something is now waiting for."""
     renewed = s.state.difference().renewed()
     for number, slot in s.state.slots.items():
-        if slot.kept_back and slot.look_at > s.now + LONGEST_PAUSE and number not in renewed:
-            s.slot(number).look_at = s.now
+        if slot.blocked and slot.retry_at > s.now + MAX_BACKOFF_SECONDS and number not in renewed:
+            s.slot(number).retry_at = s.now
 
 
-def look(s: Step) -> None:
+def run_timers(s: Step) -> None:
     """Retry the blocked changes that are due."""
     for number, slot in sorted(s.state.slots.items()):
-        if slot.kept_back and slot.look_at <= s.now:
-            dispatch(s, number, Cue.LOOK)
+        if slot.blocked and slot.retry_at <= s.now:
+            dispatch(s, number, Input.RETRY)

@@ -11,14 +11,14 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.limits import check_cluster_name
 from libo2cb.wording import errno_words, shown
 from o2cb_controld.actions import Exit, MakeCluster, ReadKernel
-from o2cb_controld.events import ClusterRefused, KernelRead, KernelUnread
-from o2cb_controld.state import Ending, State, Step, Tree
+from o2cb_controld.events import ClusterRefused, KernelRead, KernelReadFailed
+from o2cb_controld.state import ShutdownPhase, State, Step, Tree
 
-TRY_AGAIN = 1.0
+RETRY_SECONDS = 1.0
 """Seconds before a failed read or mkdir is retried."""
 
 
-def why_not(state: State, cluster: str) -> str:
+def why_cannot_serve(state: State, cluster: str) -> str:
     """Return why this daemon cannot serve a cluster of this name, or "" if it can."""
     try:
         check_cluster_name(cluster, state.remedies)
@@ -34,60 +34,60 @@ def why_not(state: State, cluster: str) -> str:
 
 def refuse_to_start(s: Step, cause: str) -> None:
     """Exit with an error and leave configfs as it is."""
-    s.state.ending = Ending.ENDED
+    s.state.shutdown = ShutdownPhase.ENDED
     s.do(log(Event.EXITING, "error", cause=cause), Exit(1))
 
 
-def read(s: Step, event: KernelRead) -> None:
+def handle_read(s: Step, event: KernelRead) -> None:
     """Handle the contents of configfs, read at startup or after an unexpected result."""
     state, cluster = s.state, s.state.engine.cluster
-    if state.tree not in (Tree.READING, Tree.STANDS):
+    if state.tree not in (Tree.READING, Tree.EXISTS):
         return
     if cluster in event.clusters:
-        standing = tuple(sorted(event.nodes))
+        entries = tuple(sorted(event.nodes))
         if state.tree is Tree.READING:
-            names = [state.called(n.name) for n in standing]
+            names = [state.display_name(n.name) for n in entries]
             s.do(log(Event.CLUSTER_ADOPTED, cluster=cluster, nodes=names))
-        state.tree, state.standing, state.errno = Tree.STANDS, standing, 0
+        state.tree, state.entries, state.errno = Tree.EXISTS, entries, 0
         state.retrying = False
     elif event.clusters:
-        refuse_to_start(s, _another(cluster, event.clusters))
+        refuse_to_start(s, _other_cluster_error(cluster, event.clusters))
     else:
-        state.tree, state.standing, state.errno = Tree.MAKING, (), 0
+        state.tree, state.entries, state.errno = Tree.MAKING, (), 0
         state.retrying = False
         s.do(MakeCluster(cluster))
 
 
-def unread(s: Step, event: KernelUnread) -> None:
+def handle_read_failure(s: Step, event: KernelReadFailed) -> None:
     """Handle a failed read: retry at startup, otherwise keep the known state."""
     if s.state.tree is Tree.READING:
-        _try_later(s, event.errno, event.why)
+        _schedule_retry(s, event.errno, event.why)
     else:
         s.surprise(s.state.tree.name, f"read: {event.why or errno_words(event.errno)}")
 
 
-def made(s: Step) -> None:
+def handle_created(s: Step) -> None:
     """Record that the cluster directory was created."""
     if s.state.tree is Tree.MAKING:
-        s.state.tree, s.state.errno, s.state.retrying = Tree.STANDS, 0, False
+        s.state.tree, s.state.errno, s.state.retrying = Tree.EXISTS, 0, False
         s.do(log(Event.CLUSTER_MADE, cluster=s.state.engine.cluster))
     else:
         s.surprise(s.state.tree.name, "a cluster was made")
 
 
-def refused(s: Step, event: ClusterRefused) -> None:
+def handle_create_failure(s: Step, event: ClusterRefused) -> None:
     """Handle a failure to create the cluster directory."""
     cluster = s.state.engine.cluster
     if event.errno == EEXIST:
         s.state.tree = Tree.READING
         s.do(ReadKernel(cluster))
     elif event.errno == ENOSPC:
-        refuse_to_start(s, _another(cluster, ()))
+        refuse_to_start(s, _other_cluster_error(cluster, ()))
     else:
-        _try_later(s, event.errno)
+        _schedule_retry(s, event.errno)
 
 
-def due(s: Step) -> None:
+def run_timers(s: Step) -> None:
     """Retry a failed read or mkdir. Status keeps showing the last error until the result arrives."""
     if _failing(s.state) and s.state.retry_at <= s.now:
         cluster = s.state.engine.cluster
@@ -95,20 +95,20 @@ def due(s: Step) -> None:
         s.do(ReadKernel(cluster) if s.state.tree is Tree.READING else MakeCluster(cluster))
 
 
-def alarms(state: State) -> list[float]:
-    """Return the times at which `due` has work."""
+def deadlines(state: State) -> list[float]:
+    """Return the times at which `run_timers` has work."""
     return [state.retry_at] if _failing(state) else []
 
 
-def _try_later(s: Step, errno: int, why: str = "") -> None:
-    s.state.errno, s.state.because, s.state.retry_at, s.state.retrying = errno, why, s.now + TRY_AGAIN, False
+def _schedule_retry(s: Step, errno: int, why: str = "") -> None:
+    s.state.errno, s.state.error_text, s.state.retry_at, s.state.retrying = errno, why, s.now + RETRY_SECONDS, False
 
 
 def _failing(state: State) -> bool:
     return state.errno != 0 and not state.retrying and state.tree in (Tree.READING, Tree.MAKING)
 
 
-def _another(cluster: str, others: tuple[str, ...]) -> str:
+def _other_cluster_error(cluster: str, others: tuple[str, ...]) -> str:
     names = ", ".join(shown(o) for o in others)
     return (
         f"another cluster is in the kernel{f' ({names})' if names else ''}, and there is room for one: cluster"

@@ -14,38 +14,38 @@ from o2cb_controld import changes, cluster, lock_requests, shutdown
 from o2cb_controld.actions import Action, Exit, NotReady, ReadKernel, Ready, WakeAt
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import (
-    Asked,
     CallFailed,
-    Cancelled,
-    Closed,
     ClusterMade,
     ClusterRefused,
     ClusterRemoved,
+    ConnectionClosed,
     ControllerEvent,
-    ForgetAsked,
+    ForgetRequested,
     GrantSent,
     GrantUndeliverable,
     HintUnlocked,
     KernelRead,
-    KernelUnread,
+    KernelReadFailed,
     LinksListed,
     LockBusy,
+    LockCancelled,
+    LockRequested,
     LockTaken,
-    Made,
-    Removed,
+    NodeMade,
+    NodeRemoved,
     Replace,
-    ServiceLock,
+    ServiceLockResult,
     Signal,
     Tick,
-    UseFound,
+    UsersFound,
 )
-from o2cb_controld.state import Ending, ExitRequest, LockState, State, Step, Tree, WaitMemory
-from o2cb_controld.status.reasons import unready
-from o2cb_controld.status.waits import waiting, with_remedy
-from o2cb_controld.topology import Nothing, unfit, wanted_nodes
+from o2cb_controld.state import ExitRequest, LockState, ShutdownPhase, State, Step, Tree, WaitRecord
+from o2cb_controld.status.reasons import why_not_ready
+from o2cb_controld.status.waits import current_waits, with_remedy
+from o2cb_controld.topology import Nothing, invalid_nodes, wanted_nodes
 from protocol.frozen import FrozenMap, replace
 
-SETTLED = 1.0
+STABLE_SECONDS = 1.0
 """Seconds that a reason must persist before it is logged, so that a change in progress is not reported."""
 HOLDS_SERVICE = "ocfs2_controld has a filesystem mounted or joining: unmount it first"
 
@@ -61,17 +61,17 @@ def step(state: State, now: float, event: ControllerEvent) -> tuple[State, tuple
     Returns:
         The next state, and the actions to run in order.
     """
-    if state.ending is Ending.ENDED:
+    if state.shutdown is ShutdownPhase.ENDED:
         return state, ()
     s = Step(state, now)
     _dispatch(s, event)
-    if s.state.ending is not Ending.ENDED:
+    if s.state.shutdown is not ShutdownPhase.ENDED:
         changes.reconcile(s)
-        changes.hurry(s)
+        changes.expedite_retries(s)
         shutdown.advance(s)
         DRIVERS[s.state.driver].settle(s)
         lock_requests.answer_all(s)
-        _readiness(s)
+        _report_readiness(s)
         _log_long_waits(s)
         _schedule_wakeup(s)
         _forget_readdressed(s)
@@ -85,59 +85,59 @@ def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, 
         case EngineDown(reason):
             _engine_down(s, reason)
         case Configured():
-            _configured(s, event)
+            _handle_configured(s, event)
         case Members():
-            _members(s, event)
+            _handle_members(s, event)
         case ShutdownAsked(question):
             s.do(log(Event.SHUTDOWN_ASKED, question=question))
             shutdown.request_exit(s, ExitRequest(question=question))
         case KernelRead():
-            cluster.read(s, event)
-        case KernelUnread():
-            cluster.unread(s, event)
+            cluster.handle_read(s, event)
+        case KernelReadFailed():
+            cluster.handle_read_failure(s, event)
         case ClusterMade():
-            cluster.made(s)
+            cluster.handle_created(s)
         case ClusterRemoved():
-            shutdown.dispatch(s, shutdown.Cue.REMOVED)
-        case ClusterRefused(errno) if s.state.ending is Ending.CLOSING:
+            shutdown.dispatch(s, shutdown.Input.REMOVED)
+        case ClusterRefused(errno) if s.state.shutdown is ShutdownPhase.CLOSING:
             shutdown.cluster_refused(s, errno)
         case ClusterRefused():
-            cluster.refused(s, event)
-        case LockTaken() | LockBusy() | LinksListed() | Made() | Removed() | CallFailed():
+            cluster.handle_create_failure(s, event)
+        case LockTaken() | LockBusy() | LinksListed() | NodeMade() | NodeRemoved() | CallFailed():
             changes.handle_result(s, event)
-        case Asked():
-            lock_requests.ask(s, event)
-        case Cancelled() | GrantSent() | GrantUndeliverable():
+        case LockRequested():
+            lock_requests.handle_lock(s, event)
+        case LockCancelled() | GrantSent() | GrantUndeliverable():
             lock_requests.handle_event(s, event)
-        case ForgetAsked():
-            lock_requests.forget(s, event)
+        case ForgetRequested():
+            lock_requests.handle_forget(s, event)
         case HintUnlocked(connection, number):
             s.state.peers |= {connection}
             s.state.granted -= {(connection, number)}
-            changes.dispatch(s, number, changes.Cue.LOOK)
-        case Closed(connection):
-            lock_requests.closed(s, connection)
+            changes.dispatch(s, number, changes.Input.RETRY)
+        case ConnectionClosed(connection):
+            lock_requests.handle_disconnect(s, connection)
         case Signal(name):
             shutdown.request_exit(s, ExitRequest(signal=name))
-        case ServiceLock(ok=False) if shutdown.looks_unlocked(s.state):
-            shutdown.look_for_use(s)
-        case ServiceLock(ok):
-            shutdown.dispatch(s, shutdown.Cue.TAKEN if ok else shutdown.Cue.BUSY, HOLDS_SERVICE)
-        case UseFound(uses):
-            shutdown.found(s, uses)
+        case ServiceLockResult(ok=False) if shutdown.inspects_without_lock(s.state):
+            shutdown.find_users(s)
+        case ServiceLockResult(ok):
+            shutdown.dispatch(s, shutdown.Input.TAKEN if ok else shutdown.Input.BUSY, HOLDS_SERVICE)
+        case UsersFound(uses):
+            shutdown.handle_users(s, uses)
         case Replace():
-            s.state.ending = Ending.ENDED
+            s.state.shutdown = ShutdownPhase.ENDED
             s.do(log(Event.REPLACED), log(Event.EXITING, cause="a successor takes over; everything stays"), Exit(0))
         case Tick():
-            s.state.alarm = None
-            changes.look(s)
-            shutdown.due(s)
-            cluster.due(s)
+            s.state.wake_at = None
+            changes.run_timers(s)
+            shutdown.run_timers(s)
+            cluster.run_timers(s)
 
 
 def _engine_up(s: Step, event: EngineUp) -> None:
     state, first = s.state, s.state.tree is Tree.UNREAD
-    if first and (wrong := cluster.why_not(state, event.cluster)):
+    if first and (wrong := cluster.why_cannot_serve(state, event.cluster)):
         cluster.refuse_to_start(s, wrong)
         return
     s.do(log(Event.ENGINE_UP, cluster=event.cluster, local=event.local))
@@ -162,7 +162,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
     DRIVERS[state.driver].engine_connected(s)
     if first:
         state.tree = Tree.READING
-    if state.tree in (Tree.READING, Tree.STANDS):
+    if state.tree in (Tree.READING, Tree.EXISTS):
         s.do(ReadKernel(event.cluster))
 
 
@@ -170,12 +170,12 @@ def _engine_down(s: Step, reason: str) -> None:
     """Handle the loss of corosync. Mounts may be live, so the wanted entries are kept and no change begins."""
     state = s.state
     state.engine = replace(state.engine, up=False, members=None, quorate=False, ring=None, reason=reason, do="")
-    state.wishes = tuple(w for w in state.wishes if w.signal)
+    state.exit_requests = tuple(w for w in state.exit_requests if w.signal)
     s.do(log(Event.ENGINE_DOWN, "warning", cause=reason))
-    shutdown.dispatch(s, shutdown.Cue.ENGINE_GONE)
+    shutdown.dispatch(s, shutdown.Input.ENGINE_GONE)
 
 
-def _configured(s: Step, event: Configured) -> None:
+def _handle_configured(s: Step, event: Configured) -> None:
     s.do(log(Event.CONFIGURED, nodes=[n.name for n in event.nodes]))
     _configure(s, event)
     old = {w.number: w.key for w in s.state.wanted}
@@ -188,8 +188,8 @@ def _configure(s: Step, event: EngineUp | Configured) -> None:
     """Store corosync's configuration, and log each problem in it when it first appears."""
     state, engine = s.state, s.state.engine
     notes = _notes(state, event)
-    known = {*engine.configured, *unfit(engine.configured, state.port, state.remedies)}
-    for u in unfit(event.nodes, state.port, state.remedies):
+    known = {*engine.configured, *invalid_nodes(engine.configured, state.port, state.remedies)}
+    for u in invalid_nodes(event.nodes, state.port, state.remedies):
         if u not in known:
             s.do(log(Event.NODE_UNFIT, "warning", number=u.number, name=u.name, cause=f"{u.why}; {u.do}"))
     for n in event.nodes:
@@ -207,13 +207,13 @@ def _notes(state: State, event: EngineUp | Configured) -> tuple[str, ...]:
     names = about_names(cluster, state.driver, (node.name for node in event.nodes))
     numbers = [n.number for n in event.nodes]
     alone = next((n.name for n in event.nodes if event.votes.suffice((n.number,), numbers)), "")
-    said = advice(
+    warnings = advice(
         len(numbers), state.fencing, two_node=event.two_node, device=bool(event.votes.device), alone=shown(alone)
     )
-    return (*event.notes, *names, *said)
+    return (*event.notes, *names, *warnings)
 
 
-def _members(s: Step, event: Members) -> None:
+def _handle_members(s: Step, event: Members) -> None:
     s.do(
         log(
             Event.MEMBERS,
@@ -251,7 +251,7 @@ def _update_wanted(s: Step) -> None:
         s.do(log(Event.NODE_UNWANTED, number=number))
     for w in state.wanted:
         if old.get(w.number) != w:
-            name = state.called(w.name)
+            name = state.display_name(w.name)
             s.do(log(Event.NODE_WANTED, number=w.number, name=name, address=w.address, port=w.port))
 
 
@@ -264,9 +264,9 @@ def _forget_readdressed(s: Step) -> None:
         s.state.readdressed -= done
 
 
-def _readiness(s: Step) -> None:
+def _report_readiness(s: Step) -> None:
     """Report a change of readiness, or of the reason for not being ready (invariant 16)."""
-    state, reason = s.state, unready(s.state)
+    state, reason = s.state, why_not_ready(s.state)
     was, ready = state.ready, not reason
     if (ready, reason) == (was, state.unready):
         return
@@ -281,34 +281,34 @@ def _readiness(s: Step) -> None:
 
 
 def _log_long_waits(s: Step) -> None:
-    """Log each wait that exceeds `State.patience`, once per reason (invariant 17)."""
-    waits: dict[str, WaitMemory] = {}
-    for thing, found in waiting(s.state).items():
+    """Log each wait that exceeds `State.report_after`, once per reason (invariant 17)."""
+    waits: dict[str, WaitRecord] = {}
+    for subject, found in current_waits(s.state).items():
         reason = found.why
-        wait = s.state.waits.get(thing) or WaitMemory(s.now, reason, s.now)
+        wait = s.state.waits.get(subject) or WaitRecord(s.now, reason, s.now)
         if wait.reason != reason:
             wait = replace(wait, reason=reason, changed=s.now)
-        if wait.named != reason and s.now >= _log_due_at(wait, s.state.patience):
+        if wait.logged != reason and s.now >= _log_due_at(wait, s.state.report_after):
             seconds = round(s.now - wait.since, 1)
-            s.do(log(Event.WAITING, "warning", what=thing, seconds=seconds, cause=found.cause))
-            wait = replace(wait, named=reason)
-        waits[thing] = wait
+            s.do(log(Event.WAITING, "warning", what=subject, seconds=seconds, cause=found.cause))
+            wait = replace(wait, logged=reason)
+        waits[subject] = wait
     s.state.waits = FrozenMap(waits)
 
 
-def _log_due_at(wait: WaitMemory, patience: float) -> float:
-    """Return when to log a wait. A new reason for an old wait must first persist for SETTLED."""
-    return max(wait.since + patience, wait.changed + SETTLED)
+def _log_due_at(wait: WaitRecord, report_after: float) -> float:
+    """Return when to log a wait. A new reason for an old wait must first persist for STABLE_SECONDS."""
+    return max(wait.since + report_after, wait.changed + STABLE_SECONDS)
 
 
 def _schedule_wakeup(s: Step) -> None:
     """Set the timer to the earliest deadline, or clear it if nothing is waiting."""
     state = s.state
-    moments = [x.look_at for x in state.slots.values() if x.kept_back]
-    moments += [r.again_at for r in state.requests.values() if r.phase is LockState.QUEUED and r.errno]
-    moments += [_log_due_at(w, state.patience) for w in state.waits.values() if w.named != w.reason]
-    moments += shutdown.alarms(state) + cluster.alarms(state)
+    moments = [x.retry_at for x in state.slots.values() if x.blocked]
+    moments += [r.retry_at for r in state.requests.values() if r.phase is LockState.QUEUED and r.errno]
+    moments += [_log_due_at(w, state.report_after) for w in state.waits.values() if w.logged != w.reason]
+    moments += shutdown.deadlines(state) + cluster.deadlines(state)
     alarm = min(moments, default=None)
-    if alarm != state.alarm:
-        state.alarm = alarm
+    if alarm != state.wake_at:
+        state.wake_at = alarm
         s.do(WakeAt(alarm))

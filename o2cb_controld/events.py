@@ -26,7 +26,7 @@ class KernelRead:
 
 
 @frozen
-class KernelUnread:
+class KernelReadFailed:
     """Result of ReadKernel: configfs cannot be read.
 
     Attributes:
@@ -85,7 +85,7 @@ class LinksListed:
 
 
 @frozen
-class Made:
+class NodeMade:
     """Result of MakeNode: the entry exists and is complete."""
 
     number: int
@@ -94,7 +94,7 @@ class Made:
 
 
 @frozen
-class Removed:
+class NodeRemoved:
     """Result of RemoveNode: the directory was removed, or did not exist."""
 
     number: int
@@ -113,7 +113,7 @@ class CallFailed:
 
 
 @frozen
-class Asked:
+class LockRequested:
     """LOCK: a trusted connection requests a node-entry lock.
 
     Attributes:
@@ -130,7 +130,7 @@ class Asked:
 
 
 @frozen
-class Cancelled:
+class LockCancelled:
     """CANCEL: the request is withdrawn. This may cross the reply."""
 
     connection: int
@@ -138,7 +138,7 @@ class Cancelled:
 
 
 @frozen
-class ForgetAsked:
+class ForgetRequested:
     """FORGET: a lockspace is about to start without this boot of a node, whose entry must be removed first."""
 
     connection: int
@@ -155,7 +155,7 @@ class HintUnlocked:
 
 
 @frozen
-class Closed:
+class ConnectionClosed:
     """The connection has closed, which releases every grant that was still unread."""
 
     connection: int
@@ -186,15 +186,15 @@ class Signal:
 
 
 @frozen
-class ServiceLock:
+class ServiceLockResult:
     """Result of ClaimService: whether the service lock is now held exclusively."""
 
     ok: bool
 
 
 @frozen
-class UseFound:
-    """Result of LookForUse: what still needs this daemon, each as a phrase ("A1B2 links n2").
+class UsersFound:
+    """Result of FindUsers: what still needs this daemon, each as a phrase ("A1B2 links n2").
 
     These are links, regions and mounts of our cluster, or of any cluster while ours is unknown.
     """
@@ -212,27 +212,27 @@ class Tick:
     """The timer set by WakeAt has expired."""
 
 
-Answer: TypeAlias = LockTaken | LockBusy | LinksListed | Made | Removed | CallFailed
+NodeResult: TypeAlias = LockTaken | LockBusy | LinksListed | NodeMade | NodeRemoved | CallFailed
 """The result of an operation on one node entry."""
 
 ControllerEvent: TypeAlias = (
     MembershipEvent
     | KernelRead
-    | KernelUnread
+    | KernelReadFailed
     | ClusterMade
     | ClusterRemoved
     | ClusterRefused
-    | Answer
-    | Asked
-    | Cancelled
-    | ForgetAsked
+    | NodeResult
+    | LockRequested
+    | LockCancelled
+    | ForgetRequested
     | HintUnlocked
-    | Closed
+    | ConnectionClosed
     | GrantSent
     | GrantUndeliverable
     | Signal
-    | ServiceLock
-    | UseFound
+    | ServiceLockResult
+    | UsersFound
     | Replace
     | Tick
 )

@@ -14,12 +14,12 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
 from libo2cb.wording import errno_words, shown
-from o2cb_controld.actions import Drop, Grant, Say
+from o2cb_controld.actions import DropConnection, Grant, SendMessage
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.events import Asked, Cancelled, ForgetAsked, GrantSent, GrantUndeliverable
+from o2cb_controld.events import ForgetRequested, GrantSent, GrantUndeliverable, LockCancelled, LockRequested
 from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
-from o2cb_controld.status.reasons import BEING_CHANGED, standing_back, what, why
-from o2cb_controld.topology import why_unfit
+from o2cb_controld.status.reasons import BEING_CHANGED, describe_change, why_queued, why_suspended
+from o2cb_controld.topology import why_invalid
 from protocol.frozen import frozen, replace
 from protocol.identity import NodeIdentity
 from protocol.ordering import Queued
@@ -27,7 +27,7 @@ from protocol.ordering import Refused as LockRefused
 
 MAX_REQUESTS = 4096
 """Limit on unfinished requests per connection; far above 254 nodes in a handful of joins."""
-TRY_AGAIN = 1.0
+RETRY_SECONDS = 1.0
 """Seconds before a grant that got no descriptor is retried."""
 
 
@@ -58,14 +58,14 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     """Return the current verdict on a request for this identity."""
     if never := _impossible(state, asked):
         return never
-    if not state.acting:
-        return Later(standing_back(state))
+    if not state.may_change:
+        return Later(why_suspended(state))
     number, difference = asked.number, state.difference()
     wanted = difference.wanted.get(number)
     if wanted is None:
         return Later(f"{asked} is not a member of the cluster engine here, or not yet")
     slot = state.slots.get(number)
-    if DRIVERS[state.driver].keeps_local(state, number) and not difference.stands(wanted):
+    if DRIVERS[state.driver].keeps_local(state, number) and not difference.exists(wanted):
         return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.begin_anew}")
     if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
         # A reload changed B's address while B is running and linked. Its kernel still uses the old address, so the
@@ -76,19 +76,19 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
             " here: unmount its filesystems first, or reset it",
         )
     if wanted.key != asked.key:
-        return Later(f"it asks as {asked}, and the cluster engine here says {state.known(wanted)}")
-    if not difference.stands(wanted):
+        return Later(f"it asks as {asked}, and the cluster engine here says {state.with_display_name(wanted)}")
+    if not difference.exists(wanted):
         need = difference.need(number)
-        return Later(f"{what(state, number, need)} waits: {why(state, number, need)}")
+        return Later(f"{describe_change(state, number, need)} waits: {why_queued(state, number, need)}")
     if slot is not None and slot.in_flight:
         return Later(BEING_CHANGED)
     return Now()
 
 
 def _impossible(state: State, asked: NodeIdentity) -> Never | None:
-    if not FIRST_NODE <= asked.number <= LAST_NODE or why_unfit(asked):
-        return Never(EINVAL, why_unfit(asked, state.remedies) or "")
-    if state.leaving:
+    if not FIRST_NODE <= asked.number <= LAST_NODE or why_invalid(asked):
+        return Never(EINVAL, why_invalid(asked, state.remedies) or "")
+    if state.shutting_down:
         return Never(ESHUTDOWN, "o2cb_controld is ending: start it again, then mount")
     if reason := DRIVERS[state.driver].refuses_locks():
         return Never(EINVAL, reason)
@@ -100,15 +100,15 @@ def _impossible(state: State, asked: NodeIdentity) -> Never | None:
     return None
 
 
-class Cue(Enum):
+class Input(Enum):
     """The inputs of a request."""
 
-    MAY = "it may be granted"
+    GRANT = "it may be granted"
     WAIT = "not yet"
     NEVER = "never"
     CANCEL = "taken back"
     SENT = "the descriptor is in the socket"
-    UNSENT = "no descriptor could be had"
+    SEND_FAILED = "no descriptor could be had"
 
 
 # Transitions.
@@ -121,51 +121,51 @@ def _grant(s: Step, r: Request, *_: object) -> None:
     s.do(Grant(r.connection, r.request, r.identity.number))
 
 
-def _queue(s: Step, r: Request, _: Cue, reason: str, *__: object) -> None:
+def _queue(s: Step, r: Request, _: Input, reason: str, *__: object) -> None:
     """Send QUEUED with the reason, and repeat it only when the reason changes."""
     if r.phase is not LockState.QUEUED or r.reason != reason:
         _wait(s, r, reason)
 
 
-def _refuse(s: Step, r: Request, _: Cue, reason: str, errno: int) -> None:
+def _refuse(s: Step, r: Request, _: Input, reason: str, errno: int) -> None:
     """Refuse the request, with the reason."""
-    s.drop(r)
-    s.do(Say(r.connection, LockRefused(r.request, errno, reason)), _log(Event.LOCK_REFUSED, r, reason, errno))
+    s.drop_request(r)
+    s.do(SendMessage(r.connection, LockRefused(r.request, errno, reason)), _log(Event.LOCK_REFUSED, r, reason, errno))
 
 
-def _forget(s: Step, r: Request, *_: object) -> None:
+def _discard(s: Step, r: Request, *_: object) -> None:
     """Discard a cancelled request."""
-    s.drop(r)
+    s.drop_request(r)
     s.do(_log(Event.LOCK_CANCELLED, r))
 
 
-def _over(s: Step, r: Request, *_: object) -> None:
+def _finish(s: Step, r: Request, *_: object) -> None:
     """Finish a request whose grant was sent."""
-    s.drop(r)
+    s.drop_request(r)
     s.state.granted |= {(r.connection, r.identity.number)}
     s.do(_log(Event.LOCK_GRANTED, r))
 
 
-def _try_later(s: Step, r: Request, _: Cue, __: str, errno: int) -> None:
+def _schedule_retry(s: Step, r: Request, _: Input, __: str, errno: int) -> None:
     """Retry in a second, because no descriptor could be obtained."""
     r = s.request(r)
-    r.errno, r.again_at = errno, s.now + TRY_AGAIN
+    r.errno, r.retry_at = errno, s.now + RETRY_SECONDS
     _wait(s, r, f"no descriptor for it could be had: {errno_words(errno)}; tried again each second", errno)
 
 
-def _stay(*_: object) -> None:
+def _ignore(*_: object) -> None:
     """Do nothing. A grant in transit keeps the entry from changing, so it is valid whatever the verdict is now."""
 
 
-def _stray(s: Step, r: Request, cue: Cue, *_: object) -> None:
+def _unexpected(s: Step, r: Request, event: Input, *_: object) -> None:
     """Log the result of a grant that was never issued."""
-    s.surprise(r.phase.name, f"{cue.name} of request {r.request}")
+    s.surprise(r.phase.name, f"{event.name} of request {r.request}")
 
 
 def _wait(s: Step, r: Request, reason: str, errno: int | None = None) -> None:
     r = s.request(r)
     r.phase, r.reason = LockState.QUEUED, reason
-    s.do(Say(r.connection, Queued(r.request, reason)), _log(Event.LOCK_QUEUED, r, reason, errno))
+    s.do(SendMessage(r.connection, Queued(r.request, reason)), _log(Event.LOCK_QUEUED, r, reason, errno))
 
 
 def _log(event: Event, r: Request, cause: str | None = None, errno: int | None = None) -> Log:
@@ -173,31 +173,33 @@ def _log(event: Event, r: Request, cause: str | None = None, errno: int | None =
     return log(event, number=i.number, address=i.address, port=i.port, request=r.request, errno=errno, cause=cause)
 
 
-Rule: TypeAlias = Callable[[Step, Request, Cue, str, int], None]
+Rule: TypeAlias = Callable[[Step, Request, Input, str, int], None]
 _OPEN = (LockState.ASKED, LockState.QUEUED)
 
-REQUEST: Table[LockState, Cue, Rule] = Table.of(
+REQUEST: Table[LockState, Input, Rule] = Table.of(
     "One lock request",
     LockState,
     {
-        Cue.MAY: Row(_stay, dict.fromkeys(_OPEN, to(_grant, LockState.GRANTED))),
-        Cue.WAIT: Row(_stay, dict.fromkeys(_OPEN, to(_queue, LockState.QUEUED))),
-        Cue.NEVER: Row(_stay, dict.fromkeys(_OPEN, to(_refuse, LockState.GONE))),
+        Input.GRANT: Row(_ignore, dict.fromkeys(_OPEN, to(_grant, LockState.GRANTED))),
+        Input.WAIT: Row(_ignore, dict.fromkeys(_OPEN, to(_queue, LockState.QUEUED))),
+        Input.NEVER: Row(_ignore, dict.fromkeys(_OPEN, to(_refuse, LockState.GONE))),
         # If CANCEL crosses the grant, the requester no longer knows the request and closes the descriptor.
-        Cue.CANCEL: Row(_stay, dict.fromkeys((*_OPEN, LockState.GRANTED), to(_forget, LockState.GONE))),
-        Cue.SENT: Row(_stray, {LockState.GRANTED: to(_over, LockState.GONE), LockState.GONE: to(_stay)}),
-        Cue.UNSENT: Row(_stray, {LockState.GRANTED: to(_try_later, LockState.QUEUED), LockState.GONE: to(_stay)}),
+        Input.CANCEL: Row(_ignore, dict.fromkeys((*_OPEN, LockState.GRANTED), to(_discard, LockState.GONE))),
+        Input.SENT: Row(_unexpected, {LockState.GRANTED: to(_finish, LockState.GONE), LockState.GONE: to(_ignore)}),
+        Input.SEND_FAILED: Row(
+            _unexpected, {LockState.GRANTED: to(_schedule_retry, LockState.QUEUED), LockState.GONE: to(_ignore)}
+        ),
     },
 )
 
 
-def ask(s: Step, asked: Asked) -> None:
+def handle_lock(s: Step, asked: LockRequested) -> None:
     """Record a request; `answer_all` answers it."""
     requests, peer = s.state.requests, asked.connection
     if (peer, asked.request) in requests:
-        _violated(s, peer, f"LOCK {asked.request} while that request is not answered yet")
+        _drop_violator(s, peer, f"LOCK {asked.request} while that request is not answered yet")
     elif len(requests) >= MAX_REQUESTS <= sum(r.connection == peer for r in requests.values()):
-        _violated(s, peer, f"more than {MAX_REQUESTS} unanswered LOCKs")
+        _drop_violator(s, peer, f"more than {MAX_REQUESTS} unanswered LOCKs")
     else:
         r = Request(peer, asked.request, asked.identity, ring=asked.ring)
         s.state.requests = requests.put((peer, asked.request), r)
@@ -205,37 +207,37 @@ def ask(s: Step, asked: Asked) -> None:
         s.do(_log(Event.LOCK_ASKED, r))
 
 
-def forget(s: Step, asked: ForgetAsked) -> None:
+def handle_forget(s: Step, asked: ForgetRequested) -> None:
     """Hand a FORGET to the driver, which answers it later."""
     if why := DRIVERS[s.state.driver].forget(s, asked):
-        _violated(s, asked.connection, why)
+        _drop_violator(s, asked.connection, why)
 
 
-def dispatch(s: Step, r: Request, cue: Cue, reason: str = "", errno: int = 0) -> None:
+def dispatch(s: Step, r: Request, event: Input, reason: str = "", errno: int = 0) -> None:
     """Pass an input to a request.
 
     Args:
         s: the step.
         r: the request.
-        cue: the input.
+        event: the input.
         reason: the explanation, for WAIT and NEVER.
-        errno: the error, for NEVER and UNSENT.
+        errno: the error, for NEVER and SEND_FAILED.
     """
-    REQUEST[r.phase, cue].rule(s, r, cue, reason, errno)
+    REQUEST[r.phase, event].rule(s, r, event, reason, errno)
 
 
-def handle_event(s: Step, event: Cancelled | GrantSent | GrantUndeliverable) -> None:
+def handle_event(s: Step, event: LockCancelled | GrantSent | GrantUndeliverable) -> None:
     """Handle a CANCEL or a grant's result. If the request is finished, CANCEL crossed the reply: ignore it."""
     r = s.state.requests.get((event.connection, event.request))
     if r is None:
         return
     match event:
-        case Cancelled():
-            dispatch(s, r, Cue.CANCEL)
+        case LockCancelled():
+            dispatch(s, r, Input.CANCEL)
         case GrantSent():
-            dispatch(s, r, Cue.SENT)
+            dispatch(s, r, Input.SENT)
         case GrantUndeliverable(errno=errno):
-            dispatch(s, r, Cue.UNSENT, errno=errno)
+            dispatch(s, r, Input.SEND_FAILED, errno=errno)
 
 
 def answer_all(s: Step) -> None:
@@ -251,19 +253,19 @@ def _answer(s: Step, r: Request) -> None:
         found = Later(reason)
     match found:
         case Never(errno, reason):
-            dispatch(s, r, Cue.NEVER, reason, errno)
+            dispatch(s, r, Input.NEVER, reason, errno)
         case Later(reason):
             slot = s.state.slots.get(r.identity.number)
             if r.phase is LockState.QUEUED and slot is not None and slot.in_flight:
                 reason = r.reason  # an operation is in progress; its result gives the next reason
-            dispatch(s, r, Cue.WAIT, reason)
-        case Now() if r.errno and r.again_at > s.now:
-            dispatch(s, r, Cue.WAIT, r.reason)
+            dispatch(s, r, Input.WAIT, reason)
+        case Now() if r.errno and r.retry_at > s.now:
+            dispatch(s, r, Input.WAIT, r.reason)
         case Now():
-            dispatch(s, r, Cue.MAY)
+            dispatch(s, r, Input.GRANT)
 
 
-def closed(s: Step, connection: int) -> None:
+def handle_disconnect(s: Step, connection: int) -> None:
     """Discard a closed connection's requests and grants. The kernel has closed whatever it held."""
     state = s.state
     state.requests = Requests({key: r for key, r in state.requests.items() if r.connection != connection})
@@ -272,7 +274,9 @@ def closed(s: Step, connection: int) -> None:
     state.granted = frozenset(g for g in state.granted if g[0] != connection)
 
 
-def _violated(s: Step, connection: int, cause: str) -> None:
+def _drop_violator(s: Step, connection: int, cause: str) -> None:
     totals = s.state.totals
     s.state.totals = replace(totals, violations=totals.violations + 1)
-    s.do(log(Event.VIOLATION, "warning", peer=f"connection {connection}", cause=cause), Drop(connection, cause))
+    s.do(
+        log(Event.VIOLATION, "warning", peer=f"connection {connection}", cause=cause), DropConnection(connection, cause)
+    )

@@ -21,29 +21,29 @@ from libo2cb.kernel.limits import Remedies
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.setup import PLAIN, Setup
 from o2cb_controld.actions import Action
-from o2cb_controld.topology import Difference, Lives, Need, difference
+from o2cb_controld.topology import Difference, EntryBoots, Need, difference
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import NodeIdentity, Ring
 
 
-class Node(Enum):
-    """The phase of one node entry. Entries in ABSENT and RIGHT have no slot."""
+class Phase(Enum):
+    """The phase of one node entry. Entries in ABSENT and CORRECT have no slot."""
 
     ABSENT = "nothing wanted, nothing stands"
-    RIGHT = "stands complete as wanted"
-    BARRED = "differs; not to be touched yet"
+    CORRECT = "stands complete as wanted"
+    DEFERRED = "differs; not to be touched yet"
     LOCKING = "exclusive lock asked for"
-    LOOKING = "exclusive lock held, links being listed"
+    LISTING = "exclusive lock held, links being listed"
     REMOVING = "exclusive lock held, rmdir under way"
     MAKING = "exclusive lock held, mkdir under way"
     PINNED = "differs; a lock or a link holds it"
     REFUSED = "differs; the kernel said no"
 
 
-AT_REST = (Node.ABSENT, Node.RIGHT)
-IN_FLIGHT = (Node.LOCKING, Node.LOOKING, Node.REMOVING, Node.MAKING)
+SETTLED = (Phase.ABSENT, Phase.CORRECT)
+IN_FLIGHT = (Phase.LOCKING, Phase.LISTING, Phase.REMOVING, Phase.MAKING)
 """Phases in which a result is pending and the exclusive lock is or may be held."""
-KEPT_BACK = (Node.PINNED, Node.REFUSED)
+BLOCKED = (Phase.PINNED, Phase.REFUSED)
 """Phases in which the change is blocked, and is retried after a delay."""
 
 
@@ -52,8 +52,8 @@ class Pin(Enum):
 
     LOCK = "lock"
     LINK = "link"
-    BEAT = "disk heartbeat"
-    BLIND = "a disk heartbeat that cannot be seen"
+    HEARTBEAT = "disk heartbeat"
+    HEARTBEAT_UNKNOWN = "a disk heartbeat that cannot be seen"
     MONITOR = "it is this node, and lockspaces can be made"
     KERNEL = "kernel"
 
@@ -64,7 +64,7 @@ class Cause:
 
     Attributes:
         pin: what blocks it.
-        regions: the regions involved, for LINK, BEAT and BLIND.
+        regions: the regions involved, for LINK, HEARTBEAT and HEARTBEAT_UNKNOWN.
         errno: the kernel's error, for KERNEL.
     """
 
@@ -81,17 +81,17 @@ class Slot:
         phase: its current phase.
         directory: the directory whose links were last listed.
         cause: the last obstacle found; kept during a retry.
-        pause: retry delay in seconds after a kernel error.
-        look_at: when to retry.
-        told: the reason last logged or sent in WAITING.
+        backoff: retry delay in seconds after a kernel error.
+        retry_at: when to retry.
+        last_reason: the reason last logged or sent in WAITING.
     """
 
-    phase: Node
+    phase: Phase
     directory: str = ""
     cause: Cause | None = None
-    pause: float = field(default=0.0, compare=False)
-    look_at: float = field(default=0.0, compare=False)
-    told: str = field(default="", compare=False)
+    backoff: float = field(default=0.0, compare=False)
+    retry_at: float = field(default=0.0, compare=False)
+    last_reason: str = field(default="", compare=False)
 
     @property
     def in_flight(self) -> bool:
@@ -99,9 +99,9 @@ class Slot:
         return self.phase in IN_FLIGHT
 
     @property
-    def kept_back(self) -> bool:
-        """Whether the change is blocked; it is retried at `look_at`."""
-        return self.phase in KEPT_BACK
+    def blocked(self) -> bool:
+        """Whether the change is blocked; it is retried at `retry_at`."""
+        return self.phase in BLOCKED
 
 
 class LockState(Enum):
@@ -124,9 +124,9 @@ class Request:
         phase: its current phase.
         reason: the reason last sent in QUEUED.
         errno: why the last grant could not be sent, until it is retried; otherwise 0.
-        again_at: when to retry the grant.
+        retry_at: when to retry the grant.
         ring: the ring that the membership has yet to reach (LOCKIN).
-        looked: a listing of the node's links began after the request arrived (dlm driver).
+        links_listed: a listing of the node's links began after the request arrived (dlm driver).
     """
 
     connection: int
@@ -135,9 +135,9 @@ class Request:
     phase: LockState = LockState.ASKED
     reason: str = field(default="", compare=False)
     errno: int = 0
-    again_at: float = field(default=0.0, compare=False)
+    retry_at: float = field(default=0.0, compare=False)
     ring: Ring | None = None
-    looked: bool = False
+    links_listed: bool = False
 
 
 class Requests(FrozenMap[tuple[int, int], Request]):
@@ -190,11 +190,11 @@ class Tree(Enum):
     UNREAD = "not read yet"
     READING = "being read for the first time"
     MAKING = "being made"
-    STANDS = "adopted or made"
+    EXISTS = "adopted or made"
     GONE = "removed at our end"
 
 
-class Ending(Enum):
+class ShutdownPhase(Enum):
     """The phase of this daemon's shutdown."""
 
     RUNNING = "no"
@@ -215,20 +215,20 @@ class ExitRequest:
 
 
 @frozen
-class WaitMemory:
+class WaitRecord:
     """The record of one wait, for invariant 17.
 
     Attributes:
         since: when the wait began.
         reason: the current reason.
         changed: when the reason last changed.
-        named: the reason last logged; "" if none.
+        logged: the reason last logged; "" if none.
     """
 
     since: float
     reason: str
     changed: float
-    named: str = ""
+    logged: str = ""
 
 
 @frozen
@@ -249,22 +249,22 @@ class State:
         driver: kernel.driver of the configuration.
         port: the cluster's port.
         expected: the only cluster that the configuration allows; "" for any.
-        patience: seconds after which a wait is reported.
+        report_after: seconds after which a wait is reported.
         fencing: fencing.kind of the configuration; "" if these daemons do not fence (classic driver).
         setup: the commands that remedies suggest on this node; its engine is "" if advice need not fit one.
         engine: what the membership layer has reported.
         tree: the state of the cluster directory.
-        standing: the node entries in it, sorted by name.
+        entries: the node entries in it, sorted by name.
         wanted: the entries that the last membership calls for, sorted by number; kept while corosync is down.
         readdressed: running members whose address a reload changed, until they leave or the entry is updated.
         slots: queued or running changes, by node number. A node without a slot has none.
         requests: unfinished LOCKs, by connection and id, in order of arrival.
         peers: connections that have used the ordering protocol.
-        ending: the shutdown phase.
-        wishes: unanswered requests to exit.
-        lives: what the driver remembers of the entries; None if an entry serves every boot of its node.
+        shutdown: the shutdown phase.
+        exit_requests: unanswered requests to exit.
+        entry_boots: what the driver remembers of the entries; None if an entry serves every boot of its node.
         errno: why the cluster directory cannot be created, read or removed, while that is being retried.
-        because: an explanation of that error, if more is known than the errno.
+        error_text: an explanation of that error, if more is known than the errno.
         retrying: whether a retry is in progress.
         ready: readiness as last reported (invariant 16).
         unready: the last reported reason for not being ready.
@@ -272,50 +272,50 @@ class State:
         retry_at: when to retry the operation on the cluster directory.
         give_up_at: when the shutdown is abandoned.
         waits: the current waits, by subject, such as "removal of n3".
-        alarm: the last WakeAt.
+        wake_at: the last WakeAt.
         totals: counters.
     """
 
     driver: str
     port: int
     expected: str = ""
-    patience: float = 5.0
+    report_after: float = 5.0
     fencing: str = ""
     setup: Setup = PLAIN
     engine: Engine = field(default=Engine())
     tree: Tree = Tree.UNREAD
-    standing: tuple[StandingNode, ...] = ()
+    entries: tuple[StandingNode, ...] = ()
     wanted: tuple[NodeIdentity, ...] = ()
     readdressed: frozenset[int] = frozenset()
     slots: FrozenMap[int, Slot] = EMPTY
     requests: FrozenMap[tuple[int, int], Request] = field(default_factory=Requests)
     peers: frozenset[int] = frozenset()
-    ending: Ending = Ending.RUNNING
-    wishes: tuple[ExitRequest, ...] = ()
-    lives: Lives | None = None
+    shutdown: ShutdownPhase = ShutdownPhase.RUNNING
+    exit_requests: tuple[ExitRequest, ...] = ()
+    entry_boots: EntryBoots | None = None
     errno: int = 0
-    because: str = field(default="", compare=False)
+    error_text: str = field(default="", compare=False)
     retrying: bool = False
     ready: bool = False
     unready: str = field(default="", compare=False)
     granted: frozenset[tuple[int, int]] = field(default=frozenset(), compare=False)
     retry_at: float = field(default=0.0, compare=False)
     give_up_at: float = field(default=0.0, compare=False)
-    waits: FrozenMap[str, WaitMemory] = field(default=EMPTY, compare=False)
-    alarm: float | None = field(default=None, compare=False)
+    waits: FrozenMap[str, WaitRecord] = field(default=EMPTY, compare=False)
+    wake_at: float | None = field(default=None, compare=False)
     totals: Totals = field(default=Totals(), compare=False)
 
     @property
-    def acting(self) -> bool:
+    def may_change(self) -> bool:
         """Whether entries may be changed: the membership is known, or the daemon is shutting down."""
-        if self.tree is not Tree.STANDS:
+        if self.tree is not Tree.EXISTS:
             return False
-        return self.ending is Ending.EMPTYING or (self.engine.up and self.engine.members is not None)
+        return self.shutdown is ShutdownPhase.EMPTYING or (self.engine.up and self.engine.members is not None)
 
     @property
-    def leaving(self) -> bool:
+    def shutting_down(self) -> bool:
         """Whether the entries are being removed or are gone, because nothing needs this daemon any more."""
-        return self.ending in (Ending.EMPTYING, Ending.CLOSING, Ending.ENDED)
+        return self.shutdown in (ShutdownPhase.EMPTYING, ShutdownPhase.CLOSING, ShutdownPhase.ENDED)
 
     @property
     def remedies(self) -> Remedies:
@@ -324,26 +324,26 @@ class State:
 
     def target(self) -> tuple[NodeIdentity, ...]:
         """Return the entries that should exist now. At shutdown that is only the local one, until it is the last."""
-        if not self.leaving:
+        if not self.shutting_down:
             return self.wanted
         local = self.engine.local
-        alone = all(s.number == local for s in self.standing)
+        alone = all(s.number == local for s in self.entries)
         return () if alone else tuple(w for w in self.wanted if w.number == local)
 
     def difference(self) -> Difference:
         """Return the difference between the target and the existing entries."""
-        return difference(self.target(), self.standing, self.engine.local, self.lives)
+        return difference(self.target(), self.entries, self.engine.local, self.entry_boots)
 
     def need(self, number: int) -> Need:
         """Return the next operation on this node's entry."""
         return self.difference().need(number)
 
-    def phase(self, number: int) -> Node:
+    def phase(self, number: int) -> Phase:
         """Return the phase of this node's entry."""
         slot = self.slots.get(number)
         if slot is not None:
             return slot.phase
-        return Node.ABSENT if self.difference().holder(number) is None else Node.RIGHT
+        return Phase.ABSENT if self.difference().entry(number) is None else Phase.CORRECT
 
     @property
     def _by_number(self) -> bool:
@@ -353,19 +353,19 @@ class State:
     def name_of(self, number: int) -> str:
         """Return a node's display name: from the nodelist, or else from its entry."""
         configured = (c.name for c in self.engine.configured if c.number == number)
-        standing = (s.name for s in self.standing if number and s.number == number and not self._by_number)
-        return next(configured, None) or next(standing, None) or f"nodeid {number}"
+        entries = (s.name for s in self.entries if number and s.number == number and not self._by_number)
+        return next(configured, None) or next(entries, None) or f"nodeid {number}"
 
-    def called(self, directory: str) -> str:
+    def display_name(self, directory: str) -> str:
         """Return the display name of a directory: its own name, or the node's if directories are named by nodeid."""
         return self.name_of(int(directory)) if self._by_number else directory
 
-    def known(self, identity: NodeIdentity) -> NodeIdentity:
-        """Return the identity with the node's display name, as in `called`."""
+    def with_display_name(self, identity: NodeIdentity) -> NodeIdentity:
+        """Return the identity with the node's display name, as in `display_name`."""
         return replace(identity, name=self.name_of(identity.number)) if self._by_number else identity
 
 
-_NEW = Slot(Node.ABSENT)
+_NEW = Slot(Phase.ABSENT)
 
 
 class Step(machine.Step[State, Action]):
@@ -382,7 +382,7 @@ class Step(machine.Step[State, Action]):
         self.state.slots, slot = self.owned(self.state.slots, number, _NEW)
         return slot
 
-    def rest(self, number: int) -> None:
+    def clear_slot(self, number: int) -> None:
         """Discard a node's slot, because no change is pending."""
         self.state.slots = self.state.slots.without(number)
 
@@ -391,7 +391,7 @@ class Step(machine.Step[State, Action]):
         self.state.requests, request = self.owned(self.state.requests, (asked.connection, asked.request), asked)
         return request
 
-    def drop(self, asked: Request) -> None:
+    def drop_request(self, asked: Request) -> None:
         """Discard a finished request."""
         self.state.requests = self.state.requests.without((asked.connection, asked.request))
 

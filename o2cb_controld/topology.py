@@ -44,7 +44,7 @@ class Make:
 
 
 @frozen
-class Held:
+class Conflict:
     """Another directory has the name, or the address and port, and must be removed first.
 
     Attributes:
@@ -58,12 +58,12 @@ class Held:
     what: str
 
 
-Need: TypeAlias = Nothing | Remove | Make | Held
+Need: TypeAlias = Nothing | Remove | Make | Conflict
 NOTHING = Nothing()
 
 
 @frozen
-class Unfit:
+class InvalidNode:
     """A configured node that is invalid for o2cb, with the reason and the remedy."""
 
     number: int
@@ -73,7 +73,7 @@ class Unfit:
 
 
 @frozen
-class Lives:
+class EntryBoots:
     """Which entries belong to the present boot of their node, for a driver whose entries serve one boot only.
 
     Attributes:
@@ -103,16 +103,16 @@ def _refusal(identity: NodeIdentity, remedies: Remedies) -> O2cbError | None:
 
 
 @lru_cache(maxsize=256)  # called for the local node on every step
-def why_unfit(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> str | None:
+def why_invalid(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> str | None:
     """Return why this node is invalid for o2cb, with the remedy; None if it is valid."""
     refusal = _refusal(identity, remedies)
     return None if refusal is None else refusal.sentence()
 
 
-def unfit(nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = ANYWHERE) -> tuple[Unfit, ...]:
+def invalid_nodes(nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = ANYWHERE) -> tuple[InvalidNode, ...]:
     """Return the configured nodes that are invalid for o2cb. They do not affect the valid ones."""
     refused = ((n, _refusal(identity_of(n, port), remedies)) for n in nodes)
-    return tuple(Unfit(n.number, n.name, f"{e.head()}: {e.why}", e.do) for n, e in refused if e is not None)
+    return tuple(InvalidNode(n.number, n.name, f"{e.head()}: {e.why}", e.do) for n, e in refused if e is not None)
 
 
 def wanted_nodes(
@@ -128,7 +128,7 @@ def wanted_nodes(
     """
     here = {*numbers, local}
     identities = (identity_of(n, port) for n in configured if n.number in here)
-    return tuple(sorted(i for i in identities if why_unfit(i) is None))
+    return tuple(sorted(i for i in identities if why_invalid(i) is None))
 
 
 class Difference:
@@ -136,30 +136,30 @@ class Difference:
 
     Args:
         wanted: the identities that should exist, with unique numbers.
-        standing: the existing directories of our cluster.
+        entries: the existing directories of our cluster.
         local: this node's number.
-        lives: which entries belong to their node's current boot (dlm driver).
+        entry_boots: which entries belong to their node's current boot (dlm driver).
     """
 
     def __init__(
         self,
         wanted: Iterable[NodeIdentity],
-        standing: Iterable[StandingNode],
+        entries: Iterable[StandingNode],
         local: int | None,
-        lives: Lives | None = None,
+        entry_boots: EntryBoots | None = None,
     ) -> None:
         self.wanted: Mapping[int, NodeIdentity] = {w.number: w for w in wanted}
-        self.standing = tuple(standing)
+        self.entries = tuple(entries)
         self.local = local
-        self._by_number = {s.number: s for s in self.standing if s.number}
-        self._by_name = {s.name: s for s in self.standing}
-        self._by_endpoint = {(s.address, s.port): s for s in self.standing if s.port}
+        self._by_number = {s.number: s for s in self.entries if s.number}
+        self._by_name = {s.name: s for s in self.entries}
+        self._by_endpoint = {(s.address, s.port): s for s in self.entries if s.port}
         names = {w.name for w in self.wanted.values()}
-        self._orphans = sorted(s.name for s in self.standing if not s.number and s.name not in names)
+        self._orphans = sorted(s.name for s in self.entries if not s.number and s.name not in names)
         remote = self._by_number.keys() - {local}
-        self.to_forget = lives.to_forget() & remote if lives is not None else frozenset[int]()
+        self.to_forget = entry_boots.to_forget() & remote if entry_boots is not None else frozenset[int]()
         """Nodes whose directory must be removed before a lockspace starts, even if it is wanted."""
-        self.old = self.to_forget | (remote - lives.made) if lives is not None else frozenset[int]()
+        self.stale = self.to_forget | (remote - entry_boots.made) if entry_boots is not None else frozenset[int]()
         """Nodes whose directory must be removed, even if it is wanted."""
         self._needs: dict[int, Need] = {}
         self._differing: tuple[int, ...] | None = None
@@ -168,15 +168,15 @@ class Difference:
         """Return every wanted or existing node number, ascending; ORPHANS first."""
         return sorted({*self.wanted, *self._by_number, *((ORPHANS,) if self._orphans else ())})
 
-    def holder(self, number: int) -> StandingNode | None:
+    def entry(self, number: int) -> StandingNode | None:
         """Return the existing directory with this number."""
         return self._by_number.get(number)
 
-    def right(self, identity: NodeIdentity) -> bool:
+    def is_correct(self, identity: NodeIdentity) -> bool:
         """Whether this identity has a complete, matching entry whose directory also has the right name."""
-        return self.stands(identity) and self._by_number[identity.number].name == identity.name
+        return self.exists(identity) and self._by_number[identity.number].name == identity.name
 
-    def stands(self, identity: NodeIdentity) -> bool:
+    def exists(self, identity: NodeIdentity) -> bool:
         """Whether the kernel has this node, whatever the directory is called.
 
         The directory name is cosmetic. Suppose a new configuration, or a new version of the daemon, calls A db1. A has
@@ -194,14 +194,14 @@ class Difference:
 
     def renamed(self) -> tuple[int, ...]:
         """Return the nodes whose entry only needs renaming. Nothing waits for that."""
-        return tuple(n for n in self._standing() if n not in self.old)
+        return tuple(n for n in self._existing() if n not in self.stale)
 
     def renewed(self) -> tuple[int, ...]:
         """Return the nodes whose entry only needs recreating, with nothing waiting for that."""
-        return tuple(n for n in self._standing() if n in self.old and n not in self.to_forget)
+        return tuple(n for n in self._existing() if n in self.stale and n not in self.to_forget)
 
-    def _standing(self) -> Iterator[int]:
-        return (n for n in self.differing() if (w := self.wanted.get(n)) is not None and self.stands(w))
+    def _existing(self) -> Iterator[int]:
+        return (n for n in self.differing() if (w := self.wanted.get(n)) is not None and self.exists(w))
 
     def need(self, number: int) -> Need:
         """Return the next operation on this node's entry."""
@@ -217,16 +217,16 @@ class Difference:
         if w is not None:
             w = self._named(w)
         if (s := self._by_number.get(number)) is not None:
-            is_right = w is not None and self.right(w) and number not in self.old
+            is_right = w is not None and self.is_correct(w) and number not in self.stale
             return NOTHING if is_right else Remove(s.name, w)
         if w is None:
             return NOTHING
         # A's daemon was killed between mkdir and writing the number. The directory has this node's name and no
         # number, so no other node's lock covers it.
         if (s := self._by_name.get(w.name)) is not None:
-            return Held(w, s.name, f"the name {w.name}") if s.number else Remove(s.name, w)
+            return Conflict(w, s.name, f"the name {w.name}") if s.number else Remove(s.name, w)
         if (s := self._by_endpoint.get((w.address, w.port))) is not None:
-            return Held(w, s.name, f"the address {w.address}:{w.port}")
+            return Conflict(w, s.name, f"the address {w.address}:{w.port}")
         return Make(w)
 
     def _named(self, wanted: NodeIdentity) -> NodeIdentity:
@@ -239,11 +239,14 @@ class Difference:
         return replace(wanted, name=wanted.address) if is_free == [False, True] else wanted
 
 
-_latest: dict[int | None, tuple[tuple[NodeIdentity, ...], tuple[StandingNode, ...], Lives | None, Difference]] = {}
+_latest: dict[int | None, tuple[tuple[NodeIdentity, ...], tuple[StandingNode, ...], EntryBoots | None, Difference]] = {}
 
 
 def difference(
-    wanted: tuple[NodeIdentity, ...], standing: tuple[StandingNode, ...], local: int | None, lives: Lives | None = None
+    wanted: tuple[NodeIdentity, ...],
+    entries: tuple[StandingNode, ...],
+    local: int | None,
+    entry_boots: EntryBoots | None = None,
 ) -> Difference:
     """Return the Difference, cached while the arguments are the same objects.
 
@@ -251,6 +254,6 @@ def difference(
     change.
     """
     known = _latest.get(local)
-    if known is None or known[0] is not wanted or known[1] is not standing or known[2] is not lives:
-        known = _latest[local] = (wanted, standing, lives, Difference(wanted, standing, local, lives))
+    if known is None or known[0] is not wanted or known[1] is not entries or known[2] is not entry_boots:
+        known = _latest[local] = (wanted, entries, entry_boots, Difference(wanted, entries, local, entry_boots))
     return known[3]

@@ -24,13 +24,13 @@ from ocfs2_controld.core.events import (
     Acknowledged,
     BadClientRequest,
     BadMessageDelivered,
-    Barred,
     ClientClosed,
     ClientOpened,
     ClientRequest,
     Event,
     FenceDone,
     FencingReadiness,
+    JoinBlock,
     KernelFound,
     KeysRead,
     MessageDelivered,
@@ -55,7 +55,7 @@ from ocfs2_controld.group.membership import (
     why_in_use,
 )
 from ocfs2_controld.mount import clients
-from ocfs2_controld.status.reasons import unready
+from ocfs2_controld.status.reasons import why_not_ready
 from ocfs2_controld.status.waits import log_long_waits
 from protocol.frozen import FrozenMap
 from protocol.group import Envelope, Expel, Goodbye, Statement
@@ -81,7 +81,7 @@ def step(state: State, now: float, events: Sequence[Event]) -> tuple[State, tupl
     """
     s = Step(state, now)
     for event in events:
-        if s.state.ending is None:
+        if s.state.shutdown is None:
             _dispatch(s, event)
     _settle(s, events)
     return s.state, tuple(s.actions)
@@ -99,16 +99,16 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             views.channel_lost(s, event.reason)
         case MessageDelivered():
             delivery.handle_message(s, event)
-            for word in s.refusals:
-                phases.handle_refusal(s, word)
+            for message in s.refusals:
+                phases.handle_refusal(s, message)
             s.refusals.clear()
         case BadMessageDelivered():
             eviction.handle_bad_message(s, event)
         case KernelFound():
-            s.state.found, s.state.standing = True, event.local
+            s.state.kernel_read, s.state.announced = True, event.local
             s.state.driver.adopt(s, event)
         case MountsRead():
-            _mount_table(s, event)
+            _handle_mount_table(s, event)
         case ClientOpened():
             clients.opened(s, event)
         case ClientRequest() | BadClientRequest() | ClientClosed():
@@ -121,7 +121,7 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             if not s.state.driver.handle(s, event):
                 node_locks.handle_message(s, event)
         case FenceDone():
-            coordinator.answered(s, event)
+            coordinator.handle_result(s, event)
         case SelfFenced():
             storage.self_fenced(s, event.why)
         case FencingReadiness():
@@ -130,10 +130,10 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             storage.keys_read(s, event)
         case Acknowledged():
             clients.acknowledged(s, event)
-        case Barred():
-            s.state.barred = event if event.why else None
+        case JoinBlock():
+            s.state.join_block = event if event.why else None
         case SignalReceived():
-            _signal(s, event.name)
+            _handle_signal(s, event.name)
         case Tick():
             s.state.driver.handle(s, event)
             phases.run_timers(s)
@@ -143,14 +143,14 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
                 s.do(log(Logged.SURPRISE, "warning", state=type(event).__name__, cause="the driver has no such event"))
 
 
-def _signal(s: Step, name: str) -> None:
+def _handle_signal(s: Step, name: str) -> None:
     """Exit on a signal only if no group is live, or to make way for a successor (invariant 15).
 
     A refused signal is not remembered.
     """
     if s.state.locals and name == making_way.SIGNAL:
-        s.state.ending = making_way.cause(why_in_use(s.state))
-        s.do(log(Logged.REPLACED, "warning"), Exit(making_way.MADE_WAY, s.state.ending))
+        s.state.shutdown = making_way.cause(why_in_use(s.state))
+        s.do(log(Logged.REPLACED, "warning"), Exit(making_way.MADE_WAY, s.state.shutdown))
         return
     if s.state.locals:
         s.count("signals_refused")
@@ -162,11 +162,11 @@ def _signal(s: Step, name: str) -> None:
         # Nodes often shut down together, so a Goodbye is valid in any change. Older daemons need the change's name.
         change = s.state.channel.change if s.state.minor < quorum.RUNS_WITHOUT_QUORUM else None
         s.do(Multicast(Envelope(change, (Goodbye(),))))
-    s.state.ending = why
+    s.state.shutdown = why
     s.do(LeaveChannel(), Exit(0, why))
 
 
-def _mount_table(s: Step, event: MountsRead) -> None:
+def _handle_mount_table(s: Step, event: MountsRead) -> None:
     s.state.mounts = event.mounts
     for fs, local in s.state.locals.items():
         points = event.mounts.get(fs, ())
@@ -180,17 +180,17 @@ def _mount_table(s: Step, event: MountsRead) -> None:
         s.state.driver.mount_points_changed(s, fs, was, event)
 
 
-def _find_strays(s: Step) -> None:
+def _find_unmanaged_mounts(s: Step) -> None:
     """Track mounts that bypassed this daemon. No other node links this one for them, or learns there of its failure."""
     state = s.state
     alone = state.mounts.keys() - state.locals.keys()
-    if alone != state.strays.keys():
-        state.strays = FrozenMap({fs: state.strays.get(fs, s.now) for fs in sorted(alone)})
+    if alone != state.unmanaged_mounts.keys():
+        state.unmanaged_mounts = FrozenMap({fs: state.unmanaged_mounts.get(fs, s.now) for fs in sorted(alone)})
 
 
 def _settle(s: Step, events: Sequence[Event]) -> None:
     """Do everything that follows from the events, until nothing more does."""
-    if s.state.ending is None:
+    if s.state.shutdown is None:
         stop.reset_if_fenced(s)
         views.send_statement(s)
         announce_identity(s)
@@ -201,9 +201,9 @@ def _settle(s: Step, events: Sequence[Event]) -> None:
         coordinator.settle(s)
         eviction.settle_evictions(s)
         s.state.driver.settle(s)
-        _readiness(s)
-        if s.state.strays or any(isinstance(event, MountsRead | KernelFound) for event in events):
-            _find_strays(s)
+        _report_readiness(s)
+        if s.state.unmanaged_mounts or any(isinstance(event, MountsRead | KernelFound) for event in events):
+            _find_unmanaged_mounts(s)
         if any(isinstance(event, Tick) for event in events):
             log_long_waits(s)
     _send_messages(s)
@@ -233,9 +233,9 @@ def _send_messages(s: Step) -> None:
     s.messages.clear()
 
 
-def _readiness(s: Step) -> None:
+def _report_readiness(s: Step) -> None:
     state = s.state
-    why = unready(state)
+    why = why_not_ready(state)
     ready = not why
     if ready != state.ready:
         state.ready = ready

@@ -31,7 +31,7 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
         yield state.service_at
     for since in waiting_since(state):
         # Check again at the same interval, since the reason may have changed.
-        patience = state.settings.naming_seconds
+        patience = state.settings.report_after
         yield since + patience * max(1, (now - since) // patience + 1)
 
 
@@ -44,7 +44,7 @@ def _filesystem_deadlines(state: State) -> Iterator[float]:
             yield local.check_at
         if local.retry_at is not None:
             yield local.retry_at
-        if local.owed_since is not None:
-            yield local.owed_since + state.settings.grace_seconds
+        if local.awaited_since is not None:
+            yield local.awaited_since + state.settings.grace_seconds
         if local.usage is Usage.RELEASING and state.table is None:
             yield local.since + views.DEVICE_SECONDS

@@ -81,7 +81,7 @@ class Ancestor:
                 removals = [do.RemoveNode(n.number, n.name) for n in nodes if n.number in gone]
                 additions = [do.MakeNode(self._identity(n), n.number == self.local) for n in nodes if n.number in new]
                 return [*removals, *additions]
-            case told.Asked(connection, request, identity):
+            case told.LockRequested(connection, request, identity):
                 return [do.Grant(connection, request, identity.number)]
             case _:
                 pass

@@ -9,7 +9,7 @@ from typing import Any
 from libo2cb.daemon.machine import Table
 from o2cb_controld.changes import NODE
 from o2cb_controld.lock_requests import REQUEST
-from o2cb_controld.shutdown import ENDING
+from o2cb_controld.shutdown import SHUTDOWN
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.filesystem import Role, Usage
 from ocfs2_controld.core.table import PHASES
@@ -109,7 +109,7 @@ CHAPTERS = (
         Role.FREE,
         (
             Arrow(Role.WAITING, Role.FREE, "the MOUNT is refused or given up"),
-            Arrow(Role.WAITING, Role.TOLD, "the MOUNT is answered 0 or 114"),
+            Arrow(Role.WAITING, Role.MOUNTING, "the MOUNT is answered 0 or 114"),
             *(Arrow(r, None, "CLOSED") for r in Role),
         ),
         "The answer to a MOUNT that waits is a rule of the usage of its filesystem.",
@@ -119,17 +119,17 @@ CHAPTERS = (
         "ocfs2_controld/fence/coordinator.py",
         FENCING,
         FencePhase.WAITING,
-        tuple(Arrow(p, None, "NEEDLESS") for p in FencePhase if p is not FencePhase.RUNNING),
+        tuple(Arrow(p, None, "UNNEEDED") for p in FencePhase if p is not FencePhase.RUNNING),
     ),
     Chapter(
         "o2cb_controld",
         "o2cb_controld/changes.py",
         NODE,
         next(iter(NODE.states)),
-        note="ABSENT and RIGHT are both rest: which of the two it is, is what stands in the tree.",
+        note="ABSENT and CORRECT are both rest: which of the two it is, is what stands in the tree.",
     ),
     Chapter("o2cb_controld", "o2cb_controld/lock_requests.py", REQUEST, next(iter(REQUEST.states))),
-    Chapter("o2cb_controld", "o2cb_controld/shutdown.py", ENDING, next(iter(ENDING.states))),
+    Chapter("o2cb_controld", "o2cb_controld/shutdown.py", SHUTDOWN, next(iter(SHUTDOWN.states))),
 )
 
 

@@ -7,7 +7,7 @@ A rule reads and modifies a private copy of the state, and emits actions in orde
 
     def joined(s: Step, fs: str) -> None:
         local = s.local(fs)
-        local.usage = Usage.TOLD
+        local.usage = Usage.MOUNTING
         s.do(Answer(local.connection, 0, "OK"))
 
 The state from which the step started is unchanged, so a state-space search can explore other branches from it, and a

@@ -9,17 +9,17 @@ from collections.abc import Iterable
 from errno import ENOENT
 
 from libo2cb.engine.port import ConfiguredNode
-from o2cb_controld.events import ForgetAsked
+from o2cb_controld.events import ForgetRequested
 from o2cb_controld.state import Cause, Pin, Request, State, Step
-from o2cb_controld.topology import Lives
+from o2cb_controld.topology import EntryBoots
 from protocol.identity import NodeIdentity
 
 
 class Driver:
-    """A driver's rules. It is pure and has no state of its own; what it remembers is in `State.lives`."""
+    """A driver's rules. It is pure and has no state of its own; what it remembers is in `State.entry_boots`."""
 
-    def initial_lives(self) -> Lives | None:
-        """The first value of `State.lives`."""
+    def initial_entry_boots(self) -> EntryBoots | None:
+        """The first value of `State.entry_boots`."""
         return None
 
     # Which entries the kernel should have.
@@ -76,7 +76,7 @@ class Driver:
         """Why a lock on a correct entry cannot be granted yet; empty if it can."""
         return ""
 
-    def forget(self, s: Step, asked: ForgetAsked) -> str:
+    def forget(self, s: Step, asked: ForgetRequested) -> str:
         """Accept a FORGET, or return why it violates the protocol."""
         return f"FORGET is for the driver dlm, and kernel.driver is {s.state.driver} here"
 

@@ -26,7 +26,7 @@ class ClassicDriver(Driver):
         """A heartbeat pins an existing entry. The kernel ignores the heartbeat of a node that it does not have."""
         if not regions or isinstance(state.need(number), Make):
             return None
-        return Cause(Pin.BLIND if blind else Pin.BEAT, regions)
+        return Cause(Pin.HEARTBEAT_UNKNOWN if blind else Pin.HEARTBEAT, regions)
 
     def refuses_locks(self) -> str:
         """Nobody links a node, so nobody needs its lock."""

@@ -29,11 +29,11 @@ from collections.abc import Iterable
 from errno import EBUSY, ENOENT
 from typing import Final
 
-from o2cb_controld.actions import Say
+from o2cb_controld.actions import SendMessage
 from o2cb_controld.drivers.base import Driver
-from o2cb_controld.events import ForgetAsked
+from o2cb_controld.events import ForgetRequested
 from o2cb_controld.state import Cause, Pin, Request, State, Step
-from o2cb_controld.topology import Lives
+from o2cb_controld.topology import EntryBoots
 from protocol.frozen import FrozenMap, replace
 from protocol.identity import NodeIdentity
 from protocol.ordering import Forgotten
@@ -45,9 +45,9 @@ MAX_FORGETS: Final = 16_384
 class DlmDriver(Driver):
     """Keeps the DLM's comms entries, and serves FORGET."""
 
-    def initial_lives(self) -> Lives:
+    def initial_entry_boots(self) -> EntryBoots:
         """Every entry that is found at start may be that of a previous boot."""
-        return Lives()
+        return EntryBoots()
 
     def directories(self, wanted: tuple[NodeIdentity, ...]) -> tuple[NodeIdentity, ...]:
         """The DLM names an entry by its nodeid."""
@@ -59,8 +59,8 @@ class DlmDriver(Driver):
         A gets another address. It has no lockspace, so the entry is removed; lvmlockd has created one just before the
         rmdir, and the kernel crashes.
         """
-        standing = state.difference().holder(number)
-        return not state.leaving and standing is not None and standing.local
+        entries = state.difference().entry(number)
+        return not state.shutting_down and entries is not None and entries.local
 
     def pin(self, state: State, number: int, regions: tuple[str, ...], *, blind: bool) -> Cause | None:
         """Lockspaces pin their members, and the monitor device pins the local node."""
@@ -74,18 +74,18 @@ class DlmDriver(Driver):
 
     def engine_connected(self, s: Step) -> None:
         """Any node may have rebooted meanwhile."""
-        _mark_stale(s, _lives(s.state).made)
+        _mark_stale(s, _entry_boots(s.state).made)
 
     def listing_links(self, s: Step, number: int) -> None:
         """Mark the lock requests received so far as covered by this listing."""
         for r in s.state.requests.values():
-            if r.identity.number == number and not r.looked:
-                s.request(r).looked = True
+            if r.identity.number == number and not r.links_listed:
+                s.request(r).links_listed = True
 
     def creating(self, s: Step, number: int) -> None:
         """The new entry is that of the node's present boot."""
-        lives = _lives(s.state)
-        s.state.lives = replace(lives, made=lives.made | {number})
+        boots = _entry_boots(s.state)
+        s.state.entry_boots = replace(boots, made=boots.made | {number})
 
     def change_failed(self, s: Step, number: int) -> None:
         """Whatever is in the kernel now was not made by this run."""
@@ -93,61 +93,61 @@ class DlmDriver(Driver):
 
     def removed(self, s: Step, number: int) -> None:
         """The removal satisfies every FORGET of this node that has been requested so far."""
-        lives = _lives(s.state)
-        gone = {key: True for key in lives.forgets if key[1].node == number}
-        s.state.lives = Lives(lives.made - {number}, lives.forgets.merge(gone) if gone else lives.forgets)
+        boots = _entry_boots(s.state)
+        gone = {key: True for key in boots.forgets if key[1].node == number}
+        s.state.entry_boots = EntryBoots(boots.made - {number}, boots.forgets.merge(gone) if gone else boots.forgets)
 
     def connection_closed(self, s: Step, connection: int) -> None:
         """Drop the connection's FORGETs."""
-        if (lives := _lives(s.state)).forgets:
-            left = {key: gone for key, gone in lives.forgets.items() if key[0] != connection}
-            s.state.lives = replace(lives, forgets=FrozenMap(left))
+        if (boots := _entry_boots(s.state)).forgets:
+            left = {key: gone for key, gone in boots.forgets.items() if key[0] != connection}
+            s.state.entry_boots = replace(boots, forgets=FrozenMap(left))
 
     def settle(self, s: Step) -> None:
         """Answer each FORGET whose entry is gone, and was created again if that could be done at once.
 
         Recovery does not wait for the returning node: if its address is taken, or the kernel refuses, it goes on.
         """
-        state, lives = s.state, _lives(s.state)
-        if not lives.forgets:
+        state, boots = s.state, _entry_boots(s.state)
+        if not boots.forgets:
             return
-        standing, left = {x.number for x in state.standing}, {}
-        for key, gone in lives.forgets.items():
+        entries, left = {x.number for x in state.entries}, {}
+        for key, gone in boots.forgets.items():
             connection, life, lockspace = key
             slot = state.slots.get(life.node)
-            is_gone = gone or (state.acting and life.node not in standing)
+            is_gone = gone or (state.may_change and life.node not in entries)
             if is_gone and (slot is None or not slot.in_flight):
-                s.do(Say(connection, Forgotten(life, lockspace)))
+                s.do(SendMessage(connection, Forgotten(life, lockspace)))
             else:
                 left[key] = gone
-        if len(left) != len(lives.forgets):
-            state.lives = replace(lives, forgets=FrozenMap(left))
+        if len(left) != len(boots.forgets):
+            state.entry_boots = replace(boots, forgets=FrozenMap(left))
 
     def delays_lock(self, s: Step, r: Request) -> str:
         """A lock waits for a membership as new as the requester's, and for an entry of the node's present boot."""
         state, number = s.state, r.identity.number
         if r.ring is not None:
-            heard = state.engine.ring
-            if heard is None or heard < r.ring:
-                return f"it is asked for in ring {r.ring}, and this daemon has heard of {heard or 'none'} so far"
+            current = state.engine.ring
+            if current is None or current < r.ring:
+                return f"it is asked for in ring {r.ring}, and this daemon has heard of {current or 'none'} so far"
             s.request(r).ring = None  # rings only grow, so this need not be checked again
-        if number not in state.difference().old:
+        if number not in state.difference().stale:
             return ""
-        if r.looked and s.linked == number and number not in _lives(state).to_forget():
+        if r.links_listed and s.linked == number and number not in _entry_boots(state).to_forget():
             return ""
-        if not r.looked:
+        if not r.links_listed:
             _retry_now(s, number)
         return "its entry in the kernel may be that of an older life, and is made anew first"
 
-    def forget(self, s: Step, asked: ForgetAsked) -> str:
+    def forget(self, s: Step, asked: ForgetRequested) -> str:
         """Have the entry removed. A removal before the request does not count."""
-        lives = _lives(s.state)
+        boots = _entry_boots(s.state)
         if asked.life.node == s.state.engine.local:
             return f"FORGET names this node itself, {asked.life.node}"
-        if sum(key[0] == asked.connection for key in lives.forgets) >= MAX_FORGETS:
+        if sum(key[0] == asked.connection for key in boots.forgets) >= MAX_FORGETS:
             return f"more than {MAX_FORGETS} unanswered FORGETs"
         key = (asked.connection, asked.life, asked.lockspace)
-        s.state.lives = replace(lives, forgets=lives.forgets.put(key, False))
+        s.state.entry_boots = replace(boots, forgets=boots.forgets.put(key, False))
         s.state.peers |= {asked.connection}
         _retry_now(s, asked.life.node)
         return ""
@@ -163,7 +163,7 @@ class DlmDriver(Driver):
         """A module is missing, or the kernel is busy with another cluster stack."""
         if state.errno == ENOENT and state.setup.real_kernel:
             return "the kernel module dlm or ocfs2_stack_user is not loaded; both are looked for each second"
-        if state.errno == EBUSY and not state.because:
+        if state.errno == EBUSY and not state.error_text:
             return "the kernel serves one cluster stack at a time, and a volume of the stack o2cb is in use"
         return ""
 
@@ -177,18 +177,18 @@ class DlmDriver(Driver):
         return "unmount this node's volumes, and stop its LVM lockspaces" if state.errno == EBUSY else ""
 
 
-def _lives(state: State) -> Lives:
-    assert state.lives is not None  # noqa: S101 (set from initial_lives)
-    return state.lives
+def _entry_boots(state: State) -> EntryBoots:
+    assert state.entry_boots is not None  # noqa: S101 (set from initial_entry_boots)
+    return state.entry_boots
 
 
 def _mark_stale(s: Step, numbers: Iterable[int]) -> None:
-    if not (lives := _lives(s.state)).made.isdisjoint(numbers):
-        s.state.lives = replace(lives, made=lives.made.difference(numbers))
+    if not (boots := _entry_boots(s.state)).made.isdisjoint(numbers):
+        s.state.entry_boots = replace(boots, made=boots.made.difference(numbers))
 
 
 def _retry_now(s: Step, number: int) -> None:
     """Retry a delayed change of this entry at once."""
     slot = s.state.slots.get(number)
-    if slot is not None and slot.kept_back:
-        s.slot(number).look_at = s.now
+    if slot is not None and slot.blocked:
+        s.slot(number).retry_at = s.now

@@ -37,12 +37,12 @@ from libo2cb.events import Log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.runtime.kernel import KernelExecutor, named
-from o2cb_controld.runtime.ordering_server import Peers
-from o2cb_controld.runtime.queries import Documents
+from o2cb_controld.runtime.kernel import KernelExecutor, describe_call
+from o2cb_controld.runtime.ordering_server import OrderingServer
+from o2cb_controld.runtime.queries import QueryHandler
 from o2cb_controld.state import State
 from protocol import ordering
 from protocol.frozen import frozen, replace
@@ -57,16 +57,16 @@ class Ports:
 
     Attributes:
         membership: the membership layer.
-        hands: kernel, mount table and lock files.
+        kernel: kernel, mount table and lock files.
         trusted: uids that may send ordering messages (invariant 14).
     """
 
     membership: MembershipPort
-    hands: KernelExecutor
+    kernel: KernelExecutor
     trusted: frozenset[int]
 
 
-class Daemon(Shell[told.ControllerEvent, do.Action]):
+class Daemon(Shell[ev.ControllerEvent, do.Action]):
     """One run of o2cb_controld.
 
     Args:
@@ -76,23 +76,23 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
     """
 
     def __init__(self, config: Config, ports: Ports, logger: Logger) -> None:
-        super().__init__(config.kernel.driver, logger, told.Tick())
+        super().__init__(config.kernel.driver, logger, ev.Tick())
         self._ports = ports
         self._state = State(
             config.kernel.driver,
             config.cluster.port,
             expected=config.cluster.name or "",
-            patience=config.status.waiting,
+            report_after=config.status.waiting,
             fencing=config.fencing.way if traits(config.kernel.driver).mount_groups else "",
             setup=choose_setup(config),
-            lives=DRIVERS[config.kernel.driver].initial_lives(),
+            entry_boots=DRIVERS[config.kernel.driver].initial_entry_boots(),
         )
         self._fencing = config.fencing.command if self._state.fencing else ()
-        self._remarks: tuple[str, ...] = ()
+        self._fencing_notes: tuple[str, ...] = ()
         self._worker = Worker("kernel")
-        self._documents = Documents(ports.hands, logger, self._worker, lambda: self._state, self.now)
-        self._peers = Peers(config.sockets, ports.trusted, self, self._documents)
-        self._manager = ServiceManager(lambda: headline(Shown(o2cb=self._documents.report())))
+        self._queries = QueryHandler(ports.kernel, logger, self._worker, lambda: self._state, self.now)
+        self._ordering = OrderingServer(config.sockets, ports.trusted, self, self._queries)
+        self._manager = ServiceManager(lambda: headline(Shown(o2cb=self._queries.report())))
         self._serving: asyncio.Task[None] | None = None
 
     # Startup and shutdown.
@@ -100,15 +100,15 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
     async def open(self) -> None:
         """Start the worker thread, without which nothing works, and then listen."""
         await self._worker.do(lambda: None)
-        self._peers.server.listen(park_as="ordering-socket")
+        self._ordering.server.listen(park_as="ordering-socket")
 
     async def begin(self) -> None:
         """Start serving queries and receiving membership events."""
-        self._remarks = await troubles("fencing.command", self._fencing)
-        self._serving = asyncio.create_task(self._documents.serve(), name="documents")
+        self._fencing_notes = await troubles("fencing.command", self._fencing)
+        self._serving = asyncio.create_task(self._queries.serve(), name="documents")
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
-            self._ports.membership.watch_cuts(self._of_cuts)
-        await self._ports.membership.start(self._of_engine)
+            self._ports.membership.watch_cuts(self._on_link_failures)
+        await self._ports.membership.start(self._on_engine_event)
 
     async def close(self) -> None:
         """Shut down and close the locks. If a kernel call is still running, they stay held until the process exits."""
@@ -116,35 +116,35 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
             self._serving.cancel()
         self._manager.close()
         await self._ports.membership.close()
-        self._peers.server.close()
+        self._ordering.server.close()
         self._worker.clear()
-        await asyncio.wait({self._worker.do(self._ports.hands.close)}, timeout=LAST_CALL_SECONDS)
+        await asyncio.wait({self._worker.do(self._ports.kernel.close)}, timeout=LAST_CALL_SECONDS)
         self._worker.close()
         await asyncio.sleep(0)  # let the connections finish closing
 
     # Events.
 
-    def signalled(self, name: str) -> told.ControllerEvent:
+    def signalled(self, name: str) -> ev.ControllerEvent:
         """Return the event for a signal."""
-        return told.Signal(name)
+        return ev.Signal(name)
 
-    def _of_engine(self, event: MembershipEvent) -> None:
+    def _on_engine_event(self, event: MembershipEvent) -> None:
         self.of_engine(event)
         if isinstance(event, EngineUp | Configured):
-            event = replace(event, notes=(*event.notes, *self._remarks))
+            event = replace(event, notes=(*event.notes, *self._fencing_notes))
         self.tell(event)
 
-    def _of_cuts(self, cuts: frozenset[Cut]) -> None:
-        if self._documents.note_cuts(cuts):
+    def _on_link_failures(self, cuts: frozenset[Cut]) -> None:
+        if self._queries.note_cuts(cuts):
             self._manager.stir()
 
-    async def take(self) -> list[told.ControllerEvent]:
+    async def take(self) -> list[ev.ControllerEvent]:
         """Return the next event; a step handles one at a time."""
         if len(self.inbox) > 1:
             self.stir()
         return [self.inbox.popleft()] if self.inbox else []
 
-    def think(self, events: list[told.ControllerEvent], now: float) -> Iterable[do.Action]:
+    def think(self, events: list[ev.ControllerEvent], now: float) -> Iterable[do.Action]:
         """Run one step of the state machine."""
         self._state, actions = step(self._state, now, events[0])
         self._manager.stir()
@@ -158,16 +158,16 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
             case Log():
                 self.logger.write(action)
             case do.Grant(number=number):
-                shared = partial(self._ports.hands.locks.shared, number)
+                shared = partial(self._ports.kernel.locks.shared, number)
                 if self._worker.idle:
-                    self._peers.grant(action, shared)
+                    self._ordering.grant(action, shared)
                 else:
                     taken = self._worker.do(shared, f"lock of number {number}")
-                    taken.add_done_callback(lambda answer: self._peers.grant(action, answer.result))
-            case do.Say(connection, message):
-                self._peers.say(connection, ordering.encode(message))
-            case do.Drop(connection, why):
-                self._peers.drop(connection, why)
+                    taken.add_done_callback(lambda answer: self._ordering.grant(action, answer.result))
+            case do.SendMessage(connection, message):
+                self._ordering.send(connection, ordering.encode(message))
+            case do.DropConnection(connection, why):
+                self._ordering.drop(connection, why)
             case do.AnswerShutdown(question, allow, reason):
                 self._ports.membership.answer_shutdown(question, allow, reason)
             case do.Ready():
@@ -179,12 +179,12 @@ class Daemon(Shell[told.ControllerEvent, do.Action]):
             case do.Exit(code):
                 self.end(code)
             case do.TryLock() | do.Unlock() if self._worker.idle:
-                self._answered(self._ports.hands.carry_out(action))
+                self._post_result(self._ports.kernel.carry_out(action))
             case _:
-                done = self._worker.do(partial(self._ports.hands.carry_out, action), named(action))
-                done.add_done_callback(lambda answer: self._answered(answer.result()))
+                done = self._worker.do(partial(self._ports.kernel.carry_out, action), describe_call(action))
+                done.add_done_callback(lambda answer: self._post_result(answer.result()))
         return None
 
-    def _answered(self, event: told.ControllerEvent | None) -> None:
+    def _post_result(self, event: ev.ControllerEvent | None) -> None:
         if event is not None:
             self.tell(event)

@@ -14,7 +14,7 @@ from libo2cb.kernel.mounts import MountTable
 from libo2cb.kernel.node_tree import NodeTree
 from libo2cb.wording import shown
 from o2cb_controld import actions as do
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.topology import ORPHANS
 
 KernelAction: TypeAlias = (
@@ -28,12 +28,12 @@ KernelAction: TypeAlias = (
     | do.RemoveNode
     | do.ClaimService
     | do.ReleaseService
-    | do.LookForUse
+    | do.FindUsers
 )
 """The actions that the kernel executor runs."""
 
 
-def named(action: KernelAction) -> str:
+def describe_call(action: KernelAction) -> str:
     """Describe a kernel call for status."""
     match action:
         case do.MakeNode(identity):
@@ -63,16 +63,16 @@ class KernelExecutor:
         self._exclusive: dict[int, Descriptor] = {}
         self._service: Descriptor | None = None
 
-    def carry_out(self, action: KernelAction) -> told.ControllerEvent | None:  # noqa: C901 (one case per action)
+    def carry_out(self, action: KernelAction) -> ev.ControllerEvent | None:  # noqa: C901 (one case per action)
         """Run an action. Return its result event, or None if it has none."""
         match action:
             case do.ReadKernel(cluster):
                 self._cluster = cluster
                 return self._read(cluster)
             case do.MakeCluster(cluster):
-                return _cluster_call(self.tree.create_cluster, cluster, told.ClusterMade())
+                return _cluster_call(self.tree.create_cluster, cluster, ev.ClusterMade())
             case do.RemoveCluster(cluster):
-                return _cluster_call(self.tree.remove_cluster, cluster, told.ClusterRemoved())
+                return _cluster_call(self.tree.remove_cluster, cluster, ev.ClusterRemoved())
             case do.TryLock(number):
                 return self._try_lock(number)
             case do.Unlock(number):
@@ -86,8 +86,8 @@ class KernelExecutor:
                     self._service.close()
                     self._service = None
                 return None
-            case do.LookForUse(cluster):
-                return told.UseFound(self.uses(cluster))
+            case do.FindUsers(cluster):
+                return ev.UsersFound(self.uses(cluster))
             case do.ListLinks() | do.MakeNode() | do.RemoveNode():
                 return self._change(action)
 
@@ -121,55 +121,55 @@ class KernelExecutor:
         self._exclusive.clear()
         self._service = None
 
-    def _read(self, cluster: str) -> told.ControllerEvent:
+    def _read(self, cluster: str) -> ev.ControllerEvent:
         try:
-            return told.KernelRead(*self.tree.read(cluster))
+            return ev.KernelRead(*self.tree.read(cluster))
         except KernelRefusal as refusal:
-            return told.KernelUnread(refusal.errno, refusal.sentence() if refusal.why else "")
+            return ev.KernelReadFailed(refusal.errno, refusal.sentence() if refusal.why else "")
 
-    def _try_lock(self, number: int) -> told.ControllerEvent:
+    def _try_lock(self, number: int) -> ev.ControllerEvent:
         if number == ORPHANS:
-            return told.LockTaken(number)
+            return ev.LockTaken(number)
         try:
             lock = self.locks.exclusive(number)
         except OSError as error:
-            return told.CallFailed(number, error.errno or errno.EIO)
+            return ev.CallFailed(number, error.errno or errno.EIO)
         if lock is None:
-            return told.LockBusy(number)
+            return ev.LockBusy(number)
         self._exclusive[number] = lock
-        return told.LockTaken(number)
+        return ev.LockTaken(number)
 
-    def _claim_service(self) -> told.ControllerEvent:
+    def _claim_service(self) -> ev.ControllerEvent:
         if self._service is None:
             try:
                 self._service = self.locks.claim_service()
             except OSError:
-                return told.ServiceLock(ok=False)
-        return told.ServiceLock(ok=self._service is not None)
+                return ev.ServiceLockResult(ok=False)
+        return ev.ServiceLockResult(ok=self._service is not None)
 
-    def _change(self, action: do.ListLinks | do.MakeNode | do.RemoveNode) -> told.ControllerEvent:
+    def _change(self, action: do.ListLinks | do.MakeNode | do.RemoveNode) -> ev.ControllerEvent:
         number = action.identity.number if isinstance(action, do.MakeNode) else action.number
         try:
             match action:
                 case do.ListLinks(_, name):
-                    return told.LinksListed(number, *self.tree.pins(self._cluster, name, number))
+                    return ev.LinksListed(number, *self.tree.pins(self._cluster, name, number))
                 case do.MakeNode(identity, local):
                     self.tree.add_node(self._cluster, identity, local=local)
-                    return told.Made(number, identity, local)
+                    return ev.NodeMade(number, identity, local)
                 case do.RemoveNode(_, name):
                     # The state machine has listed the links under this lock.
                     self.tree.remove_node(self._cluster, name, unlinked=number in self._exclusive)
-                    return told.Removed(number, name)
+                    return ev.NodeRemoved(number, name)
         except KernelRefusal as refusal:
-            return told.CallFailed(number, refusal.errno)
+            return ev.CallFailed(number, refusal.errno)
         except O2cbError:
             # An invalid node is never wanted. If one gets here anyway, treat it like a kernel error.
-            return told.CallFailed(number, errno.EINVAL)
+            return ev.CallFailed(number, errno.EINVAL)
 
 
-def _cluster_call(call: Callable[[str], None], cluster: str, done: told.ControllerEvent) -> told.ControllerEvent:
+def _cluster_call(call: Callable[[str], None], cluster: str, done: ev.ControllerEvent) -> ev.ControllerEvent:
     try:
         call(cluster)
     except KernelRefusal as refusal:
-        return told.ClusterRefused(refusal.errno)
+        return ev.ClusterRefused(refusal.errno)
     return done

@@ -10,9 +10,9 @@ from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.stream import Violation
 from libo2cb.events import Event, log
 from libo2cb.kernel.locks import Descriptor
-from o2cb_controld import events as told
+from o2cb_controld import events as ev
 from o2cb_controld.actions import Grant
-from o2cb_controld.runtime.queries import MAX_WAITING, Documents
+from o2cb_controld.runtime.queries import MAX_WAITING, QueryHandler
 from protocol import client, ordering
 from protocol.framing import BadMessage
 
@@ -29,28 +29,28 @@ class EventSink(Protocol):
     def inbox(self) -> Sized:
         """The events queued for the state machine."""
 
-    def tell(self, event: told.ControllerEvent) -> None:
+    def tell(self, event: ev.ControllerEvent) -> None:
         """Queue an event."""
 
 
-class Peers:
+class OrderingServer:
     """The clients of the ordering socket.
 
     Args:
         sockets: the sockets section of the configuration.
         trusted: uids that may send ordering messages (invariant 14).
-        mind: receives the events.
-        documents: answers read-only queries.
+        sink: receives the events.
+        queries: answers read-only queries.
     """
 
-    def __init__(self, sockets: Sockets, trusted: frozenset[int], mind: EventSink, documents: Documents) -> None:
+    def __init__(self, sockets: Sockets, trusted: frozenset[int], sink: EventSink, queries: QueryHandler) -> None:
         self.server = RecordServer(self, sockets.ordering, mode=0o666, max_per_uid=sockets.max_per_uid)
         self._trusted = trusted
-        self._mind = mind
-        self._documents = documents
-        documents.server = self.server
+        self._sink = sink
+        self._queries = queries
+        queries.server = self.server
 
-    def say(self, connection: int, record: bytes, lock: Descriptor | None = None) -> bool:
+    def send(self, connection: int, record: bytes, lock: Descriptor | None = None) -> bool:
         """Send a record, optionally with a lock. Return whether the connection was still open."""
         to = self.server.connections.get(connection)
         if to is not None and to.open:
@@ -65,12 +65,12 @@ class Peers:
         try:
             lock = take()
         except OSError as error:
-            self._mind.tell(told.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
+            self._sink.tell(ev.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
             return
         if lock is None:
-            self._mind.tell(told.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
-        elif self.say(grant.connection, ordering.encode(ordering.Locked(grant.request)), lock):
-            self._mind.tell(told.GrantSent(grant.connection, grant.request))
+            self._sink.tell(ev.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
+        elif self.send(grant.connection, ordering.encode(ordering.Locked(grant.request)), lock):
+            self._sink.tell(ev.GrantSent(grant.connection, grant.request))
 
     def drop(self, connection: int, why: str) -> None:
         """Send the reason, and close the connection."""
@@ -83,7 +83,7 @@ class Peers:
 
     def closed(self, connection: Connection) -> None:
         """Post Closed, which discards the connection's requests."""
-        self._mind.tell(told.Closed(connection.id))
+        self._sink.tell(ev.ConnectionClosed(connection.id))
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
         """Handle one record. Every record is either answered or acted on."""
@@ -92,44 +92,44 @@ class Peers:
         try:
             message = ordering.parse(text)
         except BadMessage as error:
-            self._violated(connection, errno.EINVAL, str(error))
+            self._reject(connection, errno.EINVAL, str(error))
             return
         trusted = connection.uid in self._trusted
         if isinstance(message, client.Report) or (trusted and isinstance(message, client.Dump)):
             if not trusted:
-                self.server.throttle.charge(self._documents.last_cost)  # the reply is built later, in a task
-            if not self._documents.ask(connection, message):
+                self.server.throttle.charge(self._queries.last_cost)  # the reply is built later, in a task
+            if not self._queries.submit(connection, message):
                 self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
                 why = f"{MAX_WAITING} of your questions wait already; send the next when one is answered"
-                self._violated(connection, errno.EBUSY, why)
+                self._reject(connection, errno.EBUSY, why)
                 connection.close_after_flush()
         elif not trusted:
             why = f"{message.word} is root's to say, and you are uid {connection.uid}"
-            self._violated(connection, errno.EPERM, why)
-        elif len(self._mind.inbox) >= MAX_EVENTS:
-            self._violated(connection, errno.EBUSY, f"{MAX_EVENTS} events wait here already; ask again later")
+            self._reject(connection, errno.EPERM, why)
+        elif len(self._sink.inbox) >= MAX_EVENTS:
+            self._reject(connection, errno.EBUSY, f"{MAX_EVENTS} events wait here already; ask again later")
             connection.close_after_flush()
         else:
-            self._hear(connection, message)
+            self._handle_message(connection, message)
 
-    def _hear(self, connection: Connection, message: ordering.OrderingMessage) -> None:
+    def _handle_message(self, connection: Connection, message: ordering.OrderingMessage) -> None:
         match message:
             case ordering.Lock(request, identity):
-                self._mind.tell(told.Asked(connection.id, request, identity))
+                self._sink.tell(ev.LockRequested(connection.id, request, identity))
             case ordering.LockIn(request, identity, ring):
-                self._mind.tell(told.Asked(connection.id, request, identity, ring))
+                self._sink.tell(ev.LockRequested(connection.id, request, identity, ring))
             case ordering.Forget(life, lockspace):
-                self._mind.tell(told.ForgetAsked(connection.id, life, lockspace))
+                self._sink.tell(ev.ForgetRequested(connection.id, life, lockspace))
             case ordering.Cancel(request):
-                self._mind.tell(told.Cancelled(connection.id, request))
+                self._sink.tell(ev.LockCancelled(connection.id, request))
             case ordering.Unlocked(number):
-                self._mind.tell(told.HintUnlocked(connection.id, number))
+                self._sink.tell(ev.HintUnlocked(connection.id, number))
             case client.Replace():
                 connection.send(client.status(0, "o2cb_controld exits now, and leaves everything standing"))
-                self._mind.tell(told.Replace())
+                self._sink.tell(ev.Replace())
             case _:
-                self._violated(connection, errno.EINVAL, f"{message.word} is for o2cb_controld to say")
+                self._reject(connection, errno.EINVAL, f"{message.word} is for o2cb_controld to say")
 
-    def _violated(self, connection: Connection, code: int, cause: str) -> None:
-        self._mind.logger.write(log(Event.VIOLATION, "warning", peer=str(connection), cause=cause))
+    def _reject(self, connection: Connection, code: int, cause: str) -> None:
+        self._sink.logger.write(log(Event.VIOLATION, "warning", peer=str(connection), cause=cause))
         connection.send(client.status(code, cause))

@@ -30,16 +30,16 @@ from o2cb_controld.status.report import Facts, build
 from protocol import client
 from protocol.framing import to_text
 
-SILENT_SECONDS: Final = 5.0
+HUNG_CALL_SECONDS: Final = 5.0
 """Seconds after which a pending kernel call is shown in status (invariant 17)."""
-LOOK_SECONDS: Final = 1.0
+SNAPSHOT_SECONDS: Final = 1.0
 """How long a REPORT waits for a read of the kernel's state before it uses the previous one."""
 MAX_WAITING: Final = 64
 """Limit on queued queries per connection."""
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class KernelSnapshot:
     """The kernel's state when it was last read.
 
     Attributes:
@@ -51,17 +51,17 @@ class Seen:
     uses: tuple[str, ...] = ()
 
 
-Asked: TypeAlias = client.Report | client.Dump
+Query: TypeAlias = client.Report | client.Dump
 
 
-class Documents:
+class QueryHandler:
     """Builds and sends the replies to REPORT and DUMP.
 
     A listing blocks in the kernel behind an rmdir in the same directory, so it runs in its own thread. If it hangs,
     only the first report waits for it, and reports use the previous result.
 
     Args:
-        hands: reads the kernel's state.
+        executor: reads the kernel's state.
         logger: the log.
         worker: the thread that makes the state machine's kernel calls.
         state: returns the current state.
@@ -77,7 +77,7 @@ class Documents:
 
     def __init__(
         self,
-        hands: KernelExecutor,
+        executor: KernelExecutor,
         logger: Logger,
         worker: Worker,
         state: Callable[[], State],
@@ -85,26 +85,26 @@ class Documents:
     ) -> None:
         self.cuts: Mapping[Cut, float] = {}
         self.last_cost = 0.0
-        self._hands = hands
+        self._kernel = executor
         self._logger = logger
         self._worker = worker
         self._state = state
         self._now = now
         origin = logger.origin
         self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
-        self._asked: dict[Connection, deque[Asked]] = {}
+        self._queued: dict[Connection, deque[Query]] = {}
         self._turns: asyncio.Queue[Connection] = asyncio.Queue()
-        self._looker = Worker("look")
-        self._look: asyncio.Future[Seen] | None = None
-        self._seen = Seen()
+        self._reader = Worker("look")
+        self._reading: asyncio.Future[KernelSnapshot] | None = None
+        self._snapshot = KernelSnapshot()
 
-    def ask(self, connection: Connection, asked: Asked) -> bool:
+    def submit(self, connection: Connection, asked: Query) -> bool:
         """Queue a query. Return False if this connection already has MAX_WAITING queued."""
-        line = self._asked.setdefault(connection, deque())
-        if len(line) >= MAX_WAITING:
+        queue = self._queued.setdefault(connection, deque())
+        if len(queue) >= MAX_WAITING:
             return False
-        line.append(asked)
-        if len(line) == 1:
+        queue.append(asked)
+        if len(queue) == 1:
             self._turns.put_nowait(connection)
         return True
 
@@ -123,11 +123,11 @@ class Documents:
         facts = Facts(
             process=self._process,
             made=time.time(),
-            links=self._seen.links,
-            uses=self._seen.uses,
+            links=self._snapshot.links,
+            uses=self._snapshot.uses,
             peers={c.id: f"{c.program} pid {c.pid}" for c in self.server.connections.values()},
             violations={v.value: n for v, n in self.server.violations.items()},
-            silent=call if call is not None and call[1] >= SILENT_SECONDS else None,
+            silent=call if call is not None and call[1] >= HUNG_CALL_SECONDS else None,
             cuts=self.cuts,
         )
         return build(self._state(), self._now(), facts)
@@ -137,21 +137,21 @@ class Documents:
         try:
             while True:
                 connection = await self._turns.get()
-                line = self._asked[connection]
-                is_sent = await self._answer(connection, line[0])
-                line.popleft()
-                if line and is_sent:
+                queue = self._queued[connection]
+                is_sent = await self._answer(connection, queue[0])
+                queue.popleft()
+                if queue and is_sent:
                     self._turns.put_nowait(connection)
                 else:
-                    del self._asked[connection]
+                    del self._queued[connection]
         finally:
-            self._looker.close()
+            self._reader.close()
 
-    async def _answer(self, connection: Connection, asked: Asked) -> bool:
+    async def _answer(self, connection: Connection, asked: Query) -> bool:
         """Answer one query. Return whether the connection still accepts replies."""
         began = time.process_time()
         if isinstance(asked, client.Report):
-            await self._look_at(self._state().engine.cluster)
+            await self._refresh_snapshot(self._state().engine.cluster)
         try:
             return self._send(connection, asked)
         except Exception as error:  # noqa: BLE001 (a bug here must not affect the next client)
@@ -163,17 +163,19 @@ class Documents:
             if isinstance(asked, client.Report):
                 self.last_cost = time.process_time() - began
 
-    def _send(self, connection: Connection, asked: Asked) -> bool:
+    def _send(self, connection: Connection, asked: Query) -> bool:
         ring = isinstance(asked, client.Dump)
         text = to_text(self._logger.ring.text()) if ring else schema.dump(self.report())
         return all(map(connection.send, client.document(text)))
 
-    async def _look_at(self, cluster: str) -> None:
-        overdue = self._look is not None
-        if self._look is None:
-            self._look = self._looker.do(lambda: Seen(self._hands.links(cluster), self._hands.uses(cluster or None)))
-        await asyncio.wait({self._look}, timeout=0 if overdue else LOOK_SECONDS)
-        if self._look.done():
+    async def _refresh_snapshot(self, cluster: str) -> None:
+        overdue = self._reading is not None
+        if self._reading is None:
+            self._reading = self._reader.do(
+                lambda: KernelSnapshot(self._kernel.links(cluster), self._kernel.uses(cluster or None))
+            )
+        await asyncio.wait({self._reading}, timeout=0 if overdue else SNAPSHOT_SECONDS)
+        if self._reading.done():
             with contextlib.suppress(OSError):  # no thread could be started: report the previous result
-                self._seen = self._look.result()
-            self._look = None
+                self._snapshot = self._reading.result()
+            self._reading = None

@@ -11,21 +11,21 @@ from libo2cb.drivers import traits
 from libo2cb.wording import shown
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Cause, Pin, State, Tree
-from o2cb_controld.status.reasons import DEBUGFS, holder_stays
-from o2cb_controld.topology import Held, Need, Nothing
+from o2cb_controld.status.reasons import DEBUGFS, conflict_persists
+from o2cb_controld.topology import Conflict, Need, Nothing
 
 _NO_RELOAD: Final = "a reload renumbers no running node"
 
 
 def for_tree(state: State) -> str:
     """Return the remedy while the cluster directory cannot be read or created. Status covers corosync itself."""
-    if not state.engine.up or state.tree is Tree.STANDS or not state.errno:
+    if not state.engine.up or state.tree is Tree.EXISTS or not state.errno:
         return ""
     return DRIVERS[state.driver].tree_remedy(state) or state.setup.for_errno(state.errno)
 
 
-def for_this_node(state: State) -> str:
-    """Return the remedy when the local node cannot have an entry (see reasons.this_node)."""
+def for_local_node(state: State) -> str:
+    """Return the remedy when the local node cannot have an entry (see reasons.local_node_problem)."""
     engine = state.engine
     if engine.renumbered:
         return f"unmount here, then systemctl restart corosync: {_NO_RELOAD}"
@@ -36,7 +36,7 @@ def for_this_node(state: State) -> str:
     )
 
 
-def for_stranger(number: int) -> str:
+def for_unlisted_member(number: int) -> str:
     """Return the remedy for a member that is not in the nodelist."""
     return (
         "see that the cluster engine's configuration is the same on all nodes; where it has another number for node"
@@ -46,13 +46,13 @@ def for_stranger(number: int) -> str:
 
 def for_change(state: State, number: int, need: Need) -> str:
     """Return the remedy for a queued change."""
-    if isinstance(need, Nothing) or not state.acting:
+    if isinstance(need, Nothing) or not state.may_change:
         return ""
-    if isinstance(need, Held):
+    if isinstance(need, Conflict):
         what = "name" if need.what.startswith("the name") else "address"
-        name = shown(state.called(need.identity.name))
+        name = shown(state.display_name(need.identity.name))
         give = f"give {name} (number {number}) another {what} in the cluster engine's configuration"
-        if not holder_stays(state, need):
+        if not conflict_persists(state, need):
             return ""
         # Prefer the membership layer's remedy: it knows whether the address is from corosync.conf or /etc/hosts.
         return next((c.do for c in state.engine.configured if c.number == number and what == "address"), "") or give
@@ -61,7 +61,7 @@ def for_change(state: State, number: int, need: Need) -> str:
         return ""
     if DRIVERS[state.driver].keeps_local(state, number):
         return state.setup.begin_anew
-    name = shown(state.called(slot.directory) if slot.directory else state.name_of(number))
+    name = shown(state.display_name(slot.directory) if slot.directory else state.name_of(number))
     if number in state.readdressed and slot.cause.pin in {Pin.LOCK, Pin.LINK}:
         return f"unmount on {name} what is mounted here as well: then its new address is taken"
     return _for_cause(state, number, slot.cause, name)
@@ -71,13 +71,13 @@ def _for_cause(state: State, number: int, cause: Cause, name: str) -> str:
     match cause.pin:
         case Pin.LOCK | Pin.LINK:
             return ""
-        case Pin.BEAT:
+        case Pin.HEARTBEAT:
             return f"unmount {', '.join(shown(r) for r in cause.regions)} on {name}"
-        case Pin.BLIND:
+        case Pin.HEARTBEAT_UNKNOWN:
             return f"mount -t debugfs debugfs {DEBUGFS}"
     wanted = next((w for w in state.wanted if w.number == number), None)
     if cause.errno == EBUSY:
-        return ""  # see for_good
+        return ""  # see for_stuck_change
     if cause.errno == EADDRNOTAVAIL and wanted is not None:
         hosts = " and in /etc/hosts" if state.setup.engine == "corosync" else ""
         return (
@@ -89,7 +89,7 @@ def _for_cause(state: State, number: int, cause: Cause, name: str) -> str:
     return state.setup.for_errno(cause.errno)
 
 
-def for_good(state: State, number: int) -> str:
+def for_stuck_change(state: State, number: int) -> str:
     """Return the remedy for a change that should have completed by itself, but still waits after a minute.
 
     The kernel keeps a node while it has a connection to it, which ends with the idle timeout, 30 s by default.

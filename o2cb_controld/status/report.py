@@ -12,9 +12,9 @@ from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import CutLink, EngineState, Identity, ListedNode, LockRequest, O2cbReport, TreeNode, Wait
 from libo2cb.wording import shown
 from o2cb_controld.state import State
-from o2cb_controld.status.reasons import lock_of, what, why
-from o2cb_controld.status.waits import waiting
-from o2cb_controld.topology import ORPHANS, Difference, Held, Nothing, unfit
+from o2cb_controld.status.reasons import describe_change, describe_request, why_queued
+from o2cb_controld.status.waits import current_waits
+from o2cb_controld.topology import ORPHANS, Conflict, Difference, Nothing, invalid_nodes
 from protocol.identity import NodeIdentity
 
 Tree = Literal["ok", "missing", "incomplete", "differs", "unwanted", "unfit"]
@@ -86,7 +86,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
             LockRequest(
                 request=r.request,
                 node=_identity(r.identity),
-                seconds=_seconds(state, now, lock_of(r)),
+                seconds=_seconds(state, now, describe_request(r)),
                 why=r.reason or "it was asked this moment",
             )
             for r in state.requests.values()
@@ -104,9 +104,9 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
 def _old_names(state: State, difference: Difference) -> Iterator[str]:
     """Yield a note for each node that the kernel and its log still know by an old name. This blocks nothing."""
     for number in difference.renamed():
-        if (standing := difference.holder(number)) is not None:
+        if (entries := difference.entry(number)) is not None:
             name = shown(state.name_of(number))
-            old = shown(standing.name)
+            old = shown(entries.name)
             yield f"in this node's kernel and its log {name} is still called {old}, until {name} has nothing mounted"
 
 
@@ -123,15 +123,15 @@ def _for_engine(state: State) -> str:
 
 
 def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tuple[Wait, ...]:
-    known = waiting(state)
+    known = current_waits(state)
     for renamed in difference.renamed():
-        known.pop(what(state, renamed, difference.need(renamed)), None)
+        known.pop(describe_change(state, renamed, difference.need(renamed)), None)
     waits = []
-    for thing, wait in state.waits.items():
-        seconds, found = now - wait.since, known.get(thing)
-        if found is not None and seconds >= state.patience:
+    for subject, wait in state.waits.items():
+        seconds, found = now - wait.since, known.get(subject)
+        if found is not None and seconds >= state.report_after:
             do = found.remedy(seconds) or None
-            waits.append(Wait(what=thing, seconds=seconds, why=found.why, do=do, node=found.node or None))
+            waits.append(Wait(what=subject, seconds=seconds, why=found.why, do=do, node=found.node or None))
     if facts.silent is not None:
         call, seconds = facts.silent
         why_silent = "the kernel has not returned from this call; all other changes wait behind it"
@@ -147,37 +147,37 @@ def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tu
     for number in difference.numbers():
         if number == ORPHANS:
             continue
-        standing = difference.holder(number)
+        entries = difference.entry(number)
         wanted = difference.wanted.get(number)
         need = difference.need(number)
         slot = state.slots.get(number)
-        waits = isinstance(need, Held) or (slot is not None and bool(slot.cause))
+        waits = isinstance(need, Conflict) or (slot is not None and bool(slot.cause))
         queued = waits and number not in unawaited and not isinstance(need, Nothing)
-        there = standing.identity if standing else wanted
+        there = entries.identity if entries else wanted
         if there is None:
             continue
         node = configured.get(number)
-        differs = standing is not None and wanted is not None and not difference.stands(wanted)
+        differs = entries is not None and wanted is not None and not difference.exists(wanted)
         nodes.append(
             TreeNode(
-                name=node.name if node else state.called(there.name),
+                name=node.name if node else state.display_name(there.name),
                 number=number,
                 address=there.address,
                 port=there.port,
                 local=number == state.engine.local,
                 member=number in members,
-                tree=_tree(standing, wanted, difference),
+                tree=_tree(entries, wanted, difference),
                 holders=tuple(sorted(facts.peers.get(c, f"connection {c}") for c, n in state.granted if n == number)),
                 links=facts.links.get(there.name, ()),
-                queue=f"{what(state, number, need)}: {why(state, number, need)}" if queued else None,
-                queue_seconds=_seconds(state, now, what(state, number, need)) if queued else None,
-                wanted=_identity(state.known(wanted)) if differs and wanted else None,
+                queue=f"{describe_change(state, number, need)}: {why_queued(state, number, need)}" if queued else None,
+                queue_seconds=_seconds(state, now, describe_change(state, number, need)) if queued else None,
+                wanted=_identity(state.with_display_name(wanted)) if differs and wanted else None,
                 unreached=node.unreached or None if node else None,
                 do=node.do or None if node else None,
             )
         )
-    nodes += [_bare(s) for s in state.standing if s.number == ORPHANS]
-    for u in unfit(state.engine.configured, state.port, state.remedies):
+    nodes += [_orphan(s) for s in state.entries if s.number == ORPHANS]
+    for u in invalid_nodes(state.engine.configured, state.port, state.remedies):
         address = next(c.address for c in state.engine.configured if c.number == u.number)
         nodes.append(
             TreeNode(
@@ -195,25 +195,25 @@ def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tu
     return tuple(sorted(nodes, key=lambda n: (n.number, n.name)))
 
 
-def _bare(s: StandingNode) -> TreeNode:
+def _orphan(s: StandingNode) -> TreeNode:
     return TreeNode(name=s.name, number=0, address=s.address, port=s.port, member=False, tree="incomplete")
 
 
-def _tree(standing: StandingNode | None, wanted: NodeIdentity | None, difference: Difference) -> Tree:
-    if standing is None:
+def _tree(entries: StandingNode | None, wanted: NodeIdentity | None, difference: Difference) -> Tree:
+    if entries is None:
         return "missing"
     if wanted is None:
         return "unwanted"
-    if difference.stands(wanted):
+    if difference.exists(wanted):
         return "ok"
-    return "differs" if standing.complete and standing.identity.key != wanted.key else "incomplete"
+    return "differs" if entries.complete and entries.identity.key != wanted.key else "incomplete"
 
 
 def _identity(i: NodeIdentity) -> Identity:
     return Identity(name=i.name, number=i.number, address=i.address, port=i.port)
 
 
-def _seconds(state: State, now: float, thing: str) -> float:
+def _seconds(state: State, now: float, subject: str) -> float:
     """Return how long this has been waiting."""
-    wait = state.waits.get(thing)
+    wait = state.waits.get(subject)
     return now - wait.since if wait is not None else 0.0

@@ -2,14 +2,21 @@
 
 from typing import Final
 
-from o2cb_controld.state import Ending, LockState, State
+from o2cb_controld.state import LockState, ShutdownPhase, State
 from o2cb_controld.status import remedies
-from o2cb_controld.status.reasons import lock_of, standing_back, strangers, this_node, what, why
+from o2cb_controld.status.reasons import (
+    describe_change,
+    describe_request,
+    local_node_problem,
+    unlisted_members,
+    why_queued,
+    why_suspended,
+)
 from o2cb_controld.topology import ORPHANS
 from protocol.frozen import frozen
 
 TREE: Final = "the node tree"
-FOR_GOOD: Final = 60.0
+STUCK_SECONDS: Final = 60.0
 """Seconds after which a wait that should end by itself is considered stuck."""
 
 
@@ -20,7 +27,7 @@ class Wait:
     Attributes:
         why: what it waits for.
         do: the remedy; empty if the wait ends by itself.
-        late: the remedy if it lasts longer than FOR_GOOD.
+        late: the remedy if it lasts longer than STUCK_SECONDS.
         node: number of the node that is to be changed; 0 for none.
     """
 
@@ -31,7 +38,7 @@ class Wait:
 
     def remedy(self, seconds: float) -> str:
         """Return the remedy for a wait of this duration."""
-        return self.do or (self.late if seconds >= FOR_GOOD else "")
+        return self.do or (self.late if seconds >= STUCK_SECONDS else "")
 
     @property
     def cause(self) -> str:
@@ -43,31 +50,33 @@ class Wait:
 
 def with_remedy(state: State, reason: str) -> str:
     """Return a reason for not being ready with its remedy, formatted for the log."""
-    do = next((w.do for w in waiting(state).values() if w.do and w.why in reason), "")
+    do = next((w.do for w in current_waits(state).values() if w.do and w.why in reason), "")
     return f"{reason}; do: {do}" if do else reason
 
 
-def waiting(state: State) -> dict[str, Wait]:
+def current_waits(state: State) -> dict[str, Wait]:
     """Return all current waits, by subject."""
     found: dict[str, Wait] = {}
-    if (back := standing_back(state)) and state.ending is not Ending.CLOSING:
-        found[TREE] = Wait(back, remedies.for_tree(state))
+    if (suspended := why_suspended(state)) and state.shutdown is not ShutdownPhase.CLOSING:
+        found[TREE] = Wait(suspended, remedies.for_tree(state))
     engine = state.engine
-    if state.acting and engine.up and (wrong := this_node(state)):
-        found["adding of this node"] = Wait(wrong, remedies.for_this_node(state), node=engine.local)
-    for number in strangers(state):
+    if state.may_change and engine.up and (wrong := local_node_problem(state)):
+        found["adding of this node"] = Wait(wrong, remedies.for_local_node(state), node=engine.local)
+    for number in unlisted_members(state):
         why_not = "it is a member of the cluster engine, whose configuration has no node of that number"
-        found[f"adding of node {number}"] = Wait(why_not, remedies.for_stranger(number), node=number)
+        found[f"adding of node {number}"] = Wait(why_not, remedies.for_unlisted_member(number), node=number)
     difference = state.difference()
     renewed = difference.renewed()
     for number in difference.differing():
         if number in renewed:
             continue  # whatever needs the new entry shows up as a waiting lock request or START
         need = difference.need(number)
-        do, late = remedies.for_change(state, number, need), remedies.for_good(state, number)
-        found[what(state, number, need)] = Wait(why(state, number, need), do, late, 0 if number == ORPHANS else number)
+        do, late = remedies.for_change(state, number, need), remedies.for_stuck_change(state, number)
+        found[describe_change(state, number, need)] = Wait(
+            why_queued(state, number, need), do, late, 0 if number == ORPHANS else number
+        )
     for r in state.requests.values():
-        found[lock_of(r)] = Wait(r.reason if r.phase is LockState.QUEUED else "its grant is being sent")
-    if state.ending not in (Ending.RUNNING, Ending.PROMISED):
-        found["end of this daemon"] = Wait(state.ending.value)
+        found[describe_request(r)] = Wait(r.reason if r.phase is LockState.QUEUED else "its grant is being sent")
+    if state.shutdown not in (ShutdownPhase.RUNNING, ShutdownPhase.PROMISED):
+        found["end of this daemon"] = Wait(state.shutdown.value)
     return found

@@ -108,7 +108,7 @@ class Channel:
         ignoring: those that were expelled by a daemon without a table. They ignore it if they have a table.
         statements: the Statements received for this view so far.
         early: Statements that arrived while the ring was unknown, by sender.
-        told: our own Statement was sent for this view.
+        statement_sent: our own Statement was sent for this view.
         change: the name of the completed change; None during the state exchange.
         refused: members with incompatible handshake blocks. The change cannot complete while they are in the view.
         doubt: we were in a ring whose absent nodes could have had quorum.
@@ -124,7 +124,7 @@ class Channel:
     ignoring: frozenset[ViewMember] = frozenset()
     statements: FrozenMap[ViewMember, Statement] = EMPTY
     early: FrozenMap[ViewMember, Statement] = EMPTY
-    told: bool = False
+    statement_sent: bool = False
     change: str | None = None
     refused: FrozenMap[int, str] = EMPTY
     doubt: bool = False
@@ -142,20 +142,20 @@ class Locks:
         connected: we are connected to o2cb_controld.
         why: why not.
         held: locks whose descriptor we keep.
-        asked: the identities of open requests, by request id.
+        pending: the identities of open requests, by request id.
         queued: why o2cb_controld cannot grant yet.
         refused: errno and reason of the locks that it has refused.
-        following: the next request id. Ids are never reused, so an old answer cannot be mistaken for a new one.
+        next_request: the next request id. Ids are never reused, so an old answer cannot be mistaken for a new one.
         waiting: by nodeid, why o2cb_controld has a change queued behind our lock.
     """
 
     connected: bool = False
     why: str = "o2cb_controld has not answered yet"
     held: frozenset[LockKey] = frozenset()
-    asked: FrozenMap[int, NodeIdentity] = EMPTY
+    pending: FrozenMap[int, NodeIdentity] = EMPTY
     queued: FrozenMap[LockKey, str] = EMPTY
     refused: FrozenMap[LockKey, tuple[int, str]] = EMPTY
-    following: int = 1
+    next_request: int = 1
     waiting: FrozenMap[int, str] = EMPTY
 
 
@@ -212,4 +212,4 @@ class Comeback:
     """A daemon that has rejoined the CPG group: when it went down, and when it first sent a Statement again."""
 
     away_since: float
-    stated_at: float | None = None
+    statement_at: float | None = None

@@ -74,7 +74,7 @@ class KernelFound:
         regions: by UUID, the nodeids that the region links.
         local: this node's configfs entry; None if there is none.
         sources: by UUID, the device path and label of each mounted volume.
-        hands: by UUID, the number of manual references stored in the kernel.
+        manual_refs: by UUID, the number of manual references stored in the kernel.
         tools: by UUID, the tools that have its device open.
         lockspaces: used instead of `regions` by the dlm driver.
     """
@@ -82,7 +82,7 @@ class KernelFound:
     regions: FrozenMap[str, tuple[int, ...]]
     local: NodeIdentity | None = None
     sources: FrozenMap[str, tuple[str, str]] = EMPTY
-    hands: FrozenMap[str, int] = EMPTY
+    manual_refs: FrozenMap[str, int] = EMPTY
     tools: FrozenMap[str, tuple[Tool, ...]] = EMPTY
     lockspaces: tuple[Lockspace, ...] = ()
 
@@ -320,16 +320,16 @@ class Acknowledged:
 
 
 @frozen
-class Barred:
+class JoinBlock:
     """Whether a conflicting dlm_controld blocks this node's lockspace joins. Running lockspaces continue.
 
     Attributes:
         why: the reason, for display; empty when joins are no longer blocked.
-        sure: the conflict is confirmed, and joins are refused. Otherwise it is still being checked, and they wait.
+        confirmed: the conflict is confirmed, and joins are refused. Otherwise it is still being checked, and they wait.
     """
 
     why: str
-    sure: bool = False
+    confirmed: bool = False
 
 
 @frozen
@@ -390,7 +390,7 @@ Event: TypeAlias = (
     | FencingReadiness
     | KeysRead
     | Acknowledged
-    | Barred
+    | JoinBlock
     | PortTestsOffered
     | PortTested
     | SignalReceived
@@ -398,4 +398,4 @@ Event: TypeAlias = (
 )
 
 
-NOT_LOOKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"
+NOT_CHECKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"

@@ -19,9 +19,9 @@ class Usage(Enum):
     IDLE = auto()  # not at all
     JOINING = auto()  # a MOUNT waits for its join
     WITHDRAWING = auto()  # the MOUNT was given up; the CPG order decides whether that was too late
-    TOLD = auto()  # MOUNT was answered 0: the client mounts
+    MOUNTING = auto()  # MOUNT was answered 0: the client mounts
     USED = auto()  # mounted, or referenced by a service
-    TOLD_AGAIN = auto()  # in use, and a further MOUNT was answered 114 (EALREADY)
+    MOUNTING_AGAIN = auto()  # in use, and a further MOUNT was answered 114 (EALREADY)
     RELEASING = auto()  # unmounted; the kernel may still use the device
     LEAVING = auto()  # the device is free, and the leave is in progress
 
@@ -31,7 +31,7 @@ class ServiceKind(Enum):
 
     MOUNT = auto()  # "ocfs2", or a mount point as clients from 2007 send it; the mount table takes precedence
     TOOL = auto()  # a tool such as fsck.ocfs2; ends with its process at the latest
-    HAND = auto()  # a region started manually; only UNMOUNT ends it
+    MANUAL = auto()  # a region started manually; only UNMOUNT ends it
 
 
 @frozen
@@ -72,9 +72,9 @@ class Local:
         region: its region exists in the kernel.
         links: by linked nodeid, the boot that the link is for; None for a link found at startup.
         running: the group runs here; false from STOP to START.
-        found: it was running in the kernel when this daemon started and has not been stopped, so it may still run.
+        found_running: it was running in the kernel when this daemon started, and has not been stopped since.
         started: the newest START made here.
-        connection: the client whose MOUNT is being served (JOINING to TOLD, TOLD_AGAIN), if it is still connected.
+        connection: the client whose MOUNT is being served (JOINING to MOUNTING, MOUNTING_AGAIN), while connected.
         waiting: a client whose MOUNT waits for our leave.
         service: the service of the client that is being served.
         services: the references to it, by service name.
@@ -94,8 +94,8 @@ class Local:
         since: when the usage last changed.
         stopped_at: when the group stopped here; None while it runs.
         stop_cause: why.
-        owed: the phase, START and answers that `owed_since` applies to.
-        owed_since: since when every member could have answered, and one has not.
+        awaited: the phase, START and answers that `awaited_since` applies to.
+        awaited_since: since when every member could have answered, and one has not.
         needs: identities whose lock this filesystem needs now.
         echo: the acknowledgements that this node's join waits for.
         driver_state: what only the driver reads; an immutable value.
@@ -105,7 +105,7 @@ class Local:
     region: bool = False
     links: FrozenMap[int, Life | None] = EMPTY
     running: bool = False
-    found: bool = False
+    found_running: bool = False
     started: StartName = NO_START
     connection: int | None = None
     waiting: int | None = None
@@ -127,8 +127,8 @@ class Local:
     since: float = 0.0
     stopped_at: float | None = None
     stop_cause: str = ""
-    owed: tuple[object, ...] | None = None
-    owed_since: float | None = None
+    awaited: tuple[object, ...] | None = None
+    awaited_since: float | None = None
     needs: frozenset[NodeIdentity] = frozenset()
     echo: Echo | None = None
     driver_state: object = None
@@ -148,7 +148,7 @@ class Role(Enum):
 
     FREE = auto()  # no request in progress
     WAITING = auto()  # its MOUNT waits for an answer
-    TOLD = auto()  # its MOUNT was answered 0 or 114 (EALREADY); an MRESULT is expected
+    MOUNTING = auto()  # its MOUNT was answered 0 or 114 (EALREADY); an MRESULT is expected
 
 
 @dataclass(slots=True, unsafe_hash=True)

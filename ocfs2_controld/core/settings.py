@@ -30,9 +30,9 @@ class Settings:
         mount_seconds: the timeout of a MOUNT.
         grace_seconds: how long a daemon may be down, or not answer, before its node is treated as lost.
         cluster: the configured cluster name; empty to accept the one that corosync reports.
-        naming_seconds: after this time a wait is logged with its reason; at most 5 (invariant 17).
+        report_after: after this time a wait is logged with its reason; at most 5 (invariant 17).
         fence_retry_seconds: the delay after a fence device's first failure; doubled with each retry.
-        fence_retry_most: the cap on that delay, in seconds.
+        max_fence_retry: the cap on that delay, in seconds.
         join_delay_seconds: startup fencing: how long to wait for nodes that were never seen before fencing them.
         setup: the parts of the configuration on which advice to the operator depends.
         join_seconds: the timeout of a join that waits inside the kernel.
@@ -51,9 +51,9 @@ class Settings:
     mount_seconds: float = 300.0
     grace_seconds: float = 30.0
     cluster: str = ""
-    naming_seconds: float = 5.0
+    report_after: float = 5.0
     fence_retry_seconds: float = 5.0
-    fence_retry_most: float = 60.0
+    max_fence_retry: float = 60.0
     join_delay_seconds: float = 30.0
     setup: Setup = PLAIN
     join_seconds: float = 10.0

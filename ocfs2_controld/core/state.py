@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from ocfs2_controld.core.cluster import Channel, Comeback, Engine, Eviction, Fence, Locks, Present
 from ocfs2_controld.core.driver import Driver
-from ocfs2_controld.core.events import Barred
+from ocfs2_controld.core.events import JoinBlock
 from ocfs2_controld.core.fencing import FencingState, Hold
 from ocfs2_controld.core.filesystem import IDLE, Local, Session
 from ocfs2_controld.core.settings import Settings
@@ -31,15 +31,15 @@ class State:
         table: the replicated table; None before this daemon's first complete change.
         minor: the minor version of the group protocol that all members of the last complete change support.
         present: members of the complete change, by node.
-        standing: the identity that this node last announced, or that its kernel had when this daemon started.
-        spoke: by node, the ring of the last complete change that it took part in.
+        announced: the identity that this node last announced, or that its kernel had when this daemon started.
+        last_ring: by node, the ring of the last complete change that it took part in.
         away: by node, since when its daemon has been down while the node itself is up.
         comebacks: by node, the last return of a daemon that was down.
-        said: our messages of this change that have not been delivered back to us yet.
-        said_at: since when none of them has been delivered.
+        in_flight: our messages of this change that have not been delivered back to us yet.
+        in_flight_since: since when none of them has been delivered.
         locals: filesystems of this node, by UUID.
         mounts: the mount table, by UUID.
-        strays: by UUID, since when a filesystem has been mounted without any client having asked for it.
+        unmanaged_mounts: by UUID, since when a filesystem has been mounted without any client having asked for it.
         sessions: client connections.
         locks: the node-entry locks.
         fences: fences in progress on this node.
@@ -49,14 +49,14 @@ class State:
         service: the service lock: True if held, None if requested, False if refused or not requested.
         service_at: when to ask for the service lock again, after it was refused.
         reset: why this node is resetting itself; None if it is not.
-        ending: why the daemon is exiting; None if it is not.
+        shutdown: why the daemon is exiting; None if it is not.
         ready: the readiness last reported to the service manager.
-        found: the kernel's state has been read since startup.
-        named: waits that have been logged, with when they began and the reason.
+        kernel_read: the kernel's state has been read since startup.
+        logged_waits: waits that have been logged, with when they began and the reason.
         counts: counters for status, such as refused signals and protocol violations.
         last_death: the last lost boot, when it was lost, and for how many seconds its groups were stopped here.
         driver_state: what only the driver reads; an immutable value.
-        barred: why this node may join no lockspace; None when it may.
+        join_block: why this node may join no lockspace; None when it may.
     """
 
     settings: Settings
@@ -65,15 +65,15 @@ class State:
     table: GroupTable | None = None
     minor: int = 0
     present: FrozenMap[int, Present] = EMPTY
-    standing: NodeIdentity | None = None
-    spoke: FrozenMap[int, Ring] = EMPTY
+    announced: NodeIdentity | None = None
+    last_ring: FrozenMap[int, Ring] = EMPTY
     away: FrozenMap[int, float] = EMPTY
     comebacks: FrozenMap[int, Comeback] = EMPTY
-    said: frozenset[Message] = frozenset()
-    said_at: float = 0.0
+    in_flight: frozenset[Message] = frozenset()
+    in_flight_since: float = 0.0
     locals: FrozenMap[str, Local] = EMPTY
     mounts: FrozenMap[str, tuple[str, ...]] = EMPTY
-    strays: FrozenMap[str, float] = EMPTY
+    unmanaged_mounts: FrozenMap[str, float] = EMPTY
     sessions: FrozenMap[int, Session] = EMPTY
     locks: Locks = field(default_factory=Locks)
     fences: FrozenMap[Life, Fence] = EMPTY
@@ -83,14 +83,14 @@ class State:
     service: bool | None = False
     service_at: float = 0.0
     reset: str | None = None
-    ending: str | None = None
+    shutdown: str | None = None
     ready: bool = False
-    found: bool = False
-    named: FrozenMap[str, tuple[float, str]] = EMPTY
+    kernel_read: bool = False
+    logged_waits: FrozenMap[str, tuple[float, str]] = EMPTY
     counts: FrozenMap[str, int] = EMPTY
     last_death: tuple[Life, float, float | None] | None = None
     driver_state: object = None
-    barred: Barred | None = None
+    join_block: JoinBlock | None = None
 
     @property
     def driver(self) -> Driver:
@@ -114,14 +114,16 @@ class State:
         if node is None:
             return None
         configured = NodeIdentity(node.number, node.address, self.settings.port, node.name)
-        if self.standing is None or self.standing == configured:
+        if self.announced is None or self.announced == configured:
             return configured
         pinned = any(local.region for local in self.locals.values())
         # With fs/dlm the local node entry never changes, so a join that holds its lock continues at that address.
-        pinned |= self.driver.rules.locks_per_boot and self.standing.key in self.locks.held
+        pinned |= self.driver.rules.locks_per_boot and self.announced.key in self.locks.held
         if not pinned and not (self.table is not None and is_bound(self.table, self.me)):
             return configured
-        return self.standing if self.standing.name else replace(self.standing, name=node.name)  # fs/dlm keeps no name
+        return (
+            self.announced if self.announced.name else replace(self.announced, name=node.name)
+        )  # fs/dlm keeps no name
 
     @property
     def member(self) -> ViewMember:
@@ -143,22 +145,24 @@ class State:
     @property
     def complete(self) -> bool:
         """Whether a membership change is complete, so that messages can be sent in it."""
-        return self.channel.change is not None and self.table is not None and self.reset is None and self.ending is None
+        return (
+            self.channel.change is not None and self.table is not None and self.reset is None and self.shutdown is None
+        )
 
     @property
-    def good(self) -> bool:
+    def has_quorum(self) -> bool:
         """The START conditions *ring* and *quorum*: there is quorum, and it is for the CPG group's current ring."""
         return self.engine.up and self.engine.quorate and self.engine.ring == self.channel.ring is not None
 
     @property
-    def actor(self) -> int:
+    def leader(self) -> int:
         """The node that acts for the cluster: the lowest of the change that is not being evicted; 0 for none."""
         return min((n for n in self.present if n not in self.evictions), default=0)
 
     @property
-    def acts(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this node is the actor, and may act now."""
-        return self.complete and self.good and self.actor == self.engine.local
+        return self.complete and self.has_quorum and self.leader == self.engine.local
 
     @property
     def fencer(self) -> int:

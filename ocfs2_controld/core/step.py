@@ -32,9 +32,9 @@ class Step(machine.Step[State, Action]):
     def local(self, fs: str) -> Local:
         """Return a writable filesystem, and mark its group to be settled before the step ends."""
         self.dirty.add(fs)
-        return self.quietly(fs)
+        return self.local_unmarked(fs)
 
-    def quietly(self, fs: str) -> Local:
+    def local_unmarked(self, fs: str) -> Local:
         """Return a writable filesystem, for changes that do not affect its group."""
         self.state.locals, local = self.owned(self.state.locals, fs, IDLE)
         return local
@@ -54,11 +54,11 @@ class Step(machine.Step[State, Action]):
     def send(self, message: Message) -> bool:
         """Multicast a message in this change; False if it is already in flight."""
         state = self.state
-        if message in state.said:
+        if message in state.in_flight:
             return False
-        if not state.said:
-            state.said_at = self.now
-        state.said |= {message}
+        if not state.in_flight:
+            state.in_flight_since = self.now
+        state.in_flight |= {message}
         self.messages.append(message)
         return True
 

@@ -95,42 +95,42 @@ def _restart(g: Group, **changes: object) -> Group:
     return replace(g, **{"phase": Phase.STOP, "answers": (), **changes})  # type: ignore[arg-type]  # fields of Group
 
 
-def _stale(g: Group, _sender: Life, _word: TaggedMessage) -> Group:
+def _stale(g: Group, _sender: Life, _message: TaggedMessage) -> Group:
     """Ignore an outdated or unexpected answer, as every other node does (invariant 7)."""
     return g
 
 
-def _enqueue(g: Group, sender: Life, _word: TaggedMessage) -> Group:
+def _enqueue(g: Group, sender: Life, _message: TaggedMessage) -> Group:
     if sender in g.members or sender in g.queue or sender == g.joiner:
         return g
     return replace(g, queue=(*g.queue, sender))
 
 
-def _withdraw_from_queue(g: Group, sender: Life, _word: TaggedMessage) -> Group:
+def _withdraw_from_queue(g: Group, sender: Life, _message: TaggedMessage) -> Group:
     return replace(g, queue=without_life(g.queue, sender))
 
 
-def _withdraw_from_lock(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _withdraw_from_lock(g: Group, sender: Life, message: TaggedMessage) -> Group:
     if sender == g.joiner:
         return replace(g, joiner=None, phase=Phase.RUN, answers=())
-    return _withdraw_from_queue(g, sender, word)
+    return _withdraw_from_queue(g, sender, message)
 
 
-def _withdraw_from_stop(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _withdraw_from_stop(g: Group, sender: Life, message: TaggedMessage) -> Group:
     """Drop the joiner. The STOP and START still happen, because some members have already stopped."""
     if sender == g.joiner:
         return replace(g, joiner=None)
-    return _withdraw_from_queue(g, sender, word)
+    return _withdraw_from_queue(g, sender, message)
 
 
-def _withdraw_from_start(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _withdraw_from_start(g: Group, sender: Life, message: TaggedMessage) -> Group:
     """Some may have linked the joiner already: a START without it removes those links."""
     if sender == g.joiner:
         return _restart(g, joiner=None, members=without_life(g.members, sender))
-    return _withdraw_from_queue(g, sender, word)
+    return _withdraw_from_queue(g, sender, message)
 
 
-def _leave(g: Group, sender: Life, _word: TaggedMessage) -> Group:
+def _leave(g: Group, sender: Life, _message: TaggedMessage) -> Group:
     """Apply a leave on delivery. It waits for nobody, even during a join or a recovery (rule `gone`)."""
     if sender not in g.members:
         return g
@@ -145,63 +145,63 @@ def _leave(g: Group, sender: Life, _word: TaggedMessage) -> Group:
     )
 
 
-def _have_lock(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    if not isinstance(word, HaveLock) or word.joiner != g.joiner or sender not in (*g.members, g.joiner):
+def _have_lock(g: Group, sender: Life, message: TaggedMessage) -> Group:
+    if not isinstance(message, HaveLock) or message.joiner != g.joiner or sender not in (*g.members, g.joiner):
         return g
     return replace(g, answers=with_life(g.answers, sender))
 
 
-def _refuse(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _refuse(g: Group, sender: Life, message: TaggedMessage) -> Group:
     """Undo the join, because one member cannot link the joiner. The members keep running."""
-    if not isinstance(word, Refuse) or word.joiner != g.joiner or sender not in (*g.members, g.joiner):
+    if not isinstance(message, Refuse) or message.joiner != g.joiner or sender not in (*g.members, g.joiner):
         return g
     return replace(g, joiner=None, phase=Phase.RUN, answers=())
 
 
-def _stopped(g: Group, sender: Life, word: TaggedMessage) -> Group:
-    if not isinstance(word, Stopped) or word.start != g.start or sender not in g.members:
+def _stopped(g: Group, sender: Life, message: TaggedMessage) -> Group:
+    if not isinstance(message, Stopped) or message.start != g.start or sender not in g.members:
         return g
     return replace(g, answers=with_life(g.answers, sender))
 
 
-def _stopped_late(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _stopped_late(g: Group, sender: Life, message: TaggedMessage) -> Group:
     """Record the STOP of a member that was still running when recovery began."""
-    if not isinstance(word, Stopped) or word.start != g.start or sender not in g.unstopped:
+    if not isinstance(message, Stopped) or message.start != g.start or sender not in g.unstopped:
         return g
     return replace(g, unstopped=without_life(g.unstopped, sender))
 
 
-def _stopped_alone(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _stopped_alone(g: Group, sender: Life, message: TaggedMessage) -> Group:
     """Restart the whole group, because one member has stopped alone (only it lost and regained quorum).
 
     A node that is joining asks again afterwards.
     """
-    if not isinstance(word, Stopped) or word.start != g.start or sender not in g.members:
+    if not isinstance(message, Stopped) or message.start != g.start or sender not in g.members:
         return g
     return _restart(g, joiner=None, answers=(sender,))
 
 
-def _started(g: Group, sender: Life, word: TaggedMessage) -> Group:
+def _started(g: Group, sender: Life, message: TaggedMessage) -> Group:
     """Record a START answer. It names its START, so an answer to an older one is ignored (invariant 7)."""
-    if not isinstance(word, Started) or word.start != g.start or sender not in g.members:
+    if not isinstance(message, Started) or message.start != g.start or sender not in g.members:
         return g
     return replace(g, answers=with_life(g.answers, sender), made=max(g.made, g.start))
 
 
-def _lost(g: Group, _sender: Life, word: TaggedMessage) -> Group:
+def _lost(g: Group, _sender: Life, message: TaggedMessage) -> Group:
     """Move a member whose daemon was down to the lost members."""
-    if not isinstance(word, Lost) or word.life not in g.away:
+    if not isinstance(message, Lost) or message.life not in g.away:
         return g
     return replace(
         g,
-        members=without_life(g.members, word.life),
-        away=without_life(g.away, word.life),
-        lost=with_life(g.lost, word.life),
-        joiner=None if g.joiner == word.life else g.joiner,
+        members=without_life(g.members, message.life),
+        away=without_life(g.away, message.life),
+        lost=with_life(g.lost, message.life),
+        joiner=None if g.joiner == message.life else g.joiner,
     )
 
 
-def _fenced(g: Group, _sender: Life, _word: TaggedMessage) -> Group:
+def _fenced(g: Group, _sender: Life, _message: TaggedMessage) -> Group:
     """Change nothing: the table records the fence, and `advance` may now end the group's RECOVER."""
     return g
 
@@ -362,15 +362,15 @@ def _fences_still_needed(before: GroupTable, after: GroupTable, fs: str) -> bool
     return all(any(x in g.lost for g in others.values_reversed()) for x in was.lost if x not in lost)
 
 
-def _apply_to_group(table: GroupTable, ring: Ring, fs: str, sender: Life, word: TaggedMessage) -> GroupTable:
-    heard = _KINDS[type(word)]
+def _apply_to_group(table: GroupTable, ring: Ring, fs: str, sender: Life, message: TaggedMessage) -> GroupTable:
+    kind = _KINDS[type(message)]
     old = table.groups.get(fs)
     if old is None:
-        if heard is not MessageKind.JOIN:
+        if kind is not MessageKind.JOIN:
             return table
         # A new group: its first mounter waits for the fence of each unseen node that may be using it (invariant 11).
         old = Group(lost=table.unseen, phase=Phase.RECOVER)
-    new = PHASES[old.phase, heard].rule(old, sender, word)
+    new = PHASES[old.phase, kind].rule(old, sender, message)
     new = advance(new, table.fenced, table.named.following(ring))
     if (new is old or new == old) and fs in table.groups:
         return table
@@ -382,33 +382,33 @@ def _apply_to_group(table: GroupTable, ring: Ring, fs: str, sender: Life, word: 
     )
 
 
-def _fence_under_way(table: GroupTable, sender: Life, word: FenceBegun | FenceFailed) -> GroupTable:
+def _fence_under_way(table: GroupTable, sender: Life, message: FenceBegun | FenceFailed) -> GroupTable:
     """Record which daemon is fencing a boot. If two begin, the first message delivered wins."""
-    by = table.begun.get(word.life, NOBODY)
-    if isinstance(word, FenceBegun):
-        free = word.life in needs_fence(table) and by == NOBODY
-        return replace(table, begun=table.begun.put(word.life, word.by)) if free else table
-    return replace(table, begun=table.begun.without(word.life)) if by.node == sender.node else table
+    by = table.begun.get(message.life, NOBODY)
+    if isinstance(message, FenceBegun):
+        free = message.life in needs_fence(table) and by == NOBODY
+        return replace(table, begun=table.begun.put(message.life, message.by)) if free else table
+    return replace(table, begun=table.begun.without(message.life)) if by.node == sender.node else table
 
 
-def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedMessage) -> GroupTable:
+def apply(table: GroupTable, ring: Ring, sender: Life, message: TaggedMessage) -> GroupTable:
     """Return the table after a message that was sent in the current change.
 
     Args:
         table: the table before it.
         ring: the ring of the change.
         sender: the sender's boot.
-        word: the message.
+        message: the message.
 
     Returns:
         The same table, object for object, when nothing comes of it.
     """
     before = table
-    match word:
+    match message:
         case Goodbye() | Identify() | CanFence():
             return table
         case Fenced():
-            dead = [x for x in proven_dead(word.life) if x not in table.fenced]
+            dead = [x for x in proven_dead(message.life) if x not in table.fenced]
             asked = lost_lives(table) | set(table.unseen)
             known = tuple(sorted({*table.fenced, *(x for x in dead if x in asked)}))
             if known == table.fenced:
@@ -417,14 +417,14 @@ def apply(table: GroupTable, ring: Ring, sender: Life, word: TaggedMessage) -> G
             table = replace(table, fenced=known, unseen=unseen)
             for fs, g in before.groups.items():
                 if any(x in known for x in g.lost):
-                    table = _apply_to_group(table, ring, fs, sender, word)
+                    table = _apply_to_group(table, ring, fs, sender, message)
         case FenceBegun() | FenceFailed():
-            return _fence_under_way(table, sender, word)
+            return _fence_under_way(table, sender, message)
         case Lost():
             for fs, g in before.groups.items():
-                if word.life in g.away:
-                    table = _apply_to_group(table, ring, fs, sender, word)
+                if message.life in g.away:
+                    table = _apply_to_group(table, ring, fs, sender, message)
         case _:
-            table = _apply_to_group(table, ring, word.fs, sender, word)
-            return table if _fences_still_needed(before, table, word.fs) else _prune_fences(table)
+            table = _apply_to_group(table, ring, message.fs, sender, message)
+            return table if _fences_still_needed(before, table, message.fs) else _prune_fences(table)
     return table if table is before else _prune_fences(table)

@@ -16,7 +16,7 @@ def is_majority(engine: Engine, nodes: Iterable[int], *, with_device: bool = Tru
     return engine.two_node or engine.votes.suffice(nodes, (n.number for n in engine.nodes), with_device=with_device)
 
 
-def lowered(state: State) -> bool:
+def votes_lowered(state: State) -> bool:
     """Whether there is quorum only because an operator has lowered the expected votes (`pvecm expected 1`).
 
     With two_node and last_man_standing a minority can keep its quorum, but only an operator can give it one.
@@ -33,7 +33,7 @@ def rests_on_device(engine: Engine) -> bool:
     return bool(votes.device) and not votes.shrinking and not is_majority(engine, engine.members, with_device=False)
 
 
-def due(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
+def due_evictions(state: State, now: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """Return the nodeids to evict now, and those that are due but whose vote the cluster needs.
 
     An eviction is not a fence. It only saves the others from waiting for that node's messages, so it must not cost

@@ -38,16 +38,16 @@ MAX_DOUBLINGS = 64
 """Cap on the backoff exponent: a power switch can be down for a weekend, and 2**1024 overflows a float."""
 
 
-class Prod(Enum):
+class Input(Enum):
     """An input to the state machine of a fence."""
 
     DUE = auto()  # its time has come, and this node acts
-    HEARD = auto()  # this node's announcement has been delivered
+    DELIVERED = auto()  # this node's announcement has been delivered
     REQUESTED = auto()  # an operator asks for it
-    TAKEN = auto()  # another node acts
-    OFF = auto()  # the method has proved that the node cannot write
+    TAKEN_OVER = auto()  # another node acts
+    SUCCESS = auto()  # the method has proved that the node cannot write
     FAILURE = auto()  # the method has failed
-    NEEDLESS = auto()  # no group waits for it any more
+    UNNEEDED = auto()  # no group waits for it any more
 
 
 def _announce(s: Step, life: Life, _: str) -> None:
@@ -70,11 +70,11 @@ def _begin(s: Step, life: Life, _: str) -> None:
     s.do(RunFence(life, node.name, node.address) if node is not None else RunFence(life, "", ""))
 
 
-def _off(s: Step, life: Life, text: str) -> None:
+def _succeed(s: Step, life: Life, text: str) -> None:
     fence, name = s.fence(life), s.state.engine.name(life.node)
     fence.phase, fence.text = FencePhase.DONE, text
     _answer_request(s, fence, 0, f"{name} is fenced")
-    if fence.requested and life.node in s.state.engine.members and s.state.good and _is_member(s.state, life):
+    if fence.requested and life.node in s.state.engine.members and s.state.has_quorum and _is_member(s.state, life):
         # A member that has only lost the storage still holds its locks, and may never notice.
         why = "it was fenced on request"
         s.do(log(Event.NODE_PUT_OUT, "warning", peer=name, cause=why), Evict(life.node, why))
@@ -83,7 +83,7 @@ def _off(s: Step, life: Life, text: str) -> None:
 def _retry(s: Step, life: Life, text: str) -> None:
     fence, settings = s.fence(life), s.state.settings
     doublings = min(fence.attempts - 1, MAX_DOUBLINGS)
-    pause = min(settings.fence_retry_most, settings.fence_retry_seconds * 2**doublings)
+    pause = min(settings.max_fence_retry, settings.fence_retry_seconds * 2**doublings)
     s.do(log(Event.FENCE_FAILED, "error", life=str(life), attempt=fence.attempts, cause=text, retry=pause))
     fence.phase, fence.text, fence.due, fence.requested = FencePhase.FAILED, text, s.now + pause, False
     _answer_request(s, fence, EIO, text)
@@ -103,39 +103,39 @@ def _keep(_s: Step, _life: Life, _: str) -> None:
     """Keep the fence: a running call cannot be cancelled, so its answer is awaited."""
 
 
-def _nothing(_s: Step, _life: Life, _: str) -> None:
+def _ignore(_s: Step, _life: Life, _: str) -> None:
     """Do nothing: the fence is in progress or done."""
 
 
 Rule: TypeAlias = Callable[[Step, Life, str], None]
-_P, _D = FencePhase, Prod
-FENCING: Table[FencePhase, Prod, Rule] = Table.of(
+_P, _D = FencePhase, Input
+FENCING: Table[FencePhase, Input, Rule] = Table.of(
     "The fencing of a lost life, on the node that acts",
     FencePhase,
     {
         _D.DUE: Row(
-            _nothing,
+            _ignore,
             {
                 _P.WAITING: to(_announce, _P.ANNOUNCED, _P.DONE),
                 _P.ANNOUNCED: to(_announce),
                 _P.FAILED: to(_announce, _P.ANNOUNCED),
             },
         ),
-        _D.HEARD: Row(_nothing, {_P.ANNOUNCED: to(_begin, _P.RUNNING)}),
-        _D.REQUESTED: Row(_nothing, {p: to(_begin, _P.RUNNING) for p in (_P.WAITING, _P.ANNOUNCED, _P.FAILED)}),
-        _D.TAKEN: Row(_drop, {_P.RUNNING: to(_keep), _P.DONE: to(_nothing)}),
-        _D.OFF: Row(_nothing, {p: to(_off, _P.DONE) for p in _P if p is not _P.DONE}),
-        _D.FAILURE: Row(_nothing, {_P.RUNNING: to(_retry, _P.FAILED)}),
-        _D.NEEDLESS: Row(_drop, {_P.RUNNING: to(_keep)}),
+        _D.DELIVERED: Row(_ignore, {_P.ANNOUNCED: to(_begin, _P.RUNNING)}),
+        _D.REQUESTED: Row(_ignore, {p: to(_begin, _P.RUNNING) for p in (_P.WAITING, _P.ANNOUNCED, _P.FAILED)}),
+        _D.TAKEN_OVER: Row(_drop, {_P.RUNNING: to(_keep), _P.DONE: to(_ignore)}),
+        _D.SUCCESS: Row(_ignore, {p: to(_succeed, _P.DONE) for p in _P if p is not _P.DONE}),
+        _D.FAILURE: Row(_ignore, {_P.RUNNING: to(_retry, _P.FAILED)}),
+        _D.UNNEEDED: Row(_drop, {_P.RUNNING: to(_keep)}),
     },
 )
 
 
-def _prod(s: Step, life: Life, prod: Prod, text: str = "") -> None:
-    FENCING[s.state.fences[life].phase, prod].rule(s, life, text)
+def _dispatch(s: Step, life: Life, event: Input, text: str = "") -> None:
+    FENCING[s.state.fences[life].phase, event].rule(s, life, text)
 
 
-def answered(s: Step, event: FenceDone) -> None:
+def handle_result(s: Step, event: FenceDone) -> None:
     """Handle a method's result. It acted on the node, so it counts for each of its boots that was being fenced."""
     if event.proof is Proof.SELF_FENCED:
         storage.self_fenced(s, event.text)
@@ -144,7 +144,7 @@ def answered(s: Step, event: FenceDone) -> None:
     proved = event.proof in (Proof.OFF, Proof.STORAGE_LOST)
     for life, fence in s.state.fences.items():
         if life.node == event.number and fence.phase is FencePhase.RUNNING:
-            _prod(s, life, Prod.OFF if proved else Prod.FAILURE, event.text)
+            _dispatch(s, life, Input.SUCCESS if proved else Input.FAILURE, event.text)
     settle(s)
 
 
@@ -155,7 +155,7 @@ def request(s: Step, life: Life, connection: int) -> None:
     fence.requested, fence.connection = True, connection
     if is_new:
         fence.since = s.now
-    _prod(s, life, Prod.REQUESTED)
+    _dispatch(s, life, Input.REQUESTED)
 
 
 def change_completed(s: Step, statements: Iterable[Statement]) -> None:
@@ -176,27 +176,27 @@ def ability_announced(s: Step, node: int, message: CanFence) -> None:
 def settle(s: Step) -> None:
     """Begin the fences that are due, announce what is proved, and drop what no group waits for."""
     state = s.state
-    asked = needs_fence(state.table) if state.table is not None else ()
-    if not asked and not state.fences:
+    needed = needs_fence(state.table) if state.table is not None else ()
+    if not needed and not state.fences:
         return
     for life, fence in state.fences.items():
-        if life not in asked and state.complete and not _needed_later(state, life, fence):
-            _prod(s, life, Prod.NEEDLESS)
+        if life not in needed and state.complete and not _needed_later(state, life, fence):
+            _dispatch(s, life, Input.UNNEEDED)
     if not state.complete or state.table is None:
         return
     _announce_ability(s)
-    acts = state.good and state.fencer == state.engine.local
+    acts = state.has_quorum and state.fencer == state.engine.local
     for life in s.state.fences:
-        if _elsewhere(state, life) or (state.good and not acts and not _ours(state, life)):
-            _prod(s, life, Prod.TAKEN)
+        if _begun_elsewhere(state, life) or (state.has_quorum and not acts and not _announced_here(state, life)):
+            _dispatch(s, life, Input.TAKEN_OVER)
     if acts and _may_fence(state):
-        _begin_due(s, asked)
+        _begin_due(s, needed)
     for life, fence in s.state.fences.items():
-        _follow(s, life, fence, asked)
+        _advance(s, life, fence, needed)
 
 
 def _may_fence(state: State) -> bool:
-    return state.fencing.fence_obstacle is None and not votes.lowered(state)
+    return state.fencing.fence_obstacle is None and not votes.votes_lowered(state)
 
 
 def _announce_ability(s: Step) -> None:
@@ -223,13 +223,13 @@ def _is_unseen(state: State, life: Life) -> bool:
     return state.table is not None and life in state.table.unseen
 
 
-def _ours(state: State, life: Life) -> bool:
+def _announced_here(state: State, life: Life) -> bool:
     """Whether this daemon has announced the fence. An announcement that was dropped with its change does not count."""
     by = state.table.begun.get(life) if state.table is not None else None
-    return by == state.member or FenceBegun(life, state.member) in state.said
+    return by == state.member or FenceBegun(life, state.member) in state.in_flight
 
 
-def _elsewhere(state: State, life: Life) -> bool:
+def _begun_elsewhere(state: State, life: Life) -> bool:
     """Whether another daemon is already fencing this boot."""
     by = state.table.begun.get(life, NOBODY) if state.table is not None else NOBODY
     return by not in (NOBODY, state.member)
@@ -240,28 +240,28 @@ def _spared(state: State, life: Life) -> bool:
 
     A's daemon has never seen B, because B runs dlm_controld. B is healthy, and A may join nothing anyway.
     """
-    return life.unknown and state.barred is not None
+    return life.unknown and state.join_block is not None
 
 
-def _follow(s: Step, life: Life, fence: Fence, asked: tuple[Life, ...]) -> None:
+def _advance(s: Step, life: Life, fence: Fence, needed: tuple[Life, ...]) -> None:
     """Send the state of one fence until it is delivered, and check once more just before the method is called."""
     state = s.state
-    heard = state.table is not None and state.table.begun.get(life) == state.member
+    delivered = state.table is not None and state.table.begun.get(life) == state.member
     match fence.phase:
-        case FencePhase.ANNOUNCED if heard and not _may_fence(state):
+        case FencePhase.ANNOUNCED if delivered and not _may_fence(state):
             s.send(FenceFailed(life))
-        case FencePhase.ANNOUNCED if heard and state.good and not _spared(state, life):
+        case FencePhase.ANNOUNCED if delivered and state.has_quorum and not _spared(state, life):
             due = timing.due_at(state, life, s.now)
             if due <= s.now and life.node not in busy_nodes(state, besides=life):
-                _prod(s, life, Prod.HEARD)
+                _dispatch(s, life, Input.DELIVERED)
             else:
                 s.fence(life).due = due
-        case FencePhase.RUNNING if not heard and life in asked and not _elsewhere(state, life):
+        case FencePhase.RUNNING if not delivered and life in needed and not _begun_elsewhere(state, life):
             # It runs on request, or the node came back meanwhile and is lost again.
             s.send(FenceBegun(life, state.member))
-        case FencePhase.FAILED if heard:
+        case FencePhase.FAILED if delivered:
             s.send(FenceFailed(life))
-        case FencePhase.DONE if life in asked or _is_unseen(state, life):
+        case FencePhase.DONE if life in needed or _is_unseen(state, life):
             s.send(Fenced(life, fence.text))
         case _:
             pass
@@ -272,14 +272,14 @@ def busy_nodes(state: State, besides: Life | None = None) -> set[int]:
     acting = (FencePhase.RUNNING, FencePhase.DONE)
     here = {x.node for x, f in state.fences.items() if f.phase in acting and x != besides}
     begun = state.table.begun if state.table is not None else {}
-    return here | {x.node for x in begun if _elsewhere(state, x)}
+    return here | {x.node for x in begun if _begun_elsewhere(state, x)}
 
 
-def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
+def _begin_due(s: Step, needed: tuple[Life, ...]) -> None:
     busy = busy_nodes(s.state)
     # Known boots first: their fence also covers the unknown boot of the same node.
-    for life in sorted(asked, key=lambda x: (x.unknown, x)):
-        if _elsewhere(s.state, life) or _spared(s.state, life):
+    for life in sorted(needed, key=lambda x: (x.unknown, x)):
+        if _begun_elsewhere(s.state, life) or _spared(s.state, life):
             continue
         due = timing.due_at(s.state, life, s.now)
         is_new = life not in s.state.fences
@@ -288,10 +288,10 @@ def _begin_due(s: Step, asked: tuple[Life, ...]) -> None:
             fence.since = s.now
         if fence.phase is FencePhase.WAITING:
             fence.due = due
-        if fence.phase is FencePhase.ANNOUNCED and _ours(s.state, life):
+        if fence.phase is FencePhase.ANNOUNCED and _announced_here(s.state, life):
             continue
         if due > s.now:  # an announcement forces its target to reset, so none is repeated during a hold
             fence.due = max(fence.due, due)
         if fence.due <= s.now and life.node not in busy:
-            _prod(s, life, Prod.DUE)
+            _dispatch(s, life, Input.DUE)
             busy.add(life.node)

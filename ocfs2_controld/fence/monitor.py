@@ -20,7 +20,7 @@ from ocfs2_controld.core.state import State
 
 FIRST_RETRY: Final = 10.0
 """Seconds before a failed test is retried. The device may allow only one session, held by another node's test."""
-LONGEST_RETRY: Final = 3600.0
+MAX_RETRY: Final = 3600.0
 """Cap on the doubling retry delay. It backs off because devices lock an account after many wrong passwords."""
 
 
@@ -30,38 +30,38 @@ class FenceMonitor(Plugin):
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         config = context.config
-        self._every = config.fencing.test_every
+        self._interval = config.fencing.test_every
         self._path = config.sockets.run / SOCKET
-        self._note = context.logger.write
+        self._log = context.logger.write
         self._engine = Engine()
-        self._fences = False
+        self._fence_running = False
         self._peers: dict[str, bool] = {}  # whether each is a member
         self._results: dict[str, list[FenceTest]] = {}
         self._due: dict[str, float] = {}
         self._pauses: dict[str, float] = {}
-        self._askers: list[asyncio.StreamWriter] = []
-        self._stirred = asyncio.Event()
+        self._clients: list[asyncio.StreamWriter] = []
+        self._wakeup = asyncio.Event()
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
         """Start testing as soon as corosync has reported the nodes."""
-        self._server = await asyncio.start_unix_server(self._asked, self._path)
+        self._server = await asyncio.start_unix_server(self._on_connection, self._path)
         self._path.chmod(0o600)
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
         """Track the nodes. One that joins is retested: only now can we check that its device reports it as on."""
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
-        if state.engine is self._engine and fences == self._fences:
+        if state.engine is self._engine and fences == self._fence_running:
             return
         engine = self._engine = state.engine
-        self._fences = fences
+        self._fence_running = fences
         if engine.up and engine.ring is not None:
             peers = {n.name: n.number in engine.members for n in engine.nodes if n.number != engine.local}
             stayed = {name for name, member in peers.items() if self._peers.get(name) in {member, True}}
             self._due = {name: self._due[name] if name in stayed else 0.0 for name in peers}
             self._peers = peers
-        self._stirred.set()
+        self._wakeup.set()
 
     async def close(self) -> None:
         """Stop testing."""
@@ -79,21 +79,21 @@ class FenceMonitor(Plugin):
         )
         return report.model_copy(update={"fencing": fencing})
 
-    def _asked(self, _: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:
-        self._askers.append(asker)
+    def _on_connection(self, _: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:
+        self._clients.append(asker)
         self._due = dict.fromkeys(self._due, 0.0)
-        self._stirred.set()
+        self._wakeup.set()
 
     def _answer(self) -> None:
-        while self._askers:
-            self._askers.pop().close()
+        while self._clients:
+            self._clients.pop().close()
 
     async def _watch(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
-            self._stirred.clear()
+            self._wakeup.clear()
             # A test must not take the device's only session from a fence.
-            name = None if self._fences else min(self._due, key=self._due.__getitem__, default=None)
+            name = None if self._fence_running else min(self._due, key=self._due.__getitem__, default=None)
             if name is None or self._due[name]:
                 self._answer()
             if name is not None and self._due[name] <= clock():
@@ -104,7 +104,7 @@ class FenceMonitor(Plugin):
                 continue
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(None if name is None else self._due[name]):
-                    await self._stirred.wait()
+                    await self._wakeup.wait()
 
     async def _test(self, name: str) -> float:
         """Test a node's devices, and return the seconds until the next test."""
@@ -113,16 +113,16 @@ class FenceMonitor(Plugin):
         try:
             tests = await in_thread(partial(method.test, name), f"fence test {name}")
         except OSError as error:
-            self._note(log(Event.FENCE_TESTED, "error", name=name, ok=False, cause=str(error)))
+            self._log(log(Event.FENCE_TESTED, "error", name=name, ok=False, cause=str(error)))
             return FIRST_RETRY
         if self._peers.get(name) != runs:
             return 0.0
         self._results[name] = tests
         for test in tests:
             level = "info" if test.ok else "error"
-            self._note(log(Event.FENCE_TESTED, level, name=name, agent=test.agent, ok=test.ok, cause=test.text))
+            self._log(log(Event.FENCE_TESTED, level, name=name, agent=test.agent, ok=test.ok, cause=test.text))
         pause = self._pauses.pop(name, FIRST_RETRY)
         if all(test.ok for test in tests):
-            return self._every
-        self._pauses[name] = min(2 * pause, LONGEST_RETRY)
-        return min(pause, self._every)
+            return self._interval
+        self._pauses[name] = min(2 * pause, MAX_RETRY)
+        return min(pause, self._interval)

@@ -22,37 +22,37 @@ class ReadinessWatch(Plugin):
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
         self._engine = Engine()
-        self._named = asyncio.Event()
-        self._told: FencingReadiness | None = None
+        self._has_nodelist = asyncio.Event()
+        self._reported: FencingReadiness | None = None
 
     async def start(self) -> None:
         """Report not ready until the first check has passed."""
-        self._tell("it is not yet known whether the other nodes could fence this one")
+        self._report("it is not yet known whether the other nodes could fence this one")
         self.context.spawn(self._watch())
 
     def update(self, state: State) -> None:
         """Keep the last nodelist that names this node."""
         if state.engine is not self._engine and any(node.number == state.engine.local for node in state.engine.nodes):
             self._engine = state.engine
-            self._named.set()
+            self._has_nodelist.set()
 
     async def _watch(self) -> None:
-        await self._named.wait()
+        await self._has_nodelist.wait()
         while True:
             config, engine = self.context.config, self._engine
             method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
             try:
                 await in_thread(method.check_ready, "fence readiness")
             except DeviceTrouble as trouble:
-                self._tell(str(trouble), trouble.do)
+                self._report(str(trouble), trouble.do)
             except OSError as error:
-                self._tell(f"it is not known whether the other nodes could fence this one: {error}")
+                self._report(f"it is not known whether the other nodes could fence this one: {error}")
             else:
-                self._tell("")
+                self._report("")
             await asyncio.sleep(INTERVAL_SECONDS)
 
-    def _tell(self, why: str, do: str = "") -> None:
+    def _report(self, why: str, do: str = "") -> None:
         readiness = FencingReadiness(METHOD, why, do, may_fence=True)
-        if readiness != self._told:
-            self._told = readiness
+        if readiness != self._reported:
+            self._reported = readiness
             self.context.post(readiness)

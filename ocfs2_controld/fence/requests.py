@@ -44,7 +44,7 @@ def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | Non
         return ENOENT, f"corosync's nodelist has no node named {name}"
     if node == state.engine.local:
         return EINVAL, f"{name} is this node; run the command on another node"
-    if not state.good:
+    if not state.has_quorum:
         return ENOTCONN, f"This node has no quorum, so {name} may be running with the majority"
     if (obstacle := state.fencing.fence_obstacle) is not None:
         return EPERM, f"This node cannot fence: {obstacle.why}"

@@ -63,14 +63,14 @@ def statement_due(state: State) -> float | None:
     now, both would reset. The delay ends well before the grace time, after which the others expel a silent daemon.
     """
     keyless = state.fencing.keyless
-    if keyless is None or state.channel.told:
+    if keyless is None or state.channel.statement_sent:
         return None
     targets = {life.node for life, fence in state.fences.items() if fence.phase is FencePhase.RUNNING}
     undecided = any(member.node in targets - keyless for member in state.channel.members)
     return state.channel.since + state.settings.grace_seconds / 2 if undecided else None
 
 
-def stated_table(state: State) -> GroupTable | None:
+def table_for_statement(state: State) -> GroupTable | None:
     """Return the table for this daemon's Statement, without the fences that it has announced but is not running.
 
     One switch carries both corosync and iSCSI, and reboots. Both nodes' calls fail, and the network is back before

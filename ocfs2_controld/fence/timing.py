@@ -36,7 +36,7 @@ def corosync_returned(s: Step) -> None:
     if seconds and _has_head_start(state, state.engine.local):
         seconds += 2 * settings.fence_delay_seconds
     here = state.present if state.complete else ()
-    peers = (node for node in state.spoke if node != state.engine.local and node not in here)
+    peers = (node for node in state.last_ring if node != state.engine.local and node not in here)
     _hold_for_restart(s, peers, seconds, HoldCause.OWN_RESTART)
 
 
@@ -62,7 +62,7 @@ def members_changed(s: Step, before: Engine) -> None:
 
 
 def _left_a_quorum(state: State, node: int) -> bool:
-    left, spoke = state.engine.left_at.get(node), state.spoke.get(node)
+    left, spoke = state.engine.left_at.get(node), state.last_ring.get(node)
     return left is not None and spoke is not None and left > spoke
 
 
@@ -117,7 +117,7 @@ def _after_delay(state: State, life: Life, now: float) -> float:
         begins = max(begins, hold.until)
     if life.unknown and engine.quorate_since is not None:
         begins = max(begins, engine.quorate_since + settings.join_delay_seconds)
-    if life.node not in state.spoke and engine.quorate_since is not None and state.locals:
+    if life.node not in state.last_ring and engine.quorate_since is not None and state.locals:
         # This daemon has just started. A may have seen its predecessor leave, and be holding our fence.
         begins = max(begins, engine.quorate_since + settings.restart_seconds)
     return begins + settings.fence_delay_seconds

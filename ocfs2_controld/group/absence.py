@@ -31,11 +31,11 @@ def daemon_joined(s: Step, node: int) -> None:
         state.away = state.away.without(node)
 
 
-def daemon_stated(s: Step, node: int) -> None:
+def statement_received(s: Step, node: int) -> None:
     """Note that a node's daemon has sent a Statement."""
     comeback = s.state.comebacks.get(node)
-    if comeback is not None and comeback.stated_at is None:
-        s.state.comebacks = s.state.comebacks.put(node, replace(comeback, stated_at=s.now))
+    if comeback is not None and comeback.statement_at is None:
+        s.state.comebacks = s.state.comebacks.put(node, replace(comeback, statement_at=s.now))
 
 
 def node_left(s: Step, node: int) -> None:
@@ -44,15 +44,15 @@ def node_left(s: Step, node: int) -> None:
 
 
 def _was_back(state: State, node: int, comeback: Comeback, now: float) -> bool:
-    if comeback.stated_at is None:
+    if comeback.statement_at is None:
         return False
-    return now - comeback.stated_at >= STABLE_SECONDS or not _holds_up(state, node)
+    return now - comeback.statement_at >= STABLE_SECONDS or not _holds_up(state, node)
 
 
 def _holds_up(state: State, node: int) -> bool:
     """Whether a stopped group waits for this node's answer, and not for a fence or for quorum."""
     table = state.table
-    if table is None or not state.good:
+    if table is None or not state.has_quorum:
         return False
     stopped = (g for g in table.groups.values() if g.phase in (Phase.STOP, Phase.START, Phase.RECOVER))
     ready = (g for g in stopped if set(g.lost) <= set(table.fenced))

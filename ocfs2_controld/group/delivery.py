@@ -35,17 +35,17 @@ from protocol.group import (
 def handle_message(s: Step, event: MessageDelivered) -> None:
     """Handle each message of a delivered envelope."""
     if event.sender == s.state.member and _valid_sender(s.state, event.sender, event.envelope.change) is not None:
-        s.state.said, s.state.said_at = s.state.said.difference(event.envelope.words), s.now
-    for word in event.envelope.words:
-        match word:
+        s.state.in_flight, s.state.in_flight_since = s.state.in_flight.difference(event.envelope.words), s.now
+    for message in event.envelope.words:
+        match message:
             case Statement():
-                handle_statement(s, event.sender, word)
+                handle_statement(s, event.sender, message)
             case Expel():
-                handle_expel(s, event.sender, word)
+                handle_expel(s, event.sender, message)
             case Goodbye() if event.sender in s.state.channel.members:
                 s.state.clean |= {event.sender.node}
             case _:
-                _handle_tagged(s, event.sender, event.envelope.change, word)
+                _handle_tagged(s, event.sender, event.envelope.change, message)
 
 
 def _valid_sender(state: State, sender: ViewMember, change: str | None) -> Present | None:
@@ -56,38 +56,38 @@ def _valid_sender(state: State, sender: ViewMember, change: str | None) -> Prese
     return present if present is not None and present.member == sender else None
 
 
-def _handle_tagged(s: Step, sender: ViewMember, change: str | None, word: TaggedMessage) -> None:
+def _handle_tagged(s: Step, sender: ViewMember, change: str | None, message: TaggedMessage) -> None:
     channel, table = s.state.channel, s.state.table
     present = _valid_sender(s.state, sender, change)
     if present is None or table is None:
         s.do(log(Event.MESSAGE_DROPPED, "debug", change=str(change), peer=s.state.engine.name(sender.node)))
         return
-    _note_about_sender(s, table, present, word)
+    _note_about_sender(s, table, present, message)
     if channel.ring is None:
         return
-    after = apply(table, channel.ring, present.life, word)
+    after = apply(table, channel.ring, present.life, message)
     if after is table:
-        if isinstance(word, Stopped | Started):
-            echo.handle_message(s, present.life, word)
-        fs = getattr(word, "fs", None)
+        if isinstance(message, Stopped | Started):
+            echo.handle_message(s, present.life, message)
+        fs = getattr(message, "fs", None)
         s.dirty.update(() if fs is None else (fs,))
         return
     s.state.table = after
-    if isinstance(word, Refuse):
-        s.refusals.append(word)
-    elif isinstance(word, Leave | Withdraw):
-        s.state.driver.member_left(s, sender.node, word)
-    log_table_change(s, table, after, word)
-    s.dirty.update(affected_groups(word, table) | affected_groups(word, after))
+    if isinstance(message, Refuse):
+        s.refusals.append(message)
+    elif isinstance(message, Leave | Withdraw):
+        s.state.driver.member_left(s, sender.node, message)
+    log_table_change(s, table, after, message)
+    s.dirty.update(affected_groups(message, table) | affected_groups(message, after))
 
 
-def _note_about_sender(s: Step, table: GroupTable, present: Present, word: TaggedMessage) -> None:
+def _note_about_sender(s: Step, table: GroupTable, present: Present, message: TaggedMessage) -> None:
     """Handle the messages that concern their sender and no group."""
     sender = present.member
-    if isinstance(word, Identify) and word.identity.number == sender.node and not is_bound(table, present.life):
-        s.state.present = s.state.present.put(sender.node, replace(present, identity=word.identity))
+    if isinstance(message, Identify) and message.identity.number == sender.node and not is_bound(table, present.life):
+        s.state.present = s.state.present.put(sender.node, replace(present, identity=message.identity))
         s.dirty.update(s.state.locals)
         if sender == s.state.member:
-            s.state.standing = word.identity
-    if isinstance(word, CanFence):
-        coordinator.ability_announced(s, sender.node, word)
+            s.state.announced = message.identity
+    if isinstance(message, CanFence):
+        coordinator.ability_announced(s, sender.node, message)

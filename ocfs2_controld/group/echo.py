@@ -24,24 +24,24 @@ def must_wait(s: Step, fs: str) -> bool:
         return False
     question, echo = Stopped(fs, g.start), Echo(g.start, state.channel.change, g.members)
     if local.echo is None or replace(local.echo, by=frozenset()) != echo:
-        s.quietly(fs).echo = echo
+        s.local_unmarked(fs).echo = echo
         if not state.driver.rules.always_acknowledges and not unacknowledged(state, fs):
-            s.quietly(fs).echo = None  # every quorum has a member, and the mount waits for the START of each
+            s.local_unmarked(fs).echo = None  # every quorum has a member, and the mount waits for the START of each
             return False
         s.send(question)
         if len(g.members) > 1 and unacknowledged(state, fs):
             # A has made the START, and would expel C after the grace time, although it is B that does not answer.
             state.driver.give_up_join_by(s, fs, s.now + state.settings.grace_seconds / 2)
-    return question in state.said or bool(unacknowledged(state, fs))
+    return question in state.in_flight or bool(unacknowledged(state, fs))
 
 
-def handle_message(s: Step, sender: Life, word: Stopped | Started) -> None:
+def handle_message(s: Step, sender: Life, message: Stopped | Started) -> None:
     """Handle a message that the table has ignored: it may be a request or an acknowledgement."""
-    state, table, fs = s.state, s.state.table, word.fs
+    state, table, fs = s.state, s.state.table, message.fs
     g, echo = state.group(fs), state.local(fs).echo
-    if table is None or (g.phase, g.start) != (Phase.START, word.start):
+    if table is None or (g.phase, g.start) != (Phase.START, message.start):
         return
-    if isinstance(word, Stopped) and sender == g.joiner:
+    if isinstance(message, Stopped) and sender == g.joiner:
         # The START counts as made from here on. B has acknowledged, C is partitioned, and A, which was absent all
         # along, returns in the same ring: B's table must be newer than A's, which has no F.
         if not never_acknowledge(state):  # all members must have the same table
@@ -49,5 +49,5 @@ def handle_message(s: Step, sender: Life, word: Stopped | Started) -> None:
             state.table = replace(table, groups=groups, newest=max(table.newest, g.start))
         if state.me not in g.members:
             s.send(Started(fs, g.start))
-    elif isinstance(word, Started) and echo is not None and echo.start == g.start:
+    elif isinstance(message, Started) and echo is not None and echo.start == g.start:
         s.local(fs).echo = replace(echo, by=echo.by | {sender.node})

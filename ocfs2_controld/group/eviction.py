@@ -16,34 +16,34 @@ from protocol.group import (
 )
 
 
-def handle_expel(s: Step, sender: ViewMember, word: Expel) -> None:
+def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:
     """Apply an expulsion at once, like a membership event: it may be for the member whose Statement is missing."""
     view = s.state.view
-    if view is None or word.view != view or word.member not in view.members or sender not in view.members:
+    if view is None or message.view != view or message.member not in view.members or sender not in view.members:
         return
-    if _established(s.state, word.member) and not _established(s.state, sender):
+    if _established(s.state, message.member) and not _established(s.state, sender):
         # B runs a broken build and cannot decode the messages of A or C. If a newcomer could expel members that have a
         # table, B could reset the whole cluster.
         s.do(log(Event.MESSAGE_DROPPED, "warning", peer=s.state.engine.name(sender.node), change="expel"))
         return
-    s.do(log(Event.EXPELLED, "error", peer=s.state.engine.name(word.member.node), cause=word.cause))
-    if word.member == s.state.member:
-        reset_node(s, f"expelled by {s.state.engine.name(sender.node)}: {word.cause}")
+    s.do(log(Event.EXPELLED, "error", peer=s.state.engine.name(message.member.node), cause=message.cause))
+    if message.member == s.state.member:
+        reset_node(s, f"expelled by {s.state.engine.name(sender.node)}: {message.cause}")
         return
-    stop_groups_of(s, word.member.node, f"{s.state.engine.name(word.member.node)} was expelled: {word.cause}")
+    stop_groups_of(s, message.member.node, f"{s.state.engine.name(message.member.node)} was expelled: {message.cause}")
     s.state.evictions = s.state.evictions.put(
-        word.member.node, Eviction(s.now + EVICT_SECONDS, word.cause, daemon=True)
+        message.member.node, Eviction(s.now + EVICT_SECONDS, message.cause, daemon=True)
     )
     channel = s.state.channel
-    ignoring = channel.ignoring if _established(s.state, sender) else channel.ignoring | {word.member}
-    s.state.channel = replace(channel, expelled=channel.expelled | {word.member}, ignoring=ignoring)
+    ignoring = channel.ignoring if _established(s.state, sender) else channel.ignoring | {message.member}
+    s.state.channel = replace(channel, expelled=channel.expelled | {message.member}, ignoring=ignoring)
     begin_exchange(s)
 
 
 def _established(state: State, member: ViewMember) -> bool:
     """Whether a member was in the last complete change, or has sent a table in this view."""
-    present, said = state.present.get(member.node), state.channel.statements.get(member)
-    return (present is not None and present.member == member) or (said is not None and said.table is not None)
+    present, statement = state.present.get(member.node), state.channel.statements.get(member)
+    return (present is not None and present.member == member) or (statement is not None and statement.table is not None)
 
 
 def settle_evictions(s: Step) -> None:
@@ -54,13 +54,16 @@ def settle_evictions(s: Step) -> None:
     vote is needed stays regardless (core/votes.py).
     """
     state = s.state
-    if not state.evictions or not state.acts:
+    if not state.evictions or not state.is_leader:
         return
-    go, _ = votes.due(state, s.now)
+    go, _ = votes.due_evictions(state, s.now)
     for node in go:
-        out = state.evictions[node]
-        state.evictions = state.evictions.put(node, replace(out, due=s.now + state.settings.grace_seconds))
-        s.do(log(Event.NODE_PUT_OUT, "warning", peer=state.engine.name(node), cause=out.why), Evict(node, out.why))
+        eviction = state.evictions[node]
+        state.evictions = state.evictions.put(node, replace(eviction, due=s.now + state.settings.grace_seconds))
+        s.do(
+            log(Event.NODE_PUT_OUT, "warning", peer=state.engine.name(node), cause=eviction.why),
+            Evict(node, eviction.why),
+        )
 
 
 def handle_bad_message(s: Step, event: BadMessageDelivered) -> None:

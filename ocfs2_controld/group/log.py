@@ -3,36 +3,36 @@
 from libo2cb.events import Event, log
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import TaggedMessage, needs_fence, proven_dead
-from ocfs2_controld.status.reasons import named
+from ocfs2_controld.status.reasons import name_of
 from protocol.group import Fenced, Group, GroupTable, Message, Phase, Withdraw
 
 
-def affected_groups(word: Message, table: GroupTable) -> set[str]:
+def affected_groups(message: Message, table: GroupTable) -> set[str]:
     """The groups that a message can change: the one it names, or all."""
-    fs = getattr(word, "fs", None)
+    fs = getattr(message, "fs", None)
     return {fs} if fs is not None else set(table.groups)
 
 
-def log_table_change(s: Step, old: GroupTable, new: GroupTable, word: TaggedMessage | None = None) -> None:
+def log_table_change(s: Step, old: GroupTable, new: GroupTable, message: TaggedMessage | None = None) -> None:
     """Log how a membership change or a message has changed the groups."""
-    names = {*old.groups, *new.groups} if word is None else affected_groups(word, new)
+    names = {*old.groups, *new.groups} if message is None else affected_groups(message, new)
     fenced = set(new.fenced) - set(old.fenced)
-    if isinstance(word, Fenced):
+    if isinstance(message, Fenced):
         # If the last group that needed the fence continues at once, the table has already dropped the record.
-        fenced |= {*proven_dead(word.life)} & {*needs_fence(old)}
+        fenced |= {*proven_dead(message.life)} & {*needs_fence(old)}
     for life in sorted(fenced):
-        how = getattr(word, "how", "a newer life of the node, or another member's table")
+        how = getattr(message, "how", "a newer life of the node, or another member's table")
         s.do(log(Event.LIFE_FENCED, "warning", life=str(life), cause=how))
     for fs in sorted(names):
         was, now = old.groups.get(fs, Group()), new.groups.get(fs, Group())
         if was is not now:
-            _log_group_change(s, fs, was, now, word)
+            _log_group_change(s, fs, was, now, message)
 
 
-def _log_group_change(s: Step, fs: str, was: Group, now: Group, word: TaggedMessage | None) -> None:
+def _log_group_change(s: Step, fs: str, was: Group, now: Group, message: TaggedMessage | None) -> None:
     for life in now.lost:
         if life not in was.lost:
-            s.do(log(Event.LIFE_LOST, "warning", fs=fs, life=str(life), cause=named(s.state, life)))
+            s.do(log(Event.LIFE_LOST, "warning", fs=fs, life=str(life), cause=name_of(s.state, life)))
             if fs in s.state.locals:
                 s.state.last_death = (life, s.now, None)
     for life in now.away:
@@ -40,7 +40,7 @@ def _log_group_change(s: Step, fs: str, was: Group, now: Group, word: TaggedMess
             s.do(log(Event.AWAY, "warning", fs=fs, life=str(life)))
     # A joiner that withdraws cancels its START, which then never finishes.
     finished = was.phase in (Phase.START, Phase.RECOVER) and now.phase not in (Phase.START, Phase.RECOVER)
-    withdrawn = isinstance(word, Withdraw)
+    withdrawn = isinstance(message, Withdraw)
     # If quorum is lost between A's START and the message that finishes it, A has stopped and nothing runs there.
     local = s.state.local(fs)
     runs = s.state.me in now.members and local.running and local.started == now.start

@@ -55,7 +55,7 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
             s.do(log(Logged.CONFIGURED, nodes=[f"{n.number} {n.name} {n.address}" for n in event.nodes]))
             s.dirty.update(s.state.locals)
         case Members():
-            _members(s, event)
+            _handle_members(s, event)
         case ShutdownAsked():
             s.do(log(Logged.SHUTDOWN_ASKED, question=event.question))
             allow, why = (
@@ -110,7 +110,7 @@ def _removed_nodes(engine: Engine, nodes: Sequence[ConfiguredNode]) -> FrozenMap
     return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= LAST_NODE})
 
 
-def _members(s: Step, event: Members) -> None:
+def _handle_members(s: Step, event: Members) -> None:
     """Apply a membership event. It uses the joined and left lists, since a fast restart does not change the members."""
     engine = s.state.engine
     gone = sorted({*engine.gone_at, *event.left} - set(event.members))
@@ -178,7 +178,7 @@ def has_left(state: State, life: Life) -> bool:
     report is outdated: B is still here.
     """
     engine = state.engine
-    spoke = state.spoke.get(life.node)
+    spoke = state.last_ring.get(life.node)
     if spoke is None or engine.ring is None:
         return False
     left = engine.left_at.get(life.node)
@@ -193,7 +193,7 @@ def report_lost_nodes(s: Step) -> None:
     if not state.away:  # it has an entry for each daemon that some group lists as down
         return
     away = sorted({x for g in state.table.groups.values() for x in g.away})
-    lowest = state.actor == state.engine.local
+    lowest = state.leader == state.engine.local
     for life in away:
         since = state.away.get(life.node, s.now)
         if has_left(state, life):

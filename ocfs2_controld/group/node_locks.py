@@ -29,7 +29,7 @@ def _set_locks(s: Step, locks: Locks) -> None:
 def connected(s: Step) -> None:
     """Handle a new connection. The locks that are still needed are requested at the end of the step."""
     _set_locks(
-        s, replace(s.state.locks, connected=True, why="", asked=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY)
+        s, replace(s.state.locks, connected=True, why="", pending=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY)
     )
     s.state.driver.ordering_reset(s)
     s.needs_changed = True
@@ -37,7 +37,7 @@ def connected(s: Step) -> None:
 
 def disconnected(s: Step, why: str) -> None:
     """Handle the loss of o2cb_controld. The locks that we hold stay valid, because they are descriptors."""
-    _set_locks(s, replace(s.state.locks, connected=False, why=why, asked=EMPTY, queued=EMPTY, waiting=EMPTY))
+    _set_locks(s, replace(s.state.locks, connected=False, why=why, pending=EMPTY, queued=EMPTY, waiting=EMPTY))
     s.state.driver.ordering_reset(s)
 
 
@@ -56,12 +56,12 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
     match message:
         case Locked():
             _granted(s, message.request, event.descriptor)
-        case Queued() if message.request in locks.asked:
-            key = locks.asked[message.request].key
+        case Queued() if message.request in locks.pending:
+            key = locks.pending[message.request].key
             s.do(log(Event.LOCK_QUEUED, number=key[0], request=message.request, cause=message.reason))
             _set_locks(s, replace(locks, queued=locks.queued.put(key, message.reason)))
-        case Refused() if message.request in locks.asked:
-            identity = locks.asked[message.request]
+        case Refused() if message.request in locks.pending:
+            identity = locks.pending[message.request]
             s.do(
                 log(
                     Event.LOCK_REFUSED,
@@ -89,12 +89,12 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
 def _granted(s: Step, request: int, descriptor: bool) -> None:
     """Match a grant by its request id: if A asks, cancels and asks again, the first answer must not count."""
     locks = s.state.locks
-    identity = locks.asked.get(request)
+    identity = locks.pending.get(request)
     if not descriptor:
         s.count("violations")
         s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause="LOCKED without a descriptor is no grant"))
         if identity is not None:
-            _set_locks(s, replace(locks, asked=locks.asked.without(request)))
+            _set_locks(s, replace(locks, pending=locks.pending.without(request)))
             s.needs_changed = True
         return
     wanted = identity is not None and (identity.key in _wanted(s) or linked(s, identity.number))
@@ -109,7 +109,7 @@ def _granted(s: Step, request: int, descriptor: bool) -> None:
 
 
 def _answered(locks: Locks, request: int, identity: NodeIdentity) -> Locks:
-    return replace(locks, asked=locks.asked.without(request), queued=locks.queued.without(identity.key))
+    return replace(locks, pending=locks.pending.without(request), queued=locks.queued.without(identity.key))
 
 
 def _why_not_encodable(identity: NodeIdentity) -> str:
@@ -133,18 +133,18 @@ def _why_not_encodable(identity: NodeIdentity) -> str:
 def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
     if why := _why_not_encodable(identity):
         return replace(locks, refused=locks.refused.put(identity.key, (EINVAL, why)))
-    request = locks.following
+    request = locks.next_request
     number, address, port = identity.key
     ring = s.state.channel.ring if s.state.driver.rules.locks_per_boot else None
     s.do(
         SendOrdering(Lock(request, identity) if ring is None else LockIn(request, identity, ring)),
         log(Event.LOCK_ASKED, "debug", number=number, address=address, port=port, request=request),
     )
-    return replace(locks, asked=locks.asked.put(request, identity), following=request + 1)
+    return replace(locks, pending=locks.pending.put(request, identity), next_request=request + 1)
 
 
 def _cancel(s: Step, locks: Locks, request: int) -> Locks:
-    identity = locks.asked[request]
+    identity = locks.pending[request]
     s.do(SendOrdering(Cancel(request)), log(Event.LOCK_CANCELLED, number=identity.number, request=request))
     return _answered(locks, request, identity)
 
@@ -165,7 +165,7 @@ def release_for_new_boots(s: Step, lives: set[Life]) -> None:
     """
     locks, spaces = s.state.locks, s.state.locals.values()
     new = {x.node for x in lives if not any(local.links.get(x.node) == x for local in spaces)}
-    for request, identity in locks.asked.items():
+    for request, identity in locks.pending.items():
         if identity.number in new:
             locks = _cancel(s, locks, request)
     for key in sorted(locks.held):
@@ -177,7 +177,7 @@ def release_for_new_boots(s: Step, lives: set[Life]) -> None:
 def settle(s: Step) -> None:
     """Request needed locks, cancel unneeded requests, and release locks that are neither needed nor linked."""
     locks, wanted = s.state.locks, _wanted(s)
-    for request, identity in locks.asked.items():
+    for request, identity in locks.pending.items():
         if identity.key not in wanted:
             locks = _cancel(s, locks, request)
     for key in sorted(locks.held):
@@ -186,7 +186,7 @@ def settle(s: Step) -> None:
     refused = {k: v for k, v in locks.refused.items() if k in wanted}
     if len(refused) != len(locks.refused):
         locks = replace(locks, refused=FrozenMap(refused))
-    asked = {x.key for x in locks.asked.values()}
+    asked = {x.key for x in locks.pending.values()}
     # With fs/dlm a lock is for one boot, and a node's boot is unknown during a state exchange.
     if locks.connected and (s.state.complete or not s.state.driver.rules.locks_per_boot):
         for key, identity in sorted(wanted.items()):

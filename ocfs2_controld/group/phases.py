@@ -16,7 +16,7 @@ from ocfs2_controld.group import echo, quorum
 from ocfs2_controld.group.eviction import expel
 from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
-from ocfs2_controld.status.reasons import named, title
+from ocfs2_controld.status.reasons import name_of, title
 from protocol.frozen import FrozenMap
 from protocol.group import (
     Group,
@@ -40,7 +40,7 @@ _MEMBERLESS = (Usage.IDLE, Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
 def settle(s: Step, fs: str) -> None:
     """Do whatever one group needs from this node now."""
     state = s.state
-    if state.reset is not None or state.ending is not None or not state.found:
+    if state.reset is not None or state.shutdown is not None or not state.kernel_read:
         return
     if not state.complete:
         _forget_idle(s, fs)  # nothing is sent during a state exchange, but this is purely local
@@ -72,13 +72,18 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
     The kernel must have the links of the last START. Otherwise the group is stopped, and this node announces that.
     """
     state = s.state
-    if not local.found or g.phase not in (Phase.RUN, Phase.LOCK) or state.me not in g.members or not state.good:
+    if (
+        not local.found_running
+        or g.phase not in (Phase.RUN, Phase.LOCK)
+        or state.me not in g.members
+        or not state.has_quorum
+    ):
         return
     wanted = {x.node: x for x in g.members}
     local = s.local(fs)
     # A node that has left meanwhile stays linked until the START for its leave.
     if wanted.keys() == local.links.keys() or (g.gone and wanted.keys() < local.links.keys()):
-        local.found = False
+        local.found_running = False
         local.running, local.started, local.stopped_at, local.stop_cause = True, g.start, None, ""
         local.links = FrozenMap({n: wanted.get(n) for n in local.links})
         s.do(log(Event.GROUP_RAN_ON, fs=fs, start=str(g.start), members=[str(x) for x in g.members]))
@@ -100,7 +105,7 @@ def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
         and me not in g.members
         and me not in g.queue
         and g.joiner != me
-        and not {Join(fs), Withdraw(fs)} & state.said
+        and not {Join(fs), Withdraw(fs)} & state.in_flight
     ):
         s.state.driver.mount_event(s, MountEvent.WITHDRAWN, fs)
 
@@ -131,9 +136,9 @@ def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
     waits = me in g.queue or (g.joiner == me and g.phase is not Phase.RECOVER)
     match local.usage:
         case Usage.JOINING if not known and not local.region and state.service is True:
-            if state.fencing.join_obstacle is None and Withdraw(fs) not in state.said and s.send(Join(fs)):
+            if state.fencing.join_obstacle is None and Withdraw(fs) not in state.in_flight and s.send(Join(fs)):
                 s.do(log(Event.JOIN_ASKED, fs=fs))
-        case Usage.WITHDRAWING if waits or Join(fs) in state.said:
+        case Usage.WITHDRAWING if waits or Join(fs) in state.in_flight:
             s.send(Withdraw(fs))
         case Usage.LEAVING if me in g.members:
             s.send(state.driver.leave_message(state, fs))
@@ -154,7 +159,7 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
         case Phase.LOCK:
             _lock_answer(s, fs, g)
         case Phase.STOP if me in g.members:
-            stop_group(s, fs, f"{named(state, g.joiner)} joins" if g.joiner is not None else "the members change")
+            stop_group(s, fs, f"{name_of(state, g.joiner)} joins" if g.joiner is not None else "the members change")
             s.send(Stopped(fs, g.start))
         case Phase.START | Phase.RECOVER if me in g.members:
             if local.started != g.start:
@@ -250,23 +255,23 @@ def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
     if me not in g.members or fs not in state.locals:
         return
     # Without quorum a member may be right not to start: it may not know that the others left cleanly.
-    starting = g.phase in (Phase.START, Phase.RECOVER) and state.good and _may_start(state, g)
+    starting = g.phase in (Phase.START, Phase.RECOVER) and state.has_quorum and _may_start(state, g)
     stopping = g.phase is Phase.STOP or bool(g.unstopped)
-    owed = (g.phase, g.start, g.answers, g.unstopped) if starting or stopping else None
-    if owed != local.owed:
+    awaited = (g.phase, g.start, g.answers, g.unstopped) if starting or stopping else None
+    if awaited != local.awaited:
         local = s.local(fs)
-        local.owed, local.owed_since = owed, None if owed is None else s.now
+        local.awaited, local.awaited_since = awaited, None if awaited is None else s.now
         return
-    if owed is None or local.owed_since is None or s.now < local.owed_since + state.settings.grace_seconds:
+    if awaited is None or local.awaited_since is None or s.now < local.awaited_since + state.settings.grace_seconds:
         return
-    owing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
-    done = (x.node for x in g.members if x not in owing)
+    missing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
+    done = (x.node for x in g.members if x not in missing)
     if min(x.node for x in g.members) != state.engine.local and me.node != min(done, default=0):
         return
-    for life in owing:
+    for life in missing:
         here = state.present.get(life.node)
         if life != me and here is not None and here.life == life:
-            silent = s.now - local.owed_since
+            silent = s.now - local.awaited_since
             asked = "STOP" if stopping else "START"
             why = f"its ocfs2_controld has not answered the {asked} of {title(state, fs)} for {silent:.0f} s"
             expel(s, here.member, why)
@@ -283,18 +288,20 @@ def _update_needed_locks(s: Step, fs: str, local: Local, g: Group) -> None:
         if missing:
             needs |= _identities(state, missing)
     if needs != local.needs and fs in state.locals:
-        s.quietly(fs).needs = needs
+        s.local_unmarked(fs).needs = needs
         s.needs_changed = True
 
 
-def handle_refusal(s: Step, word: Refuse) -> None:
+def handle_refusal(s: Step, message: Refuse) -> None:
     """Fail the local mount with the reason, if this node is the joiner that a member cannot link."""
-    if word.joiner == s.state.me:
+    if message.joiner == s.state.me:
         # A peer may send any value. Do not pass one that a STATUS cannot carry on to our client (invariant 13).
-        code = word.errno if 0 < word.errno <= MAX_ERRNO else EPERM
-        reason = word.reason or f"a member of {title(s.state, word.fs)} cannot link this node, and does not say why"
-        s.do(log(Event.JOIN_UNDONE, "warning", fs=word.fs, life=str(word.joiner), cause=reason))
-        s.state.driver.mount_event(s, MountEvent.REFUSED, word.fs, Details(code=code, text=reason))
+        code = message.errno if 0 < message.errno <= MAX_ERRNO else EPERM
+        reason = (
+            message.reason or f"a member of {title(s.state, message.fs)} cannot link this node, and does not say why"
+        )
+        s.do(log(Event.JOIN_UNDONE, "warning", fs=message.fs, life=str(message.joiner), cause=reason))
+        s.state.driver.mount_event(s, MountEvent.REFUSED, message.fs, Details(code=code, text=reason))
 
 
 def run_timers(s: Step) -> None:
@@ -302,5 +309,5 @@ def run_timers(s: Step) -> None:
     for fs, local in s.state.locals.items():
         if local.retry_at is not None and local.retry_at <= s.now:
             s.local(fs).retry_at = None
-        if local.owed_since is not None and local.owed_since + s.state.settings.grace_seconds <= s.now:
+        if local.awaited_since is not None and local.awaited_since + s.state.settings.grace_seconds <= s.now:
             s.dirty.add(fs)

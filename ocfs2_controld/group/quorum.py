@@ -29,7 +29,7 @@ def excused_by(state: State) -> list[int]:
 
 def may_run(state: State, g: Group) -> bool:
     """Whether ring and quorum allow this group to START."""
-    if state.good:
+    if state.has_quorum:
         return True
     same_ring = state.engine.ring == state.channel.ring is not None
     return same_ring and not g.lost and g.joiner is None and bool(excused_by(state))

@@ -2,7 +2,7 @@
 
 The table after a membership change is a function of its Statements alone. This also merges the sides of a healed
 partition: for each group, the Statement with the newest START wins. A node that claims membership of a group, but is
-neither a member nor awaiting recovery in the winning table, has been recovered by others. Its claim is stale (`void`),
+neither a member nor awaiting recovery in the winning table, has been recovered by others. Its claim is stale (`stale`),
 and it resets.
 
 The rules that apply are those of the lowest minor version of the group protocol among the members. In a rolling update,
@@ -64,13 +64,13 @@ class Outcome:
     Attributes:
         change: its name, a hash over the nonces.
         table: the new table, the same on all members.
-        void: boots whose claim is stale, because others have recovered them.
+        stale: boots whose claim is stale, because others have recovered them.
         minor: the minor version of the group protocol that all members support.
     """
 
     change: str
     table: GroupTable
-    void: tuple[Life, ...]
+    stale: tuple[Life, ...]
     minor: int = 0
 
 
@@ -98,7 +98,7 @@ def _rank(s: Statement, table: GroupTable, fs: str) -> StartName:
     return known if claim is None else max(known, claim.started)
 
 
-def _stake(s: Statement, fs: str) -> int:
+def _involvement(s: Statement, fs: str) -> int:
     """Rank the sender's own part in the group. Among equally recent tables, that of a member wins.
 
     B and C have F mounted. A has not, is partitioned, and considers both lost. B and C have lost no member and keep
@@ -115,12 +115,12 @@ def _unknown(nodes: Iterable[int]) -> set[Life]:
 
 
 @frozen
-class _Known:
+class _Facts:
     """The facts that the reconciliation of all groups shares."""
 
-    said: Mapping[Life, Statement]
+    statements: Mapping[Life, Statement]
     claims: Mapping[str, Mapping[Life, Claim]]
-    at: Mapping[int, Life]
+    boots: Mapping[int, Life]
     fenced: set[Life]
     begun: frozenset[Life]
     doubted: set[Life]
@@ -136,7 +136,7 @@ class _Known:
 
     def runs(self, life: Life, fs: str) -> bool:
         """Whether a node's kernel may be running the group. A restarted daemon has not stopped it yet."""
-        statement = self.said.get(life)
+        statement = self.statements.get(life)
         if statement is None or fs not in statement.claims:
             return False
         return statement.claims[fs].running or (self.minor >= RUNS_ON and statement.table is None)
@@ -215,16 +215,16 @@ def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap
     return FrozenMap({x: min(found & {*view.members}, default=NOBODY) for x, found in by.items()})
 
 
-def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set[Life], list[Life]]:  # noqa: C901 (one arm a fate)
+def _classify_members(g: Group, fs: str, known: _Facts) -> tuple[list[Life], set[Life], list[Life]]:  # noqa: C901 (one arm a fate)
     """Sort the group's previous members into members, lost members, and members whose daemon is down."""
     members: list[Life] = []
     lost: set[Life] = set()
     away: list[Life] = []
     for x in (*g.members, *g.lost):
-        statement = known.said.get(x)
+        statement = known.statements.get(x)
         if x == g.joiner and statement is not None and fs not in statement.claims:
             continue
-        here = known.at.get(x.node)
+        here = known.boots.get(x.node)
         if x.unknown:
             # An unseen node that has now sent a Statement is no longer unknown: its claim, if any, counts.
             if here is None:
@@ -252,7 +252,7 @@ def _classify_members(g: Group, fs: str, known: _Known) -> tuple[list[Life], set
 
 
 def _stale_claims(
-    g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: _Known
+    g: Group, claims: Mapping[Life, Claim], members: Sequence[Life], known: _Facts
 ) -> tuple[tuple[Life, ...], list[Life]]:
     """Split the claimants that are not members into those with a stale claim and those that were merely unseen.
 
@@ -272,7 +272,7 @@ def _stale_claims(
     return tuple(out), unseen
 
 
-def _still_writing(g: Group, void: Sequence[Life], known: _Known) -> set[Life]:
+def _still_writing(g: Group, stale: Sequence[Life], known: _Facts) -> set[Life]:
     """Return the boots with a stale claim whose node the group awaited as unseen. It now waits for these boots.
 
     Rule `doomed`: F runs on A and B. A is partitioned, and B's daemon is restarted and begins to fence A as an unseen
@@ -280,7 +280,7 @@ def _still_writing(g: Group, void: Sequence[Life], known: _Known) -> set[Life]:
     """
     if known.minor < UNSEEN_MEMBERS:
         return set()
-    return {x for x in void if Life(x.node, UNKNOWN_BOOT) in g.lost}
+    return {x for x in stale if Life(x.node, UNKNOWN_BOOT) in g.lost}
 
 
 def _as_version_1_0(table: GroupTable) -> GroupTable:
@@ -293,7 +293,7 @@ def _as_version_1_0(table: GroupTable) -> GroupTable:
     return replace(table, groups=table.groups.merge(newer)) if newer else table
 
 
-def _runs_on(g: Group, after: Group, known: _Known) -> bool:
+def _runs_on(g: Group, after: Group, known: _Facts) -> bool:
     """Whether a group in which only daemons have changed continues without STOP and START (rule `away`).
 
     F runs on A and B, and B's daemon is killed. A group in RUN has made its START everywhere, so B's kernel has what it
@@ -304,7 +304,7 @@ def _runs_on(g: Group, after: Group, known: _Known) -> bool:
     return known.minor >= RUNS_ON and rests
 
 
-def _stopping(g: Group, after: Group, fs: str, known: _Known) -> Group:
+def _stopping(g: Group, after: Group, fs: str, known: _Facts) -> Group:
     """Return a group in RECOVER, listing the members that are still running and must send Stopped before its START.
 
     F runs on A and B. D, which is in no group, leaves the CPG group, and C's join is undone. Nobody was lost, so A and
@@ -320,14 +320,14 @@ def _stopping(g: Group, after: Group, fs: str, known: _Known) -> Group:
     return replace(after, phase=Phase.STOP, lost=()) if stops else after
 
 
-def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple[Group, tuple[Life, ...]]:
+def _reconcile_group(g: Group, fs: str, known: _Facts, name: StartName) -> tuple[Group, tuple[Life, ...]]:
     claims = known.claims.get(fs, {})
     members, lost, away = _classify_members(g, fs, known)
     out, unseen = _stale_claims(g, claims, members, known)
     members += unseen
     lost |= _still_writing(g, out, known)
     if g.members or g.lost or g.queue or members:
-        lost |= {x for x in known.doubted if x.node not in known.at}
+        lost |= {x for x in known.doubted if x.node not in known.boots}
     if (g.joiner or g.queue or g.lost) and set(members) <= {g.joiner}:
         lost |= known.before_first_mount
     after = replace(
@@ -336,16 +336,16 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
         lost=tuple(sorted(lost)),
         away=tuple(sorted(away)),
         answers=tuple(x for x in g.answers if x in members or x == g.joiner),
-        queue=tuple(x for x in g.queue if x in known.said and known.said[x].table is not None),
+        queue=tuple(x for x in g.queue if x in known.statements and known.statements[x].table is not None),
         unstopped=tuple(x for x in g.unstopped if x in members and known.runs(x, fs)),
     )
     joiner = g.joiner
-    if joiner is not None and (joiner not in known.said or known.said[joiner].table is None):
+    if joiner is not None and (joiner not in known.statements or known.statements[joiner].table is None):
         joiner = None
         after = replace(after, joiner=None, phase=Phase.RUN if g.phase is Phase.LOCK else g.phase)
     # Rule `fresh`: a restarted daemon has no table. It has lost its answers and locks, even if nobody noticed that it
     # was down.
-    fresh = any(x in known.said and known.said[x].table is None for x in after.members)
+    fresh = any(x in known.statements and known.statements[x].table is None for x in after.members)
     changed = fresh or (after.members, after.lost, after.away) != (g.members, g.lost, g.away)
     if changed and _runs_on(g, after, known):
         # A daemon's locks for a join are lost with it, so the join restarts at the head of the queue.
@@ -379,7 +379,7 @@ def _reconcile_group(g: Group, fs: str, known: _Known, name: StartName) -> tuple
     return after, out
 
 
-def _missing_group(table: GroupTable, fs: str, known: _Known) -> Group:
+def _missing_group(table: GroupTable, fs: str, known: _Facts) -> Group:
     """Return what a table implies about a group that it does not contain.
 
     Rule `unseen`: only A has F mounted. Both daemons are updated at once, and B's is back first: its table has no F,
@@ -390,7 +390,7 @@ def _missing_group(table: GroupTable, fs: str, known: _Known) -> Group:
     return Group(lost=table.unseen, phase=Phase.RECOVER) if holds and unseen else Group()
 
 
-def _missed_nobody(winner: Statement, g: Group, fs: str, known: _Known) -> bool:
+def _missed_nobody(winner: Statement, g: Group, fs: str, known: _Facts) -> bool:
     """Whether a group's winning Statement is a member's own, so that no absent node can have joined unnoticed.
 
     Rule `member`: F runs on A, B and C. D is off, and was fenced long ago. The switch restarts, so each of the three
@@ -402,7 +402,7 @@ def _missed_nobody(winner: Statement, g: Group, fs: str, known: _Known) -> bool:
     return member and known.members_know_writers
 
 
-def _without_tables(fs: str, known: _Known, name: StartName, *, sole: bool) -> Group:
+def _without_tables(fs: str, known: _Facts, name: StartName, *, sole: bool) -> Group:
     """Build a group when no daemon has a table: its claimants are its members, and every absent node may be one too.
 
     Rule `sole` is the exception: the only claimant is alone and links no other node. A link is removed only after a
@@ -434,7 +434,7 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         The same on every node, whatever the order of the statements.
     """
     statements = sorted(statements, key=lambda s: s.life)
-    said = {s.life: s for s in statements}
+    by_boot = {s.life: s for s in statements}
     at = {s.life.node: s.life for s in statements}
     configured = {n for s in statements for n in s.configured}
     absent = configured - set(at)
@@ -444,25 +444,25 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     if minor < RUNS_ON:
         read = {id(t): _as_version_1_0(t) for _, t in tables}
         tables = [(s, read[id(t)]) for s, t in tables]
-    stated = {s.life: (s, t) for s, t in tables}
-    speakers = _distinct_tables(tables)
+    with_table = {s.life: (s, t) for s, t in tables}
+    distinct = _distinct_tables(tables)
     if tables:
         knows = {s.life: _newest(s) for s, _ in tables}
         unseen = _unseen(tables, knows, absent)
         base = max(tables, key=lambda item: (knows[item[0].life], -item[0].life.node))
-        fenced = {x for _, t in speakers for x in t.fenced}
+        fenced = {x for _, t in distinct for x in t.fenced}
         begun = _begun(view, statements, minor)
         doubted, before_first_mount = _doubts([s for s, _ in tables], unseen, base[1], absent, minor)
         unseen = unseen | before_first_mount
         away = frozenset(base[0].away)
-        named = max(t.named for _, t in speakers)
+        named = max(t.named for _, t in distinct)
     else:
         # Startup fencing: no daemon has a table, so each absent configured node may be writing (invariant 11).
         unseen = doubted = _unknown(absent)
         fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
         begun = EMPTY
-    known = _Known(
-        said,
+    known = _Facts(
+        by_boot,
         claims,
         at,
         fenced - doubted - before_first_mount,
@@ -473,14 +473,14 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         minor,
         rules,
     )
-    names = sorted({*claims, *(fs for _, t in speakers for fs in t.groups)})
+    names = sorted({*claims, *(fs for _, t in distinct for fs in t.groups)})
     groups: dict[str, Group] = {}
-    void: set[Life] = set()
-    newest = max([t.newest for _, t in speakers], default=NO_START)
+    stale: set[Life] = set()
+    newest = max([t.newest for _, t in distinct], default=NO_START)
     for fs in names:
         if tables:
-            asked = [*speakers, *(stated[x] for x in claims.get(fs, ()) if x in stated)]
-            winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _stake(x[0], fs), -x[0].life.node))
+            asked = [*distinct, *(with_table[x] for x in claims.get(fs, ()) if x in with_table)]
+            winner = max(asked, key=lambda x: (_rank(x[0], x[1], fs), _involvement(x[0], fs), -x[0].life.node))
             old = winner[1].groups.get(fs) or _missing_group(winner[1], fs, known)
             sure = not alone.contested and _missed_nobody(winner[0], old, fs, known)
             seen = replace(known, away=frozenset(winner[0].away), doubted=set() if sure else doubted)
@@ -489,11 +489,11 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
             g, out = _without_tables(fs, known, named.following(view.ring), sole=fs in alone.sole), ()
         named = max(named, g.start)
         groups[fs] = g
-        void.update(out)
+        stale.update(out)
     dead = tuple(sorted(known.fenced))
     for fs, g in groups.items():
         groups[fs] = advance(g, dead, named.following(view.ring))
         named = max(named, groups[fs].start)
         newest = max(newest, groups[fs].made)
     table = GroupTable(FrozenMap(groups), dead, tuple(sorted(unseen)), newest, named, begun)
-    return Outcome(name_of(statements), pruned(table), tuple(sorted(void)), minor)
+    return Outcome(name_of(statements), pruned(table), tuple(sorted(stale)), minor)

@@ -9,7 +9,7 @@ from ocfs2_controld.core.step import Step
 def is_running(state: State, fs: str) -> bool:
     """Whether the group runs. Rule `found`: so does a lockspace that was found running and has not been stopped."""
     local = state.local(fs)
-    return local.running or (state.driver.rules.stop_freezes and local.found)
+    return local.running or (state.driver.rules.stop_freezes and local.found_running)
 
 
 def stop_group(s: Step, fs: str, cause: str) -> None:
@@ -17,8 +17,8 @@ def stop_group(s: Step, fs: str, cause: str) -> None:
     runs = is_running(s.state, fs)
     if runs:
         s.state.driver.stop(s, fs)
-    if s.state.local(fs).found:
-        s.local(fs).found = False
+    if s.state.local(fs).found_running:
+        s.local(fs).found_running = False
     if runs:
         local = s.local(fs)
         local.running, local.stopped_at, local.stop_cause = False, s.now, cause
@@ -43,7 +43,7 @@ def stop_groups_of(s: Step, node: int, cause: str) -> None:
 
 def exit_daemon(s: Step, why: str) -> None:
     """Leave the CPG group and exit with an error."""
-    s.state.ending = why
+    s.state.shutdown = why
     s.do(LeaveChannel(), Exit(1, why))
 
 

@@ -41,9 +41,9 @@ def begin_exchange(s: Step) -> None:
     """Begin the state exchange for a new view, and discard what was sent in the old one."""
     state = s.state
     state.channel = replace(
-        state.channel, statements=EMPTY, early=EMPTY, told=False, change=None, refused=EMPTY, since=s.now
+        state.channel, statements=EMPTY, early=EMPTY, statement_sent=False, change=None, refused=EMPTY, since=s.now
     )
-    state.said = frozenset()
+    state.in_flight = frozenset()
     if (view := state.view) is not None:
         s.do(log(Event.VIEW, "debug", ring=str(view.ring), members=[f"{m.node}/{m.pid}" for m in view.members]))
 
@@ -151,7 +151,13 @@ def is_checking_devices(state: State, now: float) -> bool:
 def send_statement(s: Step) -> None:
     """Send our Statement, once per view, after all STOPs that it reports have returned (rule `stopped`)."""
     state, channel = s.state, s.state.channel
-    if channel.told or not state.engine.up or not state.found or state.ending is not None or state.reset is not None:
+    if (
+        channel.statement_sent
+        or not state.engine.up
+        or not state.kernel_read
+        or state.shutdown is not None
+        or state.reset is not None
+    ):
         return
     view = state.view
     if view is None or state.member not in view.members:
@@ -161,7 +167,7 @@ def send_statement(s: Step) -> None:
         return
     if (due := storage.statement_due(state)) is not None and s.now < due:
         return
-    state.standing = identity
+    state.announced = identity
     if channel.doubt:
         stop_all(s, "the other nodes could have had a quorum without this one")
     statement = Statement(
@@ -173,33 +179,33 @@ def send_statement(s: Step) -> None:
         blocks=state.settings.blocks,
         # A nodeid such as 300 cannot be an OCFS2 node. It has never written, so a first mount does not fence it.
         configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= LAST_NODE),
-        table=storage.stated_table(state),
+        table=storage.table_for_statement(state),
         claims=_claims(state),
         away=tuple(sorted(state.away)),
         doubt=channel.doubt,
         minority=channel.minority,
         keyless=tuple(sorted(state.fencing.keyless or ())),
     )
-    state.channel = replace(channel, told=True, count=channel.count + 1)
+    state.channel = replace(channel, statement_sent=True, count=channel.count + 1)
     s.messages.append(statement)
     s.do(log(Event.STATED, "debug", ring=str(view.ring), life=str(state.me)))
 
 
-def handle_statement(s: Step, sender: ViewMember, said: Statement) -> None:
+def handle_statement(s: Step, sender: ViewMember, statement: Statement) -> None:
     """Record a member's Statement. The last one of the view completes the change."""
     channel, view = s.state.channel, s.state.view
-    absence.daemon_stated(s, sender.node)
-    if sender in channel.ignoring and said.table is not None:
+    absence.statement_received(s, sender.node)
+    if sender in channel.ignoring and statement.table is not None:
         _restart_to_rejoin(s, s.state.engine.name(sender.node))
         return
     if channel.ring is None and sender in channel.members:
-        s.state.channel = replace(channel, early=channel.early.put(sender, said))
+        s.state.channel = replace(channel, early=channel.early.put(sender, statement))
     # Rule `view`: ignore a Statement that refers to another ring or to other members.
-    if view is None or said.view != view or sender not in view.members or channel.change is not None:
+    if view is None or statement.view != view or sender not in view.members or channel.change is not None:
         return
-    if said.life.node != sender.node or sender in channel.statements:
+    if statement.life.node != sender.node or sender in channel.statements:
         return
-    s.state.channel = replace(channel, statements=channel.statements.put(sender, said))
+    s.state.channel = replace(channel, statements=channel.statements.put(sender, statement))
     if len(s.state.channel.statements) == len(view.members):
         _complete_change(s, view)
 
@@ -263,22 +269,29 @@ def _complete_change(s: Step, view: View) -> None:
     state.present = FrozenMap(
         {m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())},
     )
-    state.spoke = state.spoke.merge(dict.fromkeys(state.present, view.ring))
+    state.last_ring = state.last_ring.merge(dict.fromkeys(state.present, view.ring))
     still = {x.node for g in outcome.table.groups.values() for x in g.away}
     state.away = FrozenMap({n: state.away.get(n, s.now) for n in sorted(still)})
     state.channel = replace(state.channel, change=outcome.change, doubt=False, minority=False)
     coordinator.change_completed(s, statements)
     why = "others have recovered it, or have it switched off"
-    must_go = {life.node: Eviction(s.now + EVICT_SECONDS, why, daemon=False) for life in outcome.void}
+    must_go = {life.node: Eviction(s.now + EVICT_SECONDS, why, daemon=False) for life in outcome.stale}
     state.evictions = FrozenMap({**{n: out for n, out in state.evictions.items() if n not in state.present}, **must_go})
     lives = [str(p.life) for p in state.present.values()]
     s.do(log(Event.CHANGE_COMPLETE, change=outcome.change, ring=str(view.ring), members=lives))
     log_table_change(s, old or GroupTable(), outcome.table)
     s.dirty.update(outcome.table.groups, state.locals)
     s.needs_changed = True
-    if state.me in outcome.void:
+    if state.me in outcome.stale:
         reset_node(s, "others have recovered this node, or are having it switched off: only a reset brings it back")
 
 
-def _present(member: ViewMember, said: Statement) -> Present:
-    return Present(member, said.life, said.identity, said.incarnation, program_of(said.blocks), started_of(said.blocks))
+def _present(member: ViewMember, statement: Statement) -> Present:
+    return Present(
+        member,
+        statement.life,
+        statement.identity,
+        statement.incarnation,
+        program_of(statement.blocks),
+        started_of(statement.blocks),
+    )

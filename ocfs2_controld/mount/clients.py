@@ -1,7 +1,7 @@
 """Client connections: what each request means in each state of its connection. Pure.
 
-A connection serves one MOUNT at a time: FREE -> WAITING -> TOLD -> FREE. Read-only queries are answered elsewhere. An
-error affects only the request that caused it, never the filesystem or the next request.
+A connection serves one MOUNT at a time: FREE -> WAITING -> MOUNTING -> FREE. Read-only queries are answered elsewhere.
+An error affects only the request that caused it, never the filesystem or the next request.
 """
 
 from collections.abc import Callable
@@ -18,11 +18,11 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.fence.requests import fence_now
-from ocfs2_controld.mount.limits import no_room
+from ocfs2_controld.mount.limits import check_limits
 from ocfs2_controld.mount.requests import answer_unmount
 from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.client import ClientMessage, Fence, Fenced, Mount, MountResult, Replace, Unmount
-from protocol.group import Fenced as FencedWord
+from protocol.group import Fenced as FencedMessage
 from protocol.identity import Life
 
 FSTYPE = "ocfs2"
@@ -101,7 +101,7 @@ def _refuse_mount(state: State, event: ClientRequest, m: Mount) -> tuple[int, st
         return EINVAL, "Invalid service name: empty"
     if event.problem is not None:
         return event.problem
-    return no_room(state, m.uuid.upper(), m.service)
+    return check_limits(state, m.uuid.upper(), m.service)
 
 
 def _mount(s: Step, event: ClientEvent) -> None:
@@ -230,11 +230,11 @@ def acknowledged(s: Step, event: Acknowledged) -> None:
 def _acknowledge(s: Step, lives: list[Life], uid: int) -> None:
     for life in lives:
         s.do(log(Event.ACKNOWLEDGED, "warning", life=str(life), uid=uid))
-        s.send(FencedWord(life, f"acknowledged by uid {uid}"))
+        s.send(FencedMessage(life, f"acknowledged by uid {uid}"))
 
 
 def _replace(s: Step, event: ClientEvent) -> None:
-    s.state.ending = REPLACED
+    s.state.shutdown = REPLACED
     s.do(
         log(Event.REPLACED, "warning"),
         Answer(event.connection, 0, "OK, everything is left standing for the successor"),

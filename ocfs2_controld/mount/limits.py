@@ -7,7 +7,7 @@ from ocfs2_controld.core.table import MAX_GROUPS
 from ocfs2_controld.mount.requests import MAX_FILESYSTEMS, MAX_SERVICES
 
 
-def no_room(state: State, fs: str, service: str) -> tuple[int, str] | None:
+def check_limits(state: State, fs: str, service: str) -> tuple[int, str] | None:
     """Return an errno and message if one more filesystem, or one more service of it, would exceed a limit."""
     local = state.locals.get(fs)
     if local is not None:

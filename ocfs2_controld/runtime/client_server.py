@@ -22,22 +22,22 @@ from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.kernel.superblock import read_superblock
-from ocfs2_controld.core import events as told
-from ocfs2_controld.runtime.mount_table import Looked, look
-from ocfs2_controld.runtime.queries import Question, asks
+from ocfs2_controld.core import events as ev
+from ocfs2_controld.runtime.mount_table import ResolvedDevice, resolve_device
+from ocfs2_controld.runtime.queries import Query, is_query
 from protocol import client
 from protocol.framing import BadMessage
 
-MOST_WAITING: Final = 64
+MAX_WAITING: Final = 64
 """Limit on queued records per connection. A client that waits for each reply never has two."""
 FLUSH_SECONDS: Final = 2.0
 """How long clients get to read their last replies when the daemon exits."""
 
-Request: TypeAlias = told.ClientRequest | told.BadClientRequest
-ClientEvent: TypeAlias = told.ClientOpened | told.ClientRequest | told.BadClientRequest | told.ClientClosed
+Request: TypeAlias = ev.ClientRequest | ev.BadClientRequest
+ClientEvent: TypeAlias = ev.ClientOpened | ev.ClientRequest | ev.BadClientRequest | ev.ClientClosed
 
 
-def _reading_of(mount: client.Mount) -> client.Mount | None:
+def _reparse_device(mount: client.Mount) -> client.Mount | None:
     """Return the intended MOUNT if the parser split a device path that contains spaces; otherwise None.
 
     A runs `ocfs2_hb_ctl -S -d "/srv/my disk" backup`. That parses as device "/srv/my" and service "disk backup", but
@@ -53,32 +53,32 @@ def _reading_of(mount: client.Mount) -> client.Mount | None:
 
 
 @dataclass(slots=True)
-class _Line:
+class _RequestQueue:
     """The request queue of one connection.
 
     Attributes:
         connection: the connection.
         requests: those not yet answered or passed on.
-        told: how many were passed to the state machine and are not handled yet.
-        looking: the first request's device is being identified.
+        posted: how many were passed to the state machine and are not handled yet.
+        resolving: the first request's device is being identified.
     """
 
     connection: Connection
     requests: deque[Request] = field(default_factory=deque)
-    told: int = 0
-    looking: bool = False
+    posted: int = 0
+    resolving: bool = False
 
 
-class Clients:
+class ClientServer:
     """The clients of the daemon.
 
     Args:
         name: the socket.
         trusted: uids that may change anything (invariant 14).
         max_per_uid: limit on connections per uid.
-        tell: receives events, in order.
+        post: receives events, in order.
         answer: answers read-only queries, at any time.
-        note: receives log entries.
+        write_log: receives log entries.
         refusal: returns errno and reason while no MOUNT of any device can be served. May block, so runs in a thread.
     """
 
@@ -88,29 +88,29 @@ class Clients:
         *,
         trusted: frozenset[int],
         max_per_uid: int,
-        tell: Callable[[ClientEvent], None],
-        answer: Callable[[Question], Iterable[bytes]],
-        note: Callable[[Log], None],
+        post: Callable[[ClientEvent], None],
+        answer: Callable[[Query], Iterable[bytes]],
+        write_log: Callable[[Log], None],
         refusal: Callable[[], tuple[int, str] | None] = lambda: None,
     ) -> None:
         self.server = RecordServer(self, name, mode=0o666, max_per_uid=max_per_uid)
         self._trusted = trusted
-        self._tell = tell
+        self._post = post
         self._answer = answer
-        self._note = note
+        self._log = write_log
         self._refusal = refusal
-        self._lines: dict[int, _Line] = {}
+        self._queues: dict[int, _RequestQueue] = {}
         self._lookups: set[asyncio.Task[None]] = set()
         self._all_gone = asyncio.Event()
 
-    def taken(self, events: Iterable[told.Event]) -> None:
+    def resume_after(self, events: Iterable[ev.Event]) -> None:
         """Note that the state machine has handled these events, and resume the requests queued behind them."""
         for event in events:
-            if isinstance(event, told.ClientRequest | told.BadClientRequest) and event.connection in self._lines:
-                line = self._lines[event.connection]
-                line.told -= 1
-                if line.requests and not line.told:
-                    self._go_on(line)
+            if isinstance(event, ev.ClientRequest | ev.BadClientRequest) and event.connection in self._queues:
+                queue = self._queues[event.connection]
+                queue.posted -= 1
+                if queue.requests and not queue.posted:
+                    self._process(queue)
 
     def status(self, connection: int, code: int, text: str) -> None:
         """Reply with STATUS. A failed delivery is reported as a closed connection."""
@@ -133,14 +133,14 @@ class Clients:
         """Callback of RecordServer."""
         started = float(connection.process.started) if connection.process is not None else 0.0
         trusted = connection.uid in self._trusted
-        peer = told.Peer(connection.pid, connection.uid, started, connection.program, trusted)
-        self._lines[connection.id] = _Line(connection)
-        self._tell(told.ClientOpened(connection.id, peer))
+        peer = ev.Peer(connection.pid, connection.uid, started, connection.program, trusted)
+        self._queues[connection.id] = _RequestQueue(connection)
+        self._post(ev.ClientOpened(connection.id, peer))
 
     def closed(self, connection: Connection) -> None:
         """Callback of RecordServer. Requests still waiting for a device are dropped: nobody awaits their reply."""
-        self._lines.pop(connection.id, None)
-        self._tell(told.ClientClosed(connection.id))
+        self._queues.pop(connection.id, None)
+        self._post(ev.ClientClosed(connection.id))
         if not self.server.connections:
             self._all_gone.set()
 
@@ -148,67 +148,67 @@ class Clients:
         """Callback of RecordServer."""
         if descriptor is not None:
             descriptor.close()
-        line = self._lines[connection.id]
-        if line.told + len(line.requests) >= MOST_WAITING:
-            why = f"{MOST_WAITING} of your requests wait already; send the next when one is answered"
-            self._note(log(Logged.VIOLATION, "warning", peer=str(connection), cause=why))
+        queue = self._queues[connection.id]
+        if queue.posted + len(queue.requests) >= MAX_WAITING:
+            why = f"{MAX_WAITING} of your requests wait already; send the next when one is answered"
+            self._log(log(Logged.VIOLATION, "warning", peer=str(connection), cause=why))
             self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
             connection.send(client.status(EBUSY, why))
             connection.close_after_flush()
             return
         try:
-            line.requests.append(told.ClientRequest(connection.id, client.parse(text)))
+            queue.requests.append(ev.ClientRequest(connection.id, client.parse(text)))
         except BadMessage as error:
-            line.requests.append(told.BadClientRequest(connection.id, error.code, str(error)))
-        self._go_on(line)
+            queue.requests.append(ev.BadClientRequest(connection.id, error.code, str(error)))
+        self._process(queue)
 
-    def _go_on(self, line: "_Line") -> None:
+    def _process(self, queue: "_RequestQueue") -> None:
         """Process queued requests until one has to wait."""
-        connection = line.connection
-        while line.requests and not line.looking:
-            request = line.requests[0]
-            said = request.message if isinstance(request, told.ClientRequest) else None
-            if asks(said):
-                if line.told:
+        connection = queue.connection
+        while queue.requests and not queue.resolving:
+            request = queue.requests[0]
+            message = request.message if isinstance(request, ev.ClientRequest) else None
+            if is_query(message):
+                if queue.posted:
                     return
-                line.requests.popleft()
-                if isinstance(said, client.Dump) and connection.uid not in self._trusted:
+                queue.requests.popleft()
+                if isinstance(message, client.Dump) and connection.uid not in self._trusted:
                     connection.send(client.status(EPERM, "Only root may read the log"))  # it may hold secrets
                 else:
-                    connection.send(b"".join(self._answer(said)))
-            elif isinstance(said, client.Mount) and connection.uid in self._trusted:
-                line.looking = True
-                task = asyncio.get_running_loop().create_task(self._look(line, said))
+                    connection.send(b"".join(self._answer(message)))
+            elif isinstance(message, client.Mount) and connection.uid in self._trusted:
+                queue.resolving = True
+                task = asyncio.get_running_loop().create_task(self._resolve(queue, message))
                 self._lookups.add(task)
                 task.add_done_callback(self._lookups.discard)
                 return
             else:
-                self._tell_of(line, request)
+                self._post_request(queue, request)
 
-    def _tell_of(self, line: "_Line", request: Request) -> None:
-        line.requests.popleft()
-        line.told += 1
-        self._tell(request)
+    def _post_request(self, queue: "_RequestQueue", request: Request) -> None:
+        queue.requests.popleft()
+        queue.posted += 1
+        self._post(request)
 
-    async def _look(self, line: "_Line", mount: client.Mount) -> None:
+    async def _resolve(self, queue: "_RequestQueue", mount: client.Mount) -> None:
         """Pass on a MOUNT once its device is identified."""
-        connection = line.connection.id
+        connection = queue.connection.id
         try:
-            mount, found = await in_thread(partial(self._look_at, mount), "device")
+            mount, found = await in_thread(partial(self._resolve_blocking, mount), "device")
         except OSError as error:
-            found = Looked(None, (error.errno or EBUSY, f"cannot look at the device: {error.strerror}"))
-        if connection in self._lines:
-            line.looking = False
-            self._tell_of(line, told.ClientRequest(connection, mount, found.device, found.problem, found.label))
-            self._go_on(line)
+            found = ResolvedDevice(None, (error.errno or EBUSY, f"cannot look at the device: {error.strerror}"))
+        if connection in self._queues:
+            queue.resolving = False
+            self._post_request(queue, ev.ClientRequest(connection, mount, found.device, found.problem, found.label))
+            self._process(queue)
 
-    def _look_at(self, mount: client.Mount) -> tuple[client.Mount, Looked]:
+    def _resolve_blocking(self, mount: client.Mount) -> tuple[client.Mount, ResolvedDevice]:
         refused = self._refusal()
         if refused is not None:
-            return mount, Looked(None, refused)
-        found = look(mount.device)
-        if found.problem is not None and (other := _reading_of(mount)) is not None:
-            return other, look(other.device)
+            return mount, ResolvedDevice(None, refused)
+        found = resolve_device(mount.device)
+        if found.problem is not None and (other := _reparse_device(mount)) is not None:
+            return other, resolve_device(other.device)
         return mount, found
 
     def _send(self, connection: int, records: Iterable[bytes]) -> None:

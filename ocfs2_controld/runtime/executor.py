@@ -12,14 +12,14 @@ from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
 from libo2cb.kernel.locks import Descriptor
 from ocfs2_controld.core import actions as do
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.state import State
-from ocfs2_controld.runtime.client_server import Clients
-from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.client_server import ClientServer
+from ocfs2_controld.runtime.ordering_client import OrderingClient
 from ocfs2_controld.runtime.ports import Ports
-from ocfs2_controld.runtime.queries import Questions
-from ocfs2_controld.runtime.tasks import Errands
-from ocfs2_controld.runtime.transport import Voice
+from ocfs2_controld.runtime.queries import QueryHandler
+from ocfs2_controld.runtime.tasks import BackgroundTasks
+from ocfs2_controld.runtime.transport import Transport
 from protocol.frozen import frozen
 
 
@@ -30,10 +30,10 @@ class KernelCalls:
     calls: tuple[do.CallKernel, ...]
 
 
-Deed: TypeAlias = do.Action | KernelCalls
+BatchedAction: TypeAlias = do.Action | KernelCalls
 
 
-def errands(actions: Iterable[do.Action]) -> Iterator[Deed]:
+def batch_kernel_calls(actions: Iterable[do.Action]) -> Iterator[BatchedAction]:
     """Yield the actions with consecutive kernel calls batched. Log entries record decisions, so they may overtake."""
     calls: list[do.CallKernel] = []
     for action in actions:
@@ -49,19 +49,19 @@ def errands(actions: Iterable[do.Action]) -> Iterator[Deed]:
 
 
 @frozen
-class Parts:
+class Components:
     """The components of the event loop that execute actions."""
 
     worker: Worker
-    clients: Clients
-    neighbour: Neighbour
-    errands: Errands
-    voice: Voice
-    questions: Questions
+    clients: ClientServer
+    ordering: OrderingClient
+    tasks: BackgroundTasks
+    transport: Transport
+    queries: QueryHandler
     manager: ServiceManager
 
 
-class Doing:
+class Executor:
     """Dispatches each action to the component that executes it.
 
     Args:
@@ -75,9 +75,9 @@ class Doing:
     def __init__(
         self,
         ports: Ports,
-        parts: Parts,
+        parts: Components,
         logger: Logger,
-        result: Callable[[told.Event], None],
+        result: Callable[[ev.Event], None],
         exit_with: Callable[[int], None],
     ) -> None:
         self._ports = ports
@@ -87,48 +87,48 @@ class Doing:
         self._exit_with = exit_with
         self._service: Descriptor | None = None
 
-    def perform(self, state: State, action: Deed) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one case per action)
+    def perform(self, state: State, action: BatchedAction) -> Awaitable[None] | None:  # noqa: C901, PLR0912 (one case per action)
         """Run one action. If an awaitable is returned, it must be awaited before the next action."""
         ports, parts = self._ports, self._parts
         match action:
             case Log():
-                parts.questions.heard(action)
+                parts.queries.count(action)
                 self._logger.write(action)
             case KernelCalls(calls):
                 return self._call_kernel(state.engine.cluster, calls)
             case do.Multicast(envelope):
-                parts.voice.say(envelope)
+                parts.transport.send(envelope)
             case do.LeaveChannel():
-                return parts.voice.leave()
+                return parts.transport.leave()
             case do.Answer(connection, code, text):
                 parts.clients.status(connection, code, text)
             case do.SendOrdering(message):
-                parts.neighbour.say(message)
+                parts.ordering.send(message)
             case do.KeepLock(key):
-                parts.neighbour.keep(key)
+                parts.ordering.keep(key)
             case do.DropLock():
-                parts.neighbour.drop()
+                parts.ordering.drop()
             case do.CloseLock(key):
-                parts.neighbour.close_lock(key)
+                parts.ordering.close_lock(key)
             case do.HoldService():
-                self._result(told.ServiceAnswer(self._hold_service()))
+                self._result(ev.ServiceAnswer(self._hold_service()))
             case do.ReleaseService():
                 self.release_service()
             case do.CheckDevice(fs, path):
-                parts.errands.check_device(fs, path, state.local(fs).device)
+                parts.tasks.check_device(fs, path, state.local(fs).device)
             case do.KeepRefs(fs, count):
-                return parts.errands.keep_refs(parts.worker, ports.driver, fs, count)
+                return parts.tasks.keep_refs(parts.worker, ports.driver, fs, count)
             case do.WatchProcess(pid, started):
                 ports.driver.watch_process(pid, started)
             case do.RunFence():
                 requested = action.life in state.fences and state.fences[action.life].requested
-                parts.errands.fence(action, state.engine, requested=requested)
+                parts.tasks.fence(action, state.engine, requested=requested)
             case do.AnswerShutdown(question, allow, reason):
                 ports.membership.answer_shutdown(question, allow, reason)
             case do.Evict(node, why):
                 ports.membership.evict(node, why)
             case do.Reset(why):
-                parts.errands.power_off(ports.driver.kernel, why)
+                parts.tasks.power_off(ports.driver.kernel, why)
             case do.Ready(ready):
                 if ready:
                     parts.manager.ready()
@@ -136,7 +136,7 @@ class Doing:
                 self._logger.write(log(Logged.EXITING, "info" if code in (0, MADE_WAY) else "error", cause=why))
                 self._exit_with(code)
             case do.CallKernel():
-                raise AssertionError(action)  # batched into KernelCalls by `errands`
+                raise AssertionError(action)  # batched into KernelCalls by `tasks`
         return None
 
     async def _call_kernel(self, cluster: str, calls: tuple[do.CallKernel, ...]) -> None:
@@ -144,7 +144,7 @@ class Doing:
             done = await self._parts.worker.do(lambda: self._ports.driver.carry_out(cluster, calls))
         except OSError as error:  # no thread could be started: retried like any kernel error
             code = error.errno or EAGAIN
-            done = [told.KernelDone(c.call, c.fs, c.number, code, str(error)) for c in calls]
+            done = [ev.KernelDone(c.call, c.fs, c.number, code, str(error)) for c in calls]
         for each in done:
             self._result(each)
 

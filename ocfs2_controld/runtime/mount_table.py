@@ -17,7 +17,7 @@ from libo2cb.events import Log, log
 from libo2cb.kernel.mounts import Busy, DeviceId, KernelMounts, MountTable, NoDevice, SandboxMounts, identify
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.wording import shown
-from ocfs2_controld.core import events as told
+from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.events import DeviceAnswer
 from protocol import client
 from protocol.frozen import EMPTY, FrozenMap, frozen
@@ -30,7 +30,7 @@ LOOKUP_SECONDS: Final = 1.0
 
 
 @frozen
-class Looked:
+class ResolvedDevice:
     """The result of resolving a MOUNT's device path.
 
     Attributes:
@@ -44,17 +44,17 @@ class Looked:
     label: str = ""
 
 
-def look(path: str) -> Looked:
+def resolve_device(path: str) -> ResolvedDevice:
     """Resolve a device path."""
     try:
         device = identify(path)
     except NoDevice as error:
         why = error.why or strerror(error.errno)
-        return Looked(None, (ENOENT, f'Failed to stat device "{shown(path, 200)}": {why}'))
+        return ResolvedDevice(None, (ENOENT, f'Failed to stat device "{shown(path, 200)}": {why}'))
     try:
-        return Looked(str(device), label=read_superblock(path).label)
+        return ResolvedDevice(str(device), label=read_superblock(path).label)
     except O2cbError:
-        return Looked(str(device))
+        return ResolvedDevice(str(device))
 
 
 class Volumes(Protocol):
@@ -80,7 +80,7 @@ class Volumes(Protocol):
         Args:
             fs: the filesystem.
             path: its device as a client named it; empty when none did.
-            device: what `look` resolved that path to; empty if unknown.
+            device: what `resolve_device` resolved that path to; empty if unknown.
         """
 
     def watch(self, loop: asyncio.AbstractEventLoop, changed: Callable[[], None]) -> None:
@@ -123,7 +123,7 @@ class SandboxVolumes:
 
     def sources(self) -> FrozenMap[str, tuple[str, str]]:
         """Return device path and label by UUID."""
-        return FrozenMap({e.uuid.upper(): (e.device, look(e.device).label) for e in self._table.entries()})
+        return FrozenMap({e.uuid.upper(): (e.device, resolve_device(e.device).label) for e in self._table.entries()})
 
     def busy(self, fs: str, path: str, device: str) -> DeviceAnswer:  # noqa: ARG002 (the table answers without path)
         """Check the mount table and the sandbox's device holders."""
@@ -283,21 +283,21 @@ def _is_local(path: str) -> bool:
         return False
 
 
-class Mounted:
+class MountMonitor:
     """Reports the mount table to the state machine.
 
     Args:
         volumes: the table.
         read: runs a blocking call off the event loop.
-        note: receives log entries.
+        write_log: receives log entries.
         sources: whether to report devices and labels along with a new mount.
     """
 
     def __init__(
         self,
         volumes: Volumes,
-        read: Callable[[Callable[[], told.MountsRead]], Awaitable[told.MountsRead]],
-        note: Callable[[Log], None],
+        read: Callable[[Callable[[], ev.MountsRead]], Awaitable[ev.MountsRead]],
+        write_log: Callable[[Log], None],
         *,
         sources: bool = False,
     ) -> None:
@@ -305,26 +305,26 @@ class Mounted:
         self.changed = True  # it may have changed before the watch began
         self._volumes = volumes
         self._read = read
-        self._note = note
+        self._log = write_log
         self._unread = False
-        self._told: FrozenMap[str, tuple[str, ...]] = EMPTY
+        self._reported: FrozenMap[str, tuple[str, ...]] = EMPTY
 
-    async def look(self) -> told.MountsRead:
+    async def read(self) -> ev.MountsRead:
         """Read the table and return it as an event.
 
         Raises:
             O2cbError, OSError: it cannot be read. It must not be treated as empty.
         """
         table = await self._read(self._table)
-        self._told = table.mounts
+        self._reported = table.mounts
         return table
 
-    def _table(self) -> told.MountsRead:
+    def _table(self) -> ev.MountsRead:
         mounts = self._volumes.mounts()
-        new = self._sources and mounts.keys() - self._told.keys()
-        return told.MountsRead(mounts, self._volumes.sources() if new else EMPTY)
+        new = self._sources and mounts.keys() - self._reported.keys()
+        return ev.MountsRead(mounts, self._volumes.sources() if new else EMPTY)
 
-    async def news(self, events: list[told.Event]) -> list[told.Event]:
+    async def changes_before(self, events: list[ev.Event]) -> list[ev.Event]:
         """Return the table as an event if it has changed and must be delivered before these events.
 
         A's client mounts, sends MRESULT and exits. If its exit were delivered before the mount, A would look unmounted.
@@ -335,18 +335,18 @@ class Mounted:
         self.changed = False
         self._volumes.has_changed()  # clear the flag: the read below sees every earlier change
         self._unread = True
-        before = self._told
+        before = self._reported
         try:
-            table = await self.look()
+            table = await self.read()
         except (O2cbError, OSError) as error:
-            self._note(log(Logged.SURPRISE, "error", state="mount table", cause=str(error)))
+            self._log(log(Logged.SURPRISE, "error", state="mount table", cause=str(error)))
             return []
         self._unread = False
         return [] if table.mounts == before else [table]
 
 
-def _ends_use(event: told.Event) -> bool:
+def _ends_use(event: ev.Event) -> bool:
     """Whether the state machine consults the mount table for this event."""
-    if isinstance(event, told.ClientRequest):
+    if isinstance(event, ev.ClientRequest):
         return isinstance(event.message, _RESULTS_OF_USE)
-    return isinstance(event, told.ClientClosed)
+    return isinstance(event, ev.ClientClosed)

@@ -16,64 +16,64 @@ from protocol import ordering
 from protocol.framing import BadMessage
 from protocol.ordering import Locked, OrderingMessage
 
-MOST_CAME: Final = 1024
+MAX_QUEUED_GRANTS: Final = 1024
 """Limit on grants queued for the state machine, which never has more than about 250 requests open."""
 
-AGAIN_SECONDS: Final = 1.0
+RETRY_SECONDS: Final = 1.0
 """Delay before a grant that arrived without its descriptor is passed to the state machine."""
 
 
-class Neighbour:
+class OrderingClient:
     """Our end of the ordering socket.
 
     Args:
         name: the socket.
         trusted: uids that the server may have.
-        tell: receives events, in order. A step of the state machine gets at most one that carries a descriptor.
-        note: receives log entries.
+        post: receives events, in order. A step of the state machine gets at most one that carries a descriptor.
+        write_log: receives log entries.
     """
 
     def __init__(
         self,
         name: str,
         trusted: frozenset[int],
-        tell: Callable[[OrderingUp | OrderingDown | OrderingReceived], None],
-        note: Callable[[Log], None],
+        post: Callable[[OrderingUp | OrderingDown | OrderingReceived], None],
+        write_log: Callable[[Log], None],
     ) -> None:
         self.client = RecordClient(self, name, trusted=trusted)
-        self._tell = tell
-        self._note = note
-        self._came: deque[Descriptor] = deque()  # of events that are still queued
-        self._judged: Descriptor | None = None  # of the event in the current step
+        self._post = post
+        self._log = write_log
+        self._queued: deque[Descriptor] = deque()  # of events that are still queued
+        self._current: Descriptor | None = None  # of the event in the current step
         self._kept: dict[tuple[int, str, int], Descriptor] = {}
 
     def start(self) -> None:
         """Connect, and reconnect whenever the connection ends."""
         self.client.start()
 
-    def say(self, message: OrderingMessage) -> None:
+    def send(self, message: OrderingMessage) -> None:
         """Send a message. Without a connection it is dropped; the state machine repeats it after reconnecting."""
         self.client.send(ordering.encode(message))
 
-    def taken(self) -> None:
+    def next_descriptor(self) -> None:
         """Advance to the next event that carries a descriptor: `keep` and `drop` now refer to that one.
 
         The next grant may arrive while a step's actions run. If B's lock arrived while A's was being stored, closing
         all remaining descriptors afterwards would close B's, and C's would then be taken for B's.
         """
         self.drop()
-        self._judged = self._came.popleft() if self._came else None
+        self._current = self._queued.popleft() if self._queued else None
 
     def keep(self, key: tuple[int, str, int]) -> None:
         """Keep the descriptor of the event just taken, as the lock of this identity."""
-        lock, self._judged = self._judged, None
+        lock, self._current = self._current, None
         if lock is not None:
             self.close_lock(key)
             self._kept[key] = lock
 
     def drop(self) -> None:
         """Close the descriptor of the event just taken, if it is still there."""
-        lock, self._judged = self._judged, None
+        lock, self._current = self._current, None
         if lock is not None:
             lock.close()
 
@@ -86,51 +86,51 @@ class Neighbour:
         """Close the connection and release all locks."""
         self.client.close()
         self.drop()
-        for lock in (*self._came, *self._kept.values()):
+        for lock in (*self._queued, *self._kept.values()):
             lock.close()
-        self._came.clear()
+        self._queued.clear()
         self._kept.clear()
 
     def connected(self) -> None:
         """Callback of RecordClient."""
-        self._tell(OrderingUp())
+        self._post(OrderingUp())
 
     def disconnected(self, cause: StreamEnd) -> None:
         """Callback of RecordClient."""
-        self._tell(OrderingDown(f"the connection with o2cb_controld ended: {cause}"))
+        self._post(OrderingDown(f"the connection with o2cb_controld ended: {cause}"))
 
     def unreachable(self, reason: str) -> None:
         """Callback of RecordClient."""
-        self._tell(OrderingDown(f"o2cb_controld cannot be reached: {reason}"))
+        self._post(OrderingDown(f"o2cb_controld cannot be reached: {reason}"))
 
     def record(self, text: bytes, descriptor: Descriptor | None) -> None:
         """Handle a record from RecordClient. A descriptor is meaningful only with LOCKED."""
         try:
             message = ordering.parse(text)
         except BadMessage as error:
-            self._note(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=str(error)))
+            self._log(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=str(error)))
             message = None
         granted = isinstance(message, Locked) and descriptor is not None
         if descriptor is not None:
-            if granted and len(self._came) >= MOST_CAME:
+            if granted and len(self._queued) >= MAX_QUEUED_GRANTS:
                 # Treat it as a grant without a descriptor: the state machine asks again if it still needs the lock.
-                cause = f"{MOST_CAME} grants wait already; one more is given back"
-                self._note(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
+                cause = f"{MAX_QUEUED_GRANTS} grants wait already; one more is given back"
+                self._log(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
                 granted = False
             if granted:
-                self._came.append(descriptor)
+                self._queued.append(descriptor)
             else:
                 descriptor.close()
         if isinstance(message, Locked) and descriptor is None:
-            self._came_alone(message)
+            self._handle_missing_descriptor(message)
         elif message is not None:
-            self._tell(OrderingReceived(message, granted))
+            self._post(OrderingReceived(message, granted))
 
-    def _came_alone(self, message: Locked) -> None:
+    def _handle_missing_descriptor(self, message: Locked) -> None:
         """Handle a grant without its descriptor, which the kernel drops if this process has run out of them.
 
         The state machine asks again. Without a delay it would do so hundreds of times a second during the shortage.
         """
         cause = f"a lock came without its descriptor: this process may have none left; {shortage(errno.EMFILE)}"
-        self._note(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
-        asyncio.get_running_loop().call_later(AGAIN_SECONDS, self._tell, OrderingReceived(message, False))
+        self._log(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
+        asyncio.get_running_loop().call_later(RETRY_SECONDS, self._post, OrderingReceived(message, False))

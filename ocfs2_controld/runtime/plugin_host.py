@@ -16,7 +16,7 @@ from libo2cb.errors import O2cbError
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.status.schema import FailedPlugin, Ocfs2Report
-from ocfs2_controld.core.events import Barred, Event
+from ocfs2_controld.core.events import Event, JoinBlock
 from ocfs2_controld.core.plugin import Plugin, PluginSpec
 from ocfs2_controld.core.state import State
 
@@ -48,8 +48,8 @@ class PluginHost:
     ) -> None:
         self.config, self.logger, self.post, self.evict = config, logger, post, evict
         self.slots = {spec.name: PluginSlot(self, spec) for spec in specs if spec.enabled(config)}
-        self._blocks: dict[str, Barred] = {}
-        self._block = Barred("")
+        self._blocks: dict[str, JoinBlock] = {}
+        self._block = JoinBlock("")
 
     async def start(self) -> None:
         """Load and start all plugins. Never raises."""
@@ -79,10 +79,10 @@ class PluginHost:
         """Close all plugins. Never raises."""
         await asyncio.gather(*(slot.close() for slot in self.slots.values()))
 
-    def set_block(self, name: str, block: Barred) -> None:
+    def set_block(self, name: str, block: JoinBlock) -> None:
         """Record one plugin's block on joins. The controller sees the strictest of all."""
         self._blocks[name] = block
-        strictest = max(self._blocks.values(), key=lambda each: (bool(each.why), each.sure))
+        strictest = max(self._blocks.values(), key=lambda each: (bool(each.why), each.confirmed))
         if strictest != self._block:
             self._block = strictest
             self.post(strictest)
@@ -161,7 +161,7 @@ class PluginSlot:
     def block_joins(self, reason: str, *, refuse: bool = False) -> None:
         """See `PluginContext`."""
         if not self._failure:
-            self._host.set_block(self._spec.name, Barred(reason, refuse))
+            self._host.set_block(self._spec.name, JoinBlock(reason, refuse))
 
     def channel(self, name: str) -> ChannelPort:
         """See `PluginContext`."""

@@ -39,38 +39,38 @@ from protocol.identity import Life
 
 FSTYPE = "ocfs2"
 
-Question: TypeAlias = ListFs | ListMounts | ListClusters | Report | Dump
+Query: TypeAlias = ListFs | ListMounts | ListClusters | Report | Dump
 
 
-def asks(message: object) -> TypeGuard[Question]:
+def is_query(message: object) -> TypeGuard[Query]:
     """Whether a client's message is a read-only query."""
-    return isinstance(message, Question)
+    return isinstance(message, Query)
 
 
 @frozen
-class NoList:
+class ListError:
     """The error reply to a list query."""
 
     code: int
     why: str
 
 
-def listing(state: State, question: ListFs | ListMounts | ListClusters) -> tuple[str, ...] | NoList:
+def listing(state: State, query: ListFs | ListMounts | ListClusters) -> tuple[str, ...] | ListError:
     """Return the items of a list, or the error."""
     ours = state.engine.cluster
-    match question:
+    match query:
         case ListClusters():
             return (ours,) if ours else ()
         case ListFs(fstype=fstype) | ListMounts(fstype=fstype) if fstype != FSTYPE:
-            return NoList(EINVAL, f"Invalid filesystem type: {fstype}")
+            return ListError(EINVAL, f"Invalid filesystem type: {fstype}")
         case ListFs(cluster=cluster) if cluster != ours:
-            return NoList(EINVAL, f"Invalid cluster name: {cluster}")
+            return ListError(EINVAL, f"Invalid cluster name: {cluster}")
         case ListFs():
             return tuple(sorted(fs for fs, local in state.locals.items() if local.region))
         case ListMounts(uuid=uuid):
             local = state.locals.get(uuid.upper())
             if local is None:
-                return NoList(ENOENT, f"Filesystem {uuid} is unknown or not mounted anywhere")
+                return ListError(ENOENT, f"Filesystem {uuid} is unknown or not mounted anywhere")
             return tuple(sorted({*local.mount_points, *local.services}))
 
 
@@ -78,30 +78,30 @@ class _Counts(Protocol):
     violations: Counter[Violation]
 
 
-class Sightings:
+class FirstSeen:
     """When things were first seen, on the state machine's clock. For status only; no decision depends on it.
 
     Attributes:
         daemons: by node, when the current run of its daemon was first seen in a membership change.
         joiners: by filesystem and boot, when the join request was first seen.
         failures: by boot, how often its fence has failed, counted by the fencing node's retractions of its start.
-        barred: since when joins are blocked; None while they are not.
+        blocked_since: since when joins are blocked; None while they are not.
     """
 
     def __init__(self) -> None:
         self.daemons: dict[int, float] = {}
         self.joiners: dict[tuple[str, Life], float] = {}
         self.failures: dict[Life, int] = {}
-        self.barred: float | None = None
+        self.blocked_since: float | None = None
         self._present: FrozenMap[int, Present] = EMPTY
         self._table: GroupTable | None = None
 
-    def look(self, state: State, now: float) -> None:
+    def update(self, state: State, now: float) -> None:
         """Update from a state. Costs nothing while neither the group table nor the members change."""
-        if state.barred is None:
-            self.barred = None
-        elif self.barred is None:
-            self.barred = now
+        if state.join_block is None:
+            self.blocked_since = None
+        elif self.blocked_since is None:
+            self.blocked_since = now
         if state.present is not self._present:
             old, self._present = self._present, state.present
             runs = {n: p.incarnation for n, p in old.items()}
@@ -122,7 +122,7 @@ class Sightings:
             self.joiners = {key: self.joiners.get(key, now) for key in wishes}
 
 
-class Questions:
+class QueryHandler:
     """Answers queries, adding what the state machine does not know: process facts, and when things were first seen.
 
     Args:
@@ -146,29 +146,29 @@ class Questions:
         self._state = state
         self._now = now
         self._signals: Counter[str] = Counter()
-        self._sightings = Sightings()
+        self._first_seen = FirstSeen()
         self._tally = Tally()
         origin = logger.origin
         self._process = DaemonRun(VERSION, os.getpid(), origin.incarnation, origin.boot, time.time())
 
-    def look(self, now: float) -> None:
+    def update(self, now: float) -> None:
         """Update the sightings after a step of the state machine."""
-        self._sightings.look(self._state(), now)
+        self._first_seen.update(self._state(), now)
 
-    def heard(self, entry: Log) -> None:
+    def count(self, entry: Log) -> None:
         """Count a log entry of the state machine."""
         self._tally.count(entry, self._now())
         if entry.event is Event.SIGNAL_REFUSED:
             self._signals[str(dict(entry.fields).get("signal"))] += 1
 
-    def answer(self, question: Question) -> Iterable[bytes]:
+    def answer(self, query: Query) -> Iterable[bytes]:
         """Return the records of the reply."""
-        if isinstance(question, Dump):
+        if isinstance(query, Dump):
             return document(to_text(self._logger.ring.text()))
-        if isinstance(question, Report):
+        if isinstance(query, Report):
             return document(schema.dump(self.report()))
-        found = listing(self._state(), question)
-        if isinstance(found, NoList):
+        found = listing(self._state(), query)
+        if isinstance(found, ListError):
             return [status(found.code, found.why)]
         return items(to_text(cut(to_bytes(item), MAX_ITEM)) for item in found)
 
@@ -181,10 +181,10 @@ class Questions:
             made=time.time(),
             signals=self._signals,
             violations={v.value: n for v, n in broken.items()},
-            daemons=self._sightings.daemons,
-            joiners=self._sightings.joiners,
-            failures=self._sightings.failures,
-            barred=self._sightings.barred,
+            daemons=self._first_seen.daemons,
+            joiners=self._first_seen.joiners,
+            failures=self._first_seen.failures,
+            blocked_since=self._first_seen.blocked_since,
             notes=(f"every MOUNT is refused: {self.unserved[1]}",) if self.unserved else (),
         )
         now = self._now()

@@ -38,23 +38,23 @@ def _without_device_vote() -> FenceResult | None:
     return FenceResult(None, "", 0.0, f"no vote of the quorum device is seen here ({why}); use ocfs2_ctl fence now")
 
 
-class Errands:
+class BackgroundTasks:
     """Runs each slow job in its own task. Must be called from the running event loop.
 
     Args:
         volumes: the mount table.
         config: the configuration.
         logger: the log.
-        tell: receives the results.
+        post: receives the results.
     """
 
     def __init__(
-        self, volumes: Volumes, config: Config, logger: Logger, tell: Callable[[DeviceAnswer | FenceDone], None]
+        self, volumes: Volumes, config: Config, logger: Logger, post: Callable[[DeviceAnswer | FenceDone], None]
     ) -> None:
         self._volumes = volumes
         self._config = config
         self._logger = logger
-        self._tell = tell
+        self._post = post
         self._tasks: set[asyncio.Task[None]] = set()
 
     def close(self) -> None:
@@ -64,20 +64,20 @@ class Errands:
 
     def check_device(self, fs: str, path: str, device: str) -> None:
         """Find out whether anybody still uses a device; see Volumes.busy."""
-        self._begin(self._check_device(fs, path, device))
+        self._spawn(self._check_device(fs, path, device))
 
     def fence(self, fence: RunFence, engine: Engine, *, requested: bool = False) -> None:
         """Fence a node by the configured method; `requested` if an operator has asked for it."""
         context = FenceContext.of(self._config, engine.local, engine.nodes, engine.members)
-        self._begin(self._fence(fence, context, check_vote=not requested and rests_on_device(engine)))
+        self._spawn(self._fence(fence, context, check_vote=not requested and rests_on_device(engine)))
 
     def leave(self, channel: ChannelPort) -> None:
         """Leave the CPG group."""
-        self._begin(channel.close())
+        self._spawn(channel.close())
 
     def power_off(self, kernel: KernelPort, why: str) -> None:
         """Reset this node, once the log is written."""
-        self._begin(self._power_off(kernel, why))
+        self._spawn(self._power_off(kernel, why))
 
     async def keep_refs(self, worker: Worker, driver: DriverPort, fs: str, count: int) -> None:
         """Store the count of a region's manual references in the kernel."""
@@ -87,7 +87,7 @@ class Errands:
             cause = f"{error}; a restart of the daemon would not know that {fs} is held by hand"
             self._logger.write(log(Event.SURPRISE, "warning", fs=fs, state="reference count", cause=cause))
 
-    def _begin(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -97,7 +97,7 @@ class Errands:
             answer = await in_thread(lambda: self._volumes.busy(fs, path, device), "busy")
         except OSError as error:
             answer = DeviceAnswer(fs, free=False, why=str(error))
-        self._tell(answer)
+        self._post(answer)
 
     async def _fence(self, fence: RunFence, context: FenceContext, *, check_vote: bool) -> None:
         """Run the fence and always post a result: a fence that never ends would keep its volumes frozen."""
@@ -126,7 +126,7 @@ class Errands:
                 cause=outcome.problem or None,
             )
         )
-        self._tell(FenceDone(fence.life.node, outcome.proved, outcome.summary))
+        self._post(FenceDone(fence.life.node, outcome.proved, outcome.summary))
 
     async def _power_off(self, kernel: KernelPort, why: str) -> None:
         """Retry the reset until it works: other nodes are writing to what this node still considers its own."""
@@ -141,7 +141,7 @@ class Errands:
             await asyncio.sleep(POWER_OFF_SECONDS)
 
 
-async def found(worker: Worker, driver: DriverPort, volumes: Volumes) -> KernelFound:
+async def read_kernel(worker: Worker, driver: DriverPort, volumes: Volumes) -> KernelFound:
     """Return what an earlier run has left in the kernel, and who uses it.
 
     Raises:

@@ -7,18 +7,18 @@ from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Chann
 from ocfs2_controld.core.events import BadMessageDelivered, MessageDelivered
 from protocol.group import Assembler, BadEnvelope, Envelope, ViewMember, encode
 
-MOST_EVENTS: Final = 100_000
+MAX_EVENTS: Final = 100_000
 """Limit on events queued for the state machine."""
 
-ChannelSaid: TypeAlias = ChannelMembers | ChannelRing | ChannelDown | MessageDelivered | BadMessageDelivered
+TransportEvent: TypeAlias = ChannelMembers | ChannelRing | ChannelDown | MessageDelivered | BadMessageDelivered
 
 
-class Voice:
+class Transport:
     """This daemon's end of the CPG group.
 
     Args:
         port: the CPG group.
-        tell: receives events, in delivery order.
+        post: receives events, in delivery order.
         waiting: returns how many events are queued for the state machine.
         abandon: starts closing the port, when too many are queued.
     """
@@ -26,12 +26,12 @@ class Voice:
     def __init__(
         self,
         port: ChannelPort,
-        tell: Callable[[ChannelSaid], None],
+        post: Callable[[TransportEvent], None],
         waiting: Callable[[], int],
         abandon: Callable[[], None],
     ) -> None:
         self._port = port
-        self._tell = tell
+        self._post = post
         self._waiting = waiting
         self._abandon = abandon
         self._abandoned = False
@@ -40,9 +40,9 @@ class Voice:
 
     async def start(self) -> None:
         """Join the CPG group."""
-        await self._port.start(self._hear)
+        await self._port.start(self._on_channel_event)
 
-    def say(self, envelope: Envelope) -> None:
+    def send(self, envelope: Envelope) -> None:
         """Multicast an envelope, in as many fragments as it takes."""
         self._serial += 1
         for piece in encode(envelope, self._serial):
@@ -52,10 +52,10 @@ class Voice:
         """Leave the CPG group once all messages are sent. May be called twice."""
         await self._port.close()
 
-    def _hear(self, event: ChannelEvent) -> None:
+    def _on_channel_event(self, event: ChannelEvent) -> None:
         if self._abandoned:
             return
-        if self._waiting() >= MOST_EVENTS:
+        if self._waiting() >= MAX_EVENTS:
             self._give_up()
             return
         match event:
@@ -69,7 +69,7 @@ class Voice:
                 self._assemblers.clear()
             case ChannelRing():
                 pass
-        self._tell(event)
+        self._post(event)
 
     def _give_up(self) -> None:
         """Leave the CPG group for good. Peers see a failed daemon, and fence this node in time (invariant 8).
@@ -80,15 +80,15 @@ class Voice:
         self._assemblers.clear()
         self._abandoned = True
         self._abandon()
-        self._tell(
-            ChannelDown(f"{MOST_EVENTS} events wait here, so that it is too far behind to go on: restart this daemon")
+        self._post(
+            ChannelDown(f"{MAX_EVENTS} events wait here, so that it is too far behind to go on: restart this daemon")
         )
 
     def _assemble(self, sender: ViewMember, payload: bytes) -> None:
         try:
             envelope = self._assemblers.setdefault(sender, Assembler()).feed(payload)
         except BadEnvelope as error:
-            self._tell(BadMessageDelivered(sender, str(error)))
+            self._post(BadMessageDelivered(sender, str(error)))
             return
         if envelope is not None:
-            self._tell(MessageDelivered(sender, envelope))
+            self._post(MessageDelivered(sender, envelope))

@@ -12,36 +12,36 @@ from protocol.identity import Life
 
 
 @frozen
-class Held:
+class FenceDelay:
     """Why a fence is held back, and what to do; `do` is empty when waiting is enough."""
 
     why: str
     do: str = ""
 
 
-def held(state: State, life: Life, now: float) -> Held | None:
+def fence_delay(state: State, life: Life, now: float) -> FenceDelay | None:
     """Return what holds back the fence of this boot; None if it is in progress or only awaits its normal turn."""
     name, obstacle = state.engine.name(life.node), state.fencing.fence_obstacle
     if obstacle is not None and state.fencing.self_fenced:
-        return Held(obstacle.why, obstacle.do)
-    if not state.good or _under_way(state, life):
+        return FenceDelay(obstacle.why, obstacle.do)
+    if not state.has_quorum or _under_way(state, life):
         return None
     manual = state.settings.fencing is FencingKind.MANUAL
     hold = state.hold_on(life.node)
     # The join delay has its own messages, and never delays the request for an acknowledgement.
     join_delay = hold is not None and hold.cause is HoldCause.QUORUM_REGAINED and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
-        return Held(_hold_reason(state, life, hold, now))
+        return FenceDelay(_hold_reason(state, life, hold, now))
     if manual:
         return None
-    if votes.lowered(state):
+    if votes.votes_lowered(state):
         why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
         do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
         if state.settings.fencing is FencingKind.COMMAND:
             do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
-        return Held(why, do)
+        return FenceDelay(why, do)
     if obstacle is not None and state.fencer in (0, state.engine.local):
-        return Held(f"this node cannot fence {name}: {obstacle.why}", obstacle.do)
+        return FenceDelay(f"this node cannot fence {name}: {obstacle.why}", obstacle.do)
     return None
 
 

@@ -13,7 +13,7 @@ from ocfs2_controld.core.driver import Condition
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.status.fencing import held
+from ocfs2_controld.status.fencing import fence_delay
 from protocol.group import NOBODY, Group, Phase
 from protocol.identity import Life
 
@@ -28,12 +28,12 @@ def wrong_cluster(volume: str, ours: str) -> str:
     return f"Invalid cluster name: the volume is of cluster {volume}, this node of {ours}"
 
 
-def named(state: State, life: Life) -> str:
+def name_of(state: State, life: Life) -> str:
     """Return the display name of the node that this boot belongs to."""
-    return called(state, life.node)
+    return node_name(state, life.node)
 
 
-def called(state: State, number: int) -> str:
+def node_name(state: State, number: int) -> str:
     """Return a node's display name from the local configuration, even if the node calls itself something else.
 
     This is the name that fence commands receive and `fence ack` accepts. Nodes with different versions or configuration
@@ -47,10 +47,10 @@ def called(state: State, number: int) -> str:
 
 def names(state: State, lives: tuple[Life, ...]) -> str:
     """Return the names of these nodes, each once."""
-    return ", ".join(dict.fromkeys(named(state, x) for x in lives))
+    return ", ".join(dict.fromkeys(name_of(state, x) for x in lives))
 
 
-def collection_wait(state: State) -> str:
+def exchange_wait(state: State) -> str:
     """Return why the membership change is not complete; empty if it is."""
     channel = state.channel
     if not state.engine.up:
@@ -63,29 +63,29 @@ def collection_wait(state: State) -> str:
         return "; ".join(why for _, why in sorted(channel.refused.items()))
     if channel.change is None:
         view = state.view
-        owing = [m.node for m in view.members if m not in channel.statements] if view else []
-        if channel.told and state.member.node in owing:
+        missing = [m.node for m in view.members if m not in channel.statements] if view else []
+        if channel.statement_sent and state.member.node in missing:
             return "the cluster engine: it has not delivered what this node said"
-        if owing:
-            return f"an answer of ocfs2_controld on {', '.join(state.engine.name(n) for n in owing)}"
+        if missing:
+            return f"an answer of ocfs2_controld on {', '.join(state.engine.name(n) for n in missing)}"
     return ""
 
 
-def unready(state: State) -> str:
+def why_not_ready(state: State) -> str:
     """Return why this daemon is not ready; empty if it is (invariant 16)."""
     if state.table is None:
-        return collection_wait(state) or "the first change is not complete yet"
+        return exchange_wait(state) or "the first change is not complete yet"
     return "" if state.locks.connected else state.locks.why
 
 
-def unheard(state: State, now: float) -> float | None:
+def undelivered_for(state: State, now: float) -> float | None:
     """Return how long this node's own messages have gone undelivered, or None if that is not yet unusual.
 
     A hung corosync reports nothing. A asks to mount, and the mount group looks healthy to A. The undelivered message is
     A's only sign of the hang, and of B and C having dropped A long ago.
     """
-    silent = now - state.said_at
-    return silent if state.said and silent >= state.settings.naming_seconds else None
+    silent = now - state.in_flight_since
+    return silent if state.in_flight and silent >= state.settings.report_after else None
 
 
 def detection_wait(state: State, silent: float) -> str:
@@ -96,7 +96,7 @@ def detection_wait(state: State, silent: float) -> str:
     return f"a node may have failed, which corosync takes up to {limit:.0f} s to find out (token and consensus)"
 
 
-def one_a_node(lives: Iterable[Life]) -> tuple[Life, ...]:
+def one_per_node(lives: Iterable[Life]) -> tuple[Life, ...]:
     """Return one boot per node, the last of several. A known boot takes precedence over an unknown one.
 
     B fails in a cluster where either A or B has quorum alone. A needs a fence for B's known boot, and for any later
@@ -107,7 +107,7 @@ def one_a_node(lives: Iterable[Life]) -> tuple[Life, ...]:
 
 def unfenced(state: State, lost: Iterable[Life]) -> tuple[Life, ...]:
     """Return those of these boots that are not fenced yet, one per node."""
-    return one_a_node(x for x in lost if state.table is None or x not in state.table.fenced)
+    return one_per_node(x for x in lost if state.table is None or x not in state.table.fenced)
 
 
 def who_fences(state: State, life: Life) -> int:
@@ -118,12 +118,12 @@ def who_fences(state: State, life: Life) -> int:
 
 def fence_wait(state: State, life: Life, now: float) -> str:
     """Return why a failed boot is not fenced yet."""
-    name = named(state, life)
+    name = name_of(state, life)
     silent = f"ocfs2_controld on {name} does not answer, and {name} may still write"
     unseen = silent if life.unknown else f"{name} is lost"
-    if (reason := held(state, life, now)) is not None:
+    if (reason := fence_delay(state, life, now)) is not None:
         return f"{name} is not fenced yet: {reason.why}"
-    if not state.good:
+    if not state.has_quorum:
         return f"{unseen}; fencing waits for quorum"
     if state.settings.fencing is FencingKind.MANUAL:
         return f"{unseen}; fencing is manual: an operator must say that it is off"
@@ -148,8 +148,8 @@ def _own_fence_wait(fence: Fence, life: Life, name: str, unseen: str, now: float
             left = max(0.0, fence.due - now)
             return f'fence command for {name}: try {fence.attempts} failed, "{fence.text}"; next try in {left:.0f} s'
         case FencePhase.WAITING:
-            back = "ocfs2_controld starts there" if life.unknown else "it comes back"
-            return f"{unseen}; it is fenced in {max(0.0, fence.due - now):.0f} s unless {back} first"
+            suspended = "ocfs2_controld starts there" if life.unknown else "it comes back"
+            return f"{unseen}; it is fenced in {max(0.0, fence.due - now):.0f} s unless {suspended} first"
         case FencePhase.DONE:
             return f"{name} is off; the others are being told"
 
@@ -163,26 +163,28 @@ def away_wait(state: State, life: Life, now: float) -> str:
     """Describe the wait for a member whose daemon is not responding."""
     since = state.away.get(life.node, now)
     left = max(0.0, since + state.settings.grace_seconds - now)
-    return f"ocfs2_controld on {named(state, life)} silent for {now - since:.0f} s; the node is fenced in {left:.0f} s"
+    return (
+        f"ocfs2_controld on {name_of(state, life)} silent for {now - since:.0f} s; the node is fenced in {left:.0f} s"
+    )
 
 
 def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
     """Return the conditions of this mount group's START, in order."""
     g = state.group(fs)
     engine, channel = state.engine, state.channel
-    silent = collection_wait(state)
+    silent = exchange_wait(state)
     ring_ok = not silent and engine.ring == channel.ring
     ring = Condition("ring", ring_ok, silent or ("" if ring_ok else "quorum is not known yet for the channel's ring"))
     votes = f"{len(engine.members)}/{len(engine.nodes)}"
     quorate = engine.up and engine.quorate
     lacking = f"no quorum ({votes} nodes)" if engine.up else "without the cluster engine there is no quorum"
     quorum = Condition("quorum", quorate, "" if quorate else lacking)
-    owed = unfenced(state, g.lost)
-    fencing = Condition("fencing", not owed, _group_fence_wait(state, fs, owed[0], now) if owed else "")
+    pending = unfenced(state, g.lost)
+    fencing = Condition("fencing", not pending, _group_fence_wait(state, fs, pending[0], now) if pending else "")
     why = away_waits(state, g, now)
     if not why and (g.unstopped or g.phase is Phase.STOP):
-        owing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
-        why = f"STOP of {title(state, fs)} on {names(state, owing)}" if owing else ""
+        missing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
+        why = f"STOP of {title(state, fs)} on {names(state, missing)}" if missing else ""
     return (ring, quorum, fencing, Condition("stopped", not why, why), *_local_conditions(state, fs))
 
 
@@ -190,7 +192,7 @@ def _group_fence_wait(state: State, fs: str, life: Life, now: float) -> str:
     """Like `fence_wait`, but also explain why a mounted volume waits for a non-member that may have been fenced."""
     why = fence_wait(state, life, now)
     if life.unknown and state.driver.rules.members_know_writers and state.local(fs).usage is Usage.USED:
-        name = named(state, life)
+        name = name_of(state, life)
         return f"{why} (a fence covers one boot, and no daemon here can rule out that {name} has mounted since)"
     return why
 
@@ -210,7 +212,7 @@ def previous_boot_wait(state: State, lives: Iterable[Life]) -> str:
     """Return the recovery that keeps one of these nodes from being linked; empty if none does."""
     for life in lives:
         if other := state.driver.link_blocked_by(state, life):
-            return f"the recovery of {title(state, other)} from an older life of {named(state, life)}"
+            return f"the recovery of {title(state, other)} from an older life of {name_of(state, life)}"
     return ""
 
 
@@ -229,7 +231,7 @@ def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
 def group_wait(state: State, fs: str, now: float) -> str:
     """Return what a mount group's change waits for, or would wait for; empty if nothing."""
     g = state.group(fs)
-    if silent := collection_wait(state):
+    if silent := exchange_wait(state):
         return silent
     if g.phase is Phase.RUN:
         return away_waits(state, g, now)
@@ -240,14 +242,14 @@ def group_wait(state: State, fs: str, now: float) -> str:
 
 
 def _answers_wait(state: State, fs: str, g: Group) -> str:
-    owing = tuple(x for x in g.members if x not in g.answers)
+    missing = tuple(x for x in g.members if x not in g.answers)
     if g.phase is Phase.LOCK and g.joiner is not None:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
         ask = "; the status there says what they wait for" if state.driver.rules.locks_per_boot else ""
         return f"the nodes' locks on {names(state, holders)}{ask}"
     if silent := votes.unacknowledged(state, fs):
         return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
-    return f"START of {title(state, fs)} on {names(state, owing)}" if owing else ""
+    return f"START of {title(state, fs)} on {names(state, missing)}" if missing else ""
 
 
 def _cluster_wait(state: State, now: float) -> str:
@@ -255,14 +257,14 @@ def _cluster_wait(state: State, now: float) -> str:
     obstacle = state.fencing.join_obstacle
     if obstacle is not None and state.fencing.self_fenced:
         return obstacle.why
-    if state.barred is not None:
-        return state.barred.why
-    if silent := collection_wait(state):
+    if state.join_block is not None:
+        return state.join_block.why
+    if silent := exchange_wait(state):
         return silent
-    if (owed := unheard(state, now)) is not None:
-        cause = detection_wait(state, owed) or "it may hang"
-        return f"the cluster engine: for {owed:.0f} s it has not delivered what this node said; {cause}"
-    if not state.good:
+    if (pending := undelivered_for(state, now)) is not None:
+        cause = detection_wait(state, pending) or "it may hang"
+        return f"the cluster engine: for {pending:.0f} s it has not delivered what this node said; {cause}"
+    if not state.has_quorum:
         votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
         return f"quorum ({votes} nodes are here)"
     return "" if obstacle is None else obstacle.why
@@ -270,11 +272,11 @@ def _cluster_wait(state: State, now: float) -> str:
 
 def admission_wait(state: State, fs: str, now: float) -> str:
     """Return what a join of this lockspace would wait for inside the kernel; empty if it would succeed."""
-    if why := _cluster_wait(state, now) or unready(state):
+    if why := _cluster_wait(state, now) or why_not_ready(state):
         return why
     g = state.group(fs)
-    if owed := unfenced(state, state.table.unseen if g.idle and state.table else g.lost):
-        return fence_wait(state, owed[0], now)
+    if pending := unfenced(state, state.table.unseen if g.idle and state.table else g.lost):
+        return fence_wait(state, pending[0], now)
     if g.away or g.phase is Phase.RECOVER:
         return group_wait(state, fs, now)
     return previous_boot_wait(state, g.members)
@@ -292,5 +294,5 @@ def why_mount_waits(state: State, fs: str, now: float) -> str:
     if why := _cluster_wait(state, now):
         return why
     if g.joiner is not None and g.joiner != state.me:
-        return f"{named(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'on its way'}"
+        return f"{name_of(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'on its way'}"
     return group_wait(state, fs, now) or "its turn to join"

@@ -7,11 +7,11 @@ from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.status.fencing import held
-from ocfs2_controld.status.reasons import detection_wait, named, unfenced, unheard
+from ocfs2_controld.status.fencing import fence_delay
+from ocfs2_controld.status.reasons import detection_wait, name_of, undelivered_for, unfenced
 from protocol.identity import Life, NodeIdentity
 
-AS_SAID: Final = "what the reason names"
+SEE_REASON: Final = "what the reason names"
 
 
 def for_engine(state: State) -> str:
@@ -26,14 +26,14 @@ def for_engine(state: State) -> str:
 
 
 def for_channel(state: State, now: float) -> str:
-    """Return the remedy for `reasons.collection_wait`. A daemon that does not respond is expelled in time."""
+    """Return the remedy for `reasons.exchange_wait`. A daemon that does not respond is expelled in time."""
     channel = state.channel
     if not state.engine.up:
         return for_engine(state)
     if channel.why or channel.refused:
-        return AS_SAID
-    own = channel.told and channel.change is None and state.member not in channel.statements
-    hangs = own and now - channel.since >= state.settings.naming_seconds
+        return SEE_REASON
+    own = channel.statement_sent and channel.change is None and state.member not in channel.statements
+    hangs = own and now - channel.since >= state.settings.report_after
     return for_silence(state, now - channel.since) if hangs else ""
 
 
@@ -44,16 +44,16 @@ def for_silence(state: State, seconds: float) -> str:
 
 def for_fence(state: State, life: Life, now: float) -> str:
     """Return the remedy while a failed boot is not fenced."""
-    if (reason := held(state, life, now)) is not None:
+    if (reason := fence_delay(state, life, now)) is not None:
         return reason.do
-    if not state.good:
+    if not state.has_quorum:
         return for_engine(state)
-    if life.unknown and state.barred is not None:
+    if life.unknown and state.join_block is not None:
         return ""  # it may be healthy, and running another lock manager's daemon
     fence = state.fences.get(life)
     failed = fence is not None and fence.phase is FencePhase.FAILED
     if failed or state.settings.fencing is FencingKind.MANUAL:
-        return state.settings.setup.switch_off(named(state, life), unseen=life.unknown)
+        return state.settings.setup.switch_off(name_of(state, life), unseen=life.unknown)
     return ""
 
 
@@ -61,10 +61,10 @@ def for_group(state: State, fs: str, now: float) -> str:
     """Return the remedy while a mount group's START or a join waits."""
     if do := for_channel(state, now):
         return do
-    if (silent := unheard(state, now)) is not None:
+    if (silent := undelivered_for(state, now)) is not None:
         return for_silence(state, silent)
-    if owed := unfenced(state, state.group(fs).lost):
-        return for_fence(state, owed[0], now)
+    if pending := unfenced(state, state.group(fs).lost):
+        return for_fence(state, pending[0], now)
     if do := for_engine(state):
         return do
     local, locks = state.local(fs), state.locks
@@ -73,8 +73,8 @@ def for_group(state: State, fs: str, now: float) -> str:
     if not locks.connected and (local.needs or state.driver.needs_o2cb(state, fs)):
         return state.settings.setup.start("o2cb_controld")
     if any(x.key in locks.refused for x in local.needs):
-        return AS_SAID
-    if do := next(filter(None, (_elsewhere(state, x) for x in sorted(local.needs))), ""):
+        return SEE_REASON
+    if do := next(filter(None, (_for_address_mismatch(state, x) for x in sorted(local.needs))), ""):
         return do
     if votes.unacknowledged(state, fs):
         return "look at the status there, and restart an ocfs2_controld that hangs"
@@ -87,7 +87,7 @@ def for_refusal(state: State, fs: str) -> str:
     return "" if refusal is None else state.settings.setup.for_errno(refusal[1])
 
 
-def _elsewhere(state: State, identity: NodeIdentity) -> str:
+def _for_address_mismatch(state: State, identity: NodeIdentity) -> str:
     """Return the remedy when a lock waits because the node reports a different address than is configured here.
 
     For example, A and B both have the name db1 in their nodelists, but resolve it differently.

@@ -30,13 +30,13 @@ from libo2cb.status.schema import (
 )
 from ocfs2_controld.core import driver
 from ocfs2_controld.core.cluster import FencePhase
-from ocfs2_controld.core.events import NOT_LOOKED
+from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.status import reasons, remedies
-from ocfs2_controld.status.fencing import held
-from ocfs2_controld.status.reasons import called, named, one_a_node, unfenced, who_fences
+from ocfs2_controld.status.fencing import fence_delay
+from ocfs2_controld.status.reasons import name_of, node_name, one_per_node, unfenced, who_fences
 from ocfs2_controld.status.waits import waits
 from protocol.group import Group as TableGroup
 from protocol.group import Phase
@@ -66,7 +66,7 @@ _CONDITIONS: Final[dict[str, Literal["ring", "quorum", "fencing", "stopped", "lo
     "locks": "locks",
 }
 """The START conditions that the schema knows. A kernel error is not one of them, and appears in waits_for."""
-_COLLECTING: Final = "----"
+_NO_CHANGE_ID: Final = "----"
 """Placeholder for the id of a membership change that has none yet."""
 
 
@@ -84,7 +84,7 @@ class Facts:
         joiners: by filesystem and boot, when the join request was first seen, on the same clock.
         failures: by boot, how often its fence has failed, as announced to all nodes.
         notes: warnings about this kernel, for the operator.
-        barred: since when joins are blocked, on the same clock; None while they are not.
+        blocked_since: since when joins are blocked, on the same clock; None while they are not.
     """
 
     process: DaemonRun
@@ -96,7 +96,7 @@ class Facts:
     joiners: Mapping[tuple[str, Life], float] = field(default_factory=dict)
     failures: Mapping[Life, int] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
-    barred: float | None = None
+    blocked_since: float | None = None
 
 
 def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
@@ -111,7 +111,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
     return Ocfs2Report(
         **facts.process.named(facts.made),
         ready=state.ready,
-        reason=None if state.ready else reasons.unready(state) or "it has just started",
+        reason=None if state.ready else reasons.why_not_ready(state) or "it has just started",
         cluster=engine.cluster or None,
         local=engine.local or None,
         local_name=engine.name(engine.local) if engine.local else None,
@@ -130,7 +130,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         unfenced=tuple(_lost(state, x, now, facts) for x in (state.table.unseen if state.table else ())),
         last_death=_last_death(state, now, facts),
         live_regions=sum(local.region for local in state.locals.values()),
-        barred=_bar(state, 0.0 if facts.barred is None else now - facts.barred),
+        barred=_join_block(state, 0.0 if facts.blocked_since is None else now - facts.blocked_since),
         admissions=tuple(_admission(state, x.fs, x.deadline, now) for x in state.driver.pending_mounts(state)),
         refused_joins=tuple(
             RefusedJoin(
@@ -146,11 +146,11 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
     )
 
 
-def _bar(state: State, seconds: float) -> JoinBar | None:
-    if state.barred is None or state.barred.why == NOT_LOOKED:  # status already shows that corosync is down
+def _join_block(state: State, seconds: float) -> JoinBar | None:
+    if state.join_block is None or state.join_block.why == NOT_CHECKED:  # status already shows that corosync is down
         return None
-    lasting = state.barred.sure or seconds >= state.settings.naming_seconds
-    return JoinBar(why=state.barred.why, seconds=seconds, lasting=lasting)
+    lasting = state.join_block.confirmed or seconds >= state.settings.report_after
+    return JoinBar(why=state.join_block.why, seconds=seconds, lasting=lasting)
 
 
 def _admission(state: State, fs: str, deadline: float, now: float) -> Admission:
@@ -190,7 +190,7 @@ def _engine(state: State) -> EngineState:
 
 
 def _waits(state: State, now: float) -> tuple[Wait, ...]:
-    found = [w for w in waits(state, now) if now - w.since >= state.settings.naming_seconds]
+    found = [w for w in waits(state, now) if now - w.since >= state.settings.report_after]
     return tuple(
         Wait(
             what=w.what,
@@ -233,7 +233,7 @@ def _group(state: State, fs: str, now: float, facts: Facts) -> Group:
         here=local is not None,
         state=how,
         members=tuple(_member(state, g, x, local) for x in sorted({*g.members})),
-        lost=tuple(_lost(state, x, now, facts) for x in one_a_node((*g.lost, *unfenced(state, g.lost)))),
+        lost=tuple(_lost(state, x, now, facts) for x in one_per_node((*g.lost, *unfenced(state, g.lost)))),
         mount_points=local.mount_points if local else (),
         holders=_holders(local),
         change=_change(state, g),
@@ -267,7 +267,7 @@ def _state(state: State, fs: str, g: TableGroup, local: Local | None) -> GroupSt
 
 def _member(state: State, g: TableGroup, life: Life, local: Local | None) -> Member:
     return Member(
-        name=named(state, life),
+        name=name_of(state, life),
         number=life.node,
         life=life_text(life),
         phase=_member_phase(state, g, life, local),
@@ -304,29 +304,29 @@ def _holders(local: Local | None) -> tuple[Holder, ...]:
     return tuple(Holder(service=name, pid=s.pid or None, program=s.program or None) for name, s in sorted(services))
 
 
-def _named(state: State, lives: Iterable[Life]) -> tuple[str, ...]:
-    return tuple(named(state, x) for x in sorted(lives))
+def _sorted_names(state: State, lives: Iterable[Life]) -> tuple[str, ...]:
+    return tuple(name_of(state, x) for x in sorted(lives))
 
 
 def _change(state: State, g: TableGroup) -> Change | None:
     members, answers = set(g.members), set(g.answers)
     if g.phase in (Phase.RUN, Phase.LOCK):
         return None
-    stopped, owing, start, start_owing = members, set[Life](), set[Life](), set[Life]()
+    stopped, missing, start, start_owing = members, set[Life](), set[Life](), set[Life]()
     if g.phase is Phase.STOP:
-        stopped, owing = answers & members, members - answers
+        stopped, missing = answers & members, members - answers
     else:
         if g.phase is Phase.RECOVER:
-            owing = {x for x in members if x in g.away or not _has_stopped(state, g, x)}
-            stopped = members - owing
+            missing = {x for x in members if x in g.away or not _has_stopped(state, g, x)}
+            stopped = members - missing
         if answers:
             start, start_owing = answers, members - answers
     return Change(
-        id=state.channel.change or _COLLECTING,
-        stopped=_named(state, stopped),
-        owing=_named(state, owing),
-        start=_named(state, start),
-        start_owing=_named(state, start_owing),
+        id=state.channel.change or _NO_CHANGE_ID,
+        stopped=_sorted_names(state, stopped),
+        owing=_sorted_names(state, missing),
+        start=_sorted_names(state, start),
+        start_owing=_sorted_names(state, start_owing),
         finished=False,
     )
 
@@ -343,7 +343,7 @@ def _waits_for(state: State, fs: str, now: float, local: Local | None) -> str:
     if local.usage is Usage.RELEASING:
         return f"the device, which is still in use: {local.busy or 'the kernel has not said by whom'}"
     if local.usage is Usage.LEAVING:
-        return reasons.collection_wait(state) or (local.refusal[2] if local.refusal else "its own leave")
+        return reasons.exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave")
     if local.usage in (Usage.JOINING, Usage.WITHDRAWING):
         return reasons.why_mount_waits(state, fs, now)
     return reasons.group_wait(state, fs, now) or local.stop_cause
@@ -364,10 +364,10 @@ def _queue(state: State, fs: str, now: float, facts: Facts) -> tuple[Joiner, ...
             seconds, gives_up = now - facts.joiners.get((fs, life), now), None
             wait = reasons.group_wait(state, fs, now)
             first = g.joiner if g.joiner not in (None, life) else None
-            why = f"{named(state, first)}, which joins first" if first else wait or "its turn to join"
+            why = f"{name_of(state, first)}, which joins first" if first else wait or "its turn to join"
         found.append(
             Joiner(
-                name=named(state, life),
+                name=name_of(state, life),
                 number=life.node,
                 life=life_text(life),
                 seconds=max(0.0, seconds),
@@ -381,7 +381,7 @@ def _queue(state: State, fs: str, now: float, facts: Facts) -> tuple[Joiner, ...
 def _lost(state: State, life: Life, now: float, facts: Facts) -> Lost:
     fence, table = state.fences.get(life), state.table
     device = state.settings.fencing is not FencingKind.MANUAL
-    actor = who_fences(state, life) if device and state.good else 0
+    actor = who_fences(state, life) if device and state.has_quorum else 0
     attempts, error, due = 0, None, None
     if device and fence is not None:
         attempts = fence.attempts
@@ -393,9 +393,9 @@ def _lost(state: State, life: Life, now: float, facts: Facts) -> Lost:
         attempts = failures + acts
         error = f"the log of {state.engine.name(actor)} says why" if failures and not acts else None
     fenced = table is not None and life in table.fenced
-    hold = None if fenced else held(state, life, now)
+    hold = None if fenced else fence_delay(state, life, now)
     return Lost(
-        name=named(state, life),
+        name=name_of(state, life),
         number=life.node,
         life=life_text(life),
         fenced=fenced,
@@ -427,7 +427,7 @@ def _peer(state: State, number: int, now: float, facts: Facts) -> PeerDaemon:
         up = max(now - facts.daemons.get(number, now), facts.made - here.started if here.started else 0.0)
     in_groups = state.table is not None and any(x.node == number for g in state.table.groups.values() for x in g.away)
     return PeerDaemon(
-        name=called(state, number),
+        name=node_name(state, number),
         number=number,
         life=life_text(state.me) if mine else life_text(here.life) if here is not None else None,
         version=facts.process.version if mine else (here.program or None) if here is not None else None,
@@ -445,4 +445,4 @@ def _last_death(state: State, now: float, facts: Facts) -> LastDeath | None:
     if stopped_for is None:
         return None
     ago = max(0.0, now - at)
-    return LastDeath(node=named(state, life), ago=ago, at=utc_text(facts.made - ago), stopped_for=stopped_for)
+    return LastDeath(node=name_of(state, life), ago=ago, at=utc_text(facts.made - ago), stopped_for=stopped_for)

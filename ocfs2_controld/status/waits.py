@@ -15,20 +15,20 @@ from ocfs2_controld.status import remedies
 from ocfs2_controld.status.reasons import (
     admission_wait,
     away_wait,
-    collection_wait,
     detection_wait,
+    exchange_wait,
     fence_wait,
     group_wait,
-    named,
-    one_a_node,
+    name_of,
+    one_per_node,
     title,
-    unheard,
+    undelivered_for,
     why_mount_waits,
 )
 from protocol.frozen import FrozenMap, frozen
 from protocol.group import Phase
 
-ASKING: Final = "cman"
+MANAGED_STACK: Final = "cman"
 """The cluster stack for whose volumes ocfs2-tools always sends MOUNT (docs/other-drivers.md)."""
 MOUNT_SECONDS: Final = 60.0
 """A mount(2) that takes longer than this is doing more than replaying a journal."""
@@ -59,14 +59,14 @@ def waiting_since(state: State) -> Iterator[float]:
     """Yield the start time of each wait. Cheaper than `waits`, because it formats no messages."""
     if state.channel.change is None or not state.engine.up:
         yield state.channel.since
-    if state.said:
-        yield state.said_at
+    if state.in_flight:
+        yield state.in_flight_since
     if state.fencing.join_obstacle is not None:
         yield state.fencing.blocked_since
     yield from (fence.since for fence in state.fences.values())
     if state.table is not None and lost_lives(state.table):
         yield state.channel.since
-    if state.evictions and state.acts:
+    if state.evictions and state.is_leader:
         yield from (out.due for out in state.evictions.values())
     for local in state.locals.values():
         if local.usage is not Usage.USED:
@@ -74,44 +74,44 @@ def waiting_since(state: State) -> Iterator[float]:
         elif local.stopped_at is not None:
             yield local.stopped_at
     yield from (mount.since for mount in state.driver.pending_mounts(state))
-    yield from state.strays.values()
+    yield from state.unmanaged_mounts.values()
     yield from state.away.values()
 
 
 def waits(state: State, now: float) -> tuple[Wait, ...]:
     """Return all current waits."""
     return (
-        *_of_the_engine(state, now),
-        *_fences(state, now),
-        *_evictions(state, now),
-        *_away(state, now),
-        *(wait for fs, local in sorted(state.locals.items()) for wait in _of_a_filesystem(state, fs, local, now)),
-        *_mounters(state, now),
-        *_strays(state),
+        *_engine_waits(state, now),
+        *_fence_waits(state, now),
+        *_eviction_waits(state, now),
+        *_absent_daemon_waits(state, now),
+        *(wait for fs, local in sorted(state.locals.items()) for wait in _filesystem_waits(state, fs, local, now)),
+        *_admission_waits(state, now),
+        *_unmanaged_mount_waits(state),
     )
 
 
-def _of_the_engine(state: State, now: float) -> Iterator[Wait]:
-    if silent := collection_wait(state):
+def _engine_waits(state: State, now: float) -> Iterator[Wait]:
+    if silent := exchange_wait(state):
         yield Wait("the change of members", state.channel.since, silent, remedies.for_channel(state, now))
-    if (owed := unheard(state, now)) is not None:
-        why = f"the cluster engine has not delivered it for {owed:.0f} s"
-        why, do = ": ".join(filter(None, (why, detection_wait(state, owed)))), remedies.for_silence(state, owed)
-        yield Wait("what this node said to the others", state.said_at, why, do)
+    if (pending := undelivered_for(state, now)) is not None:
+        why = f"the cluster engine has not delivered it for {pending:.0f} s"
+        why, do = ": ".join(filter(None, (why, detection_wait(state, pending)))), remedies.for_silence(state, pending)
+        yield Wait("what this node said to the others", state.in_flight_since, why, do)
 
 
-def _fences(state: State, now: float) -> Iterator[Wait]:
+def _fence_waits(state: State, now: float) -> Iterator[Wait]:
     if (obstacle := state.fencing.join_obstacle) is not None:
         yield Wait("this node cannot mount", state.fencing.blocked_since, obstacle.why, obstacle.do)
-    for life in one_a_node(needs_fence(state.table)) if state.table is not None else ():
+    for life in one_per_node(needs_fence(state.table)) if state.table is not None else ():
         fence = state.fences.get(life)
         since = fence.since if fence is not None else state.channel.since
         why, do = fence_wait(state, life, now), remedies.for_fence(state, life, now)
-        yield Wait(f"fencing of {named(state, life)}", since, why, do, "", life.node)
+        yield Wait(f"fencing of {name_of(state, life)}", since, why, do, "", life.node)
 
 
-def _evictions(state: State, now: float) -> Iterator[Wait]:
-    for node in votes.due(state, now)[1] if state.evictions and state.acts else ():
+def _eviction_waits(state: State, now: float) -> Iterator[Wait]:
+    for node in votes.due_evictions(state, now)[1] if state.evictions and state.is_leader else ():
         name, out = state.engine.name(node), state.evictions[node]
         without = "might" if state.engine.votes.device else "would"
         why = f"{out.why}, but without its vote the others {without} have no quorum"
@@ -120,15 +120,15 @@ def _evictions(state: State, now: float) -> Iterator[Wait]:
         yield Wait(f"{name} is not evicted yet", out.due, why, do, "", node)
 
 
-def _away(state: State, now: float) -> Iterator[Wait]:
+def _absent_daemon_waits(state: State, now: float) -> Iterator[Wait]:
     """Yield absent peer daemons of running groups. I/O continues, but their nodes are fenced after the grace time."""
     groups = (state.group(fs) for fs in state.locals) if state.away else ()
     for life in sorted({x for g in groups if g.phase is Phase.RUN and state.me in g.members for x in g.away}):
-        what, since = f"ocfs2_controld on {named(state, life)} is not back yet", state.away.get(life.node, now)
+        what, since = f"ocfs2_controld on {name_of(state, life)} is not back yet", state.away.get(life.node, now)
         yield Wait(what, since, away_wait(state, life, now), "", "", life.node)
 
 
-def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterator[Wait]:
+def _filesystem_waits(state: State, fs: str, local: Local, now: float) -> Iterator[Wait]:
     name, do = title(state, fs), ""
     if local.usage in (Usage.JOINING, Usage.WITHDRAWING):
         yield Wait(
@@ -139,10 +139,10 @@ def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterato
         do = "end what still uses the device (umount -l, other namespaces); one that is gone has to come back"
         yield Wait(f"leave of {name}", local.since, why, do, fs)
     elif local.usage is Usage.LEAVING:
-        why = collection_wait(state) or (local.refusal[2] if local.refusal else "its own leave is on its way")
+        why = exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave is on its way")
         do = remedies.for_channel(state, now) or remedies.for_refusal(state, fs)
         yield Wait(f"leave of {name}", local.since, why, do, fs)
-    elif local.usage in (Usage.TOLD, Usage.TOLD_AGAIN):
+    elif local.usage in (Usage.MOUNTING, Usage.MOUNTING_AGAIN):
         why = "the client was told to go on, and has not said how its mount went"
         if now - local.since >= MOUNT_SECONDS:
             do = "see what the mount waits for in the kernel (dmesg), or end its client"
@@ -152,7 +152,7 @@ def _of_a_filesystem(state: State, fs: str, local: Local, now: float) -> Iterato
         yield Wait(f"START of {name}", local.stopped_at, why, remedies.for_group(state, fs, now), fs)
 
 
-def _mounters(state: State, now: float) -> Iterator[Wait]:
+def _admission_waits(state: State, now: float) -> Iterator[Wait]:
     """Yield the first pending mount of each filesystem. `fs` is unset: this node is not in the group yet."""
     first = {mount.fs: mount for mount in reversed([*state.driver.pending_mounts(state)])}
     for fs, mount in sorted(first.items()):
@@ -160,12 +160,12 @@ def _mounters(state: State, now: float) -> Iterator[Wait]:
         yield Wait(what, mount.since, admission_wait(state, fs, now), remedies.for_group(state, fs, now))
 
 
-def _strays(state: State) -> Iterator[Wait]:
+def _unmanaged_mount_waits(state: State) -> Iterator[Wait]:
     """Yield mounts that no client requested. `fs` is unset, or status would hide them behind the group's problems."""
-    for fs, since in sorted(state.strays.items()):
+    for fs, since in sorted(state.unmanaged_mounts.items()):
         points = ", ".join(shown(point) for point in state.mounts.get(fs, ()))
         why = f"{fs} is mounted, and no client has asked for it: other nodes do not hear when this node dies"
-        do = f'umount it, and mount it by a client that asks: all do where the volume is labelled "{ASKING}"'
+        do = f'umount it, and mount it by a client that asks: all do where the volume is labelled "{MANAGED_STACK}"'
         yield Wait(f"the group of the mount on {points}", since, why, do)
 
 
@@ -175,16 +175,16 @@ def log_long_waits(s: Step) -> None:
     A wait is also identified by its start time. A loses quorum and logs that, regains it for a second, and loses it
     again with no Tick in between. The second wait has the same text as the first, but is new and is logged.
     """
-    patience = s.state.settings.naming_seconds
-    if not s.state.named and not any(s.now - since >= patience for since in waiting_since(s.state)):
+    patience = s.state.settings.report_after
+    if not s.state.logged_waits and not any(s.now - since >= patience for since in waiting_since(s.state)):
         return
     old = [w for w in waits(s.state, s.now) if s.now - w.since >= patience]
     named: dict[str, tuple[float, str]] = {}
     for w in old:
         reason = "".join(c for c in w.why if not c.isdigit())
         named[w.what] = (w.since, reason)
-        if s.state.named.get(w.what) != named[w.what]:
+        if s.state.logged_waits.get(w.what) != named[w.what]:
             cause = f"{w.why}; do: {w.do}" if w.do else w.why
             s.do(log(Logged.WAITING, "warning", what=w.what, seconds=round(s.now - w.since, 3), cause=cause))
-    if s.state.named != FrozenMap(named):
-        s.state.named = FrozenMap(named)
+    if s.state.logged_waits != FrozenMap(named):
+        s.state.logged_waits = FrozenMap(named)

@@ -7,7 +7,7 @@ from ocfs2_controld.core import events as told
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.runtime.queries import NoList, listing
+from ocfs2_controld.runtime.queries import ListError, listing
 from protocol.client import ClientMessage, ListClusters, ListFs, ListMounts, Mount, MountResult, Unmount
 from tests.cluster.world import CLUSTER, SimNode, World, uuid
 
@@ -34,7 +34,7 @@ class Caller:
         """Send a record; what was answered to it at once."""
         if isinstance(message, ListFs | ListMounts | ListClusters):
             found = listing(self.desk.state, message)
-            if isinstance(found, NoList):
+            if isinstance(found, ListError):
                 return [(found.code, found.why)]
             self.lists.append(found)
             return []

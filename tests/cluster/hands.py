@@ -8,7 +8,7 @@ from tests.cluster.kernel import KernelModel, Refusal
 
 CALLS = (
     *(do.ReadKernel, do.MakeCluster, do.RemoveCluster, do.TryLock, do.Unlock, do.ListLinks, do.MakeNode, do.RemoveNode),
-    *(do.ClaimService, do.ReleaseService, do.LookForUse),
+    *(do.ClaimService, do.ReleaseService, do.FindUsers),
 )
 """The actions that are for the hands."""
 
@@ -54,21 +54,21 @@ def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[Ker
         case do.ListLinks(number, name):
             return k, told.LinksListed(number, k.linked(name))
         case do.MakeNode(identity, local):
-            return k.make_node(identity, local), told.Made(identity.number, identity, local)
+            return k.make_node(identity, local), told.NodeMade(identity.number, identity, local)
         case do.RemoveNode(number, name):
-            return k.remove_node(name), told.Removed(number, name)
+            return k.remove_node(name), told.NodeRemoved(number, name)
         case do.ClaimService():
             claimed = k.flock("service", True, "o2cb")
-            return claimed or k, told.ServiceLock(claimed is not None)
+            return claimed or k, told.ServiceLockResult(claimed is not None)
         case do.ReleaseService():
             return k.close("service", True, "o2cb"), None
-        case do.LookForUse():
+        case do.FindUsers():
             uses = (
                 *(f"{r} links {n}" for r, n in sorted(k.links)),
                 *(f"region {r} stands" for r in sorted(k.used)),
                 *(f"{m} is mounted" for m in sorted(mounts)),
             )
-            return k, told.UseFound(uses)
+            return k, told.UsersFound(uses)
     raise AssertionError(f"this is not for the hands: {action}")
 
 

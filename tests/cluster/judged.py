@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from libo2cb.engine.port import ChannelMembers, EngineDown, Members, Reason
 from libo2cb.events import Event, Log
-from o2cb_controld.controller import SETTLED
-from o2cb_controld.state import Ending
+from o2cb_controld.controller import STABLE_SECONDS
+from o2cb_controld.state import ShutdownPhase
 from ocfs2_controld.core import events as told
 from ocfs2_controld.group.reconcile import RUNS_ON
 from ocfs2_controld.status.waits import waits
@@ -213,7 +213,7 @@ class Judged(Lawful):
             # And who has come into this ring without a word is not known to be the life that it was: its engine was
             # restarted, so NODEDOWN was said of it, and its daemon died before its statement.
             told = node.ocfs2.channel.ring if node.ocfs2 is not None else None
-            spoke = node.ocfs2.spoke.get(life.node) if node.ocfs2 is not None else None
+            spoke = node.ocfs2.last_ring.get(life.node) if node.ocfs2 is not None else None
             stayed = self.engine.engines[life.node].ring == ring == told == spoke
             if stayed and self.now < since + self.grace:
                 raise Broken(f"law 8: n{node.number} takes {life} for lost, of which only the daemon has died")
@@ -345,19 +345,19 @@ class Judged(Lawful):
         """Law 17: what has waited for longer than five seconds was named when the last second struck."""
         for node in self.nodes.values():
             if node.o2cb is not None and O2CB not in node.paused and not node.o2cb_todo:
-                ends = node.o2cb.ending in {Ending.EMPTYING, Ending.CLOSING}
+                ends = node.o2cb.shutdown in {ShutdownPhase.EMPTYING, ShutdownPhase.CLOSING}
                 if ends and self.now > node.o2cb.give_up_at + 1:
                     raise Broken(f"law 18: o2cb_controld of n{node.number} neither ends nor says that it cannot")
                 for thing, known in node.o2cb.waits.items():
-                    due = max(known.since + node.o2cb.patience, known.changed + SETTLED)
-                    if self.now > due and known.named != known.reason:
+                    due = max(known.since + node.o2cb.report_after, known.changed + STABLE_SECONDS)
+                    if self.now > due and known.logged != known.reason:
                         raise Broken(f"law 17: on n{node.number} {thing} waits unnamed: {known.reason}")
             state = node.ocfs2
             if state is None or OCFS2 in node.paused or node.ocfs2_todo or node.ocfs2_inbox:
                 continue
             for wait in waits(state, self.now):
-                named, _reason = state.named.get(wait.what, (None, ""))
-                if self.now - wait.since > state.settings.naming_seconds and named != wait.since:
+                named, _reason = state.logged_waits.get(wait.what, (None, ""))
+                if self.now - wait.since > state.settings.report_after and named != wait.since:
                     raise Broken(f"law 17: on n{node.number} {wait.what} waits unnamed: {wait.why}")
 
 

@@ -237,7 +237,9 @@ class Machines:
         """Start o2cb_controld."""
         node = self.nodes[number]
         node.o2cb = O2State(
-            driver=self.driver, port=self.ports.get(number, PORT), lives=DRIVERS[self.driver].initial_lives()
+            driver=self.driver,
+            port=self.ports.get(number, PORT),
+            entry_boots=DRIVERS[self.driver].initial_entry_boots(),
         )
         pid = self._pid(number, O2CB)
         self.fact(number, Process.STARTED, daemon=O2CB, pid=pid, incarnation=f"i{pid}", boot=node.boot)
@@ -278,7 +280,7 @@ class Machines:
             numbers = [n.number for n in node.kernel.nodes if n.name in linked]
             regions[region] = tuple(sorted(numbers))
         own = next((n.identity for n in node.kernel.nodes if n.local and n.complete), None)
-        found = ocev.KernelFound(FrozenMap(regions), own, hands=FrozenMap(node.refs), tools=FrozenMap(node.tools))
+        found = ocev.KernelFound(FrozenMap(regions), own, manual_refs=FrozenMap(node.refs), tools=FrozenMap(node.tools))
         return [found]
 
     def blocks(self, number: int) -> bytes:
@@ -319,7 +321,7 @@ class Machines:
         if node.connection:
             connection, node.connection = node.connection, 0
             if node.o2cb is not None and connection > 0:
-                self.o2cb(number, o2ev.Closed(connection))
+                self.o2cb(number, o2ev.ConnectionClosed(connection))
         self.engine.process_died(number, OCFS2)
 
     def pause(self, number: int, daemon: str) -> None:

@@ -45,7 +45,7 @@ class Shells(Machines):
                     node.kernel = granted
                     node.to_ocfs2.append((ordering.Locked(request), n))
                     self.o2cb(number, o2ev.GrantSent(connection, request))
-            case o2do.Say(connection, message):
+            case o2do.SendMessage(connection, message):
                 if connection == node.connection:
                     node.to_ocfs2.append((message, None))
             case o2do.AnswerShutdown(question, allow, reason):
@@ -54,8 +54,8 @@ class Shells(Machines):
             case o2do.Exit():
                 self.tell(f"n{number} o2cb: exits")
                 self.kill_o2cb(number)
-            case o2do.Drop(connection, _):
-                self.o2cb(number, o2ev.Closed(connection))
+            case o2do.DropConnection(connection, _):
+                self.o2cb(number, o2ev.ConnectionClosed(connection))
             case o2do.Ready() | o2do.NotReady() | o2do.WakeAt():
                 pass
             case _:

@@ -35,7 +35,7 @@ class World(Shells):
                     found.append(("o2cb acts", n))
                 if node.to_o2cb and not node.o2cb_todo:
                     found.append(("o2cb reads", n))
-                if o2cb.alarm is not None and o2cb.alarm <= self.now:
+                if o2cb.wake_at is not None and o2cb.wake_at <= self.now:
                     found.append(("o2cb tick", n))
             if ocfs2 is not None:
                 if node.ocfs2_todo or (self.careful and node.ocfs2_inbox):
@@ -118,13 +118,13 @@ class World(Shells):
         message = node.to_o2cb.popleft()
         match message:
             case ordering.Lock(request, identity):
-                self.o2cb(node.number, o2ev.Asked(node.connection, request, identity))
+                self.o2cb(node.number, o2ev.LockRequested(node.connection, request, identity))
             case ordering.LockIn(request, identity, ring):
-                self.o2cb(node.number, o2ev.Asked(node.connection, request, identity, ring))
+                self.o2cb(node.number, o2ev.LockRequested(node.connection, request, identity, ring))
             case ordering.Forget(life, lockspace):
-                self.o2cb(node.number, o2ev.ForgetAsked(node.connection, life, lockspace))
+                self.o2cb(node.number, o2ev.ForgetRequested(node.connection, life, lockspace))
             case ordering.Cancel(request):
-                self.o2cb(node.number, o2ev.Cancelled(node.connection, request))
+                self.o2cb(node.number, o2ev.LockCancelled(node.connection, request))
             case ordering.Unlocked(number):
                 self.o2cb(node.number, o2ev.HintUnlocked(node.connection, number))
             case _:
@@ -188,8 +188,8 @@ class World(Shells):
         """The moments at which some daemon wants to look again."""
         found: list[float] = []
         for node in self.nodes.values():
-            if node.o2cb is not None and O2CB not in node.paused and node.o2cb.alarm is not None:
-                found.append(node.o2cb.alarm)
+            if node.o2cb is not None and O2CB not in node.paused and node.o2cb.wake_at is not None:
+                found.append(node.o2cb.wake_at)
             if node.ocfs2 is not None and OCFS2 not in node.paused:
                 wake = timers.next_wake(node.ocfs2, self.now)
                 if wake is not None:

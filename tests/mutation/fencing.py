@@ -32,7 +32,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)",
         "unseen - set(before.unseen)",
     ),
-    Mutation("lowered-votes-start-a-fence", "law 23", COORDINATOR, " and not votes.lowered(state)", ""),
+    Mutation("lowered-votes-start-a-fence", "law 23", COORDINATOR, " and not votes.votes_lowered(state)", ""),
     Mutation("two-nodes-are-never-lowered", "law 23", VOTES, "engine.quorate and state.fencing.forced_quorum", "False"),
     Mutation(
         "only-dlm-acknowledges-joins",
@@ -71,7 +71,7 @@ OF_FENCING: tuple[Mutation, ...] = (
         "an-announcement-is-not-taken-back",
         "law 23",
         COORDINATOR,
-        "if heard and not _may_fence(state):",
+        "if delivered and not _may_fence(state):",
         "if False:",
     ),
     Mutation(
@@ -140,6 +140,6 @@ OF_FENCING: tuple[Mutation, ...] = (
         "Hold(s.now, HoldCause.QUORUM",
     ),
     Mutation("a-node-lost-before-gets-more-time", "law 3", TIMING, " if not _left_a_quorum(state, node))", ")"),
-    Mutation("fence-now-without-quorum", "law 6", REQUESTS, "    if not state.good:", "    if False:"),
+    Mutation("fence-now-without-quorum", "law 6", REQUESTS, "    if not state.has_quorum:", "    if False:"),
     Mutation("fence-now-leaves-a-member-in", "law 3", COORDINATOR, ", Evict(life.node, why))", ")"),
 )

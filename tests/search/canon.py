@@ -9,7 +9,7 @@ Left out of the key, and why that is sound:
 
 - moments, pauses, texts for people, counters and the processes of clients: the search keeps time at 0, each timer
   fires as a choice of its own, no mind decides by a text, and a client that ends is told by its connection;
-- counters that only make fresh names (`count`, `following`): a name that is fresh is fresh under any other name;
+- counters that only make fresh names (`count`, `next_request`): a name that is fresh is fresh under any other name;
 - the engine's count of messages (`heard`, `place`): where the world loses no last message all of it, else but for the
   order; the next count (`spoken`) always, for it is above all others.
 
@@ -39,12 +39,12 @@ _HOLES = {
     "waiting": CONNECTION,
     "request": REQUEST,
     "count": FRESH,
-    "following": FRESH,
+    "next_request": FRESH,
     "place": PLACE,
     "heard": PLACE,
 }
 """Fields that hold a name. START's `count` is none: START names are compared."""
-_KEYED = {("Locks", "asked"): REQUEST, ("State", "sessions"): CONNECTION, ("State", "peers"): CONNECTION}
+_KEYED = {("Locks", "pending"): REQUEST, ("State", "sessions"): CONNECTION, ("State", "peers"): CONNECTION}
 """Maps and sets whose keys are names."""
 _SKIPPED = {
     "Channel": {"since"},
@@ -56,8 +56,8 @@ _SKIPPED = {
     "Fence": {"since", "attempts", "text"},
     "Eviction": {"why"},
     "DlmState": {"refused_joins"},
-    "State": {"named", "counts", "last_death", "service_at", "comebacks"},
-    "Slot": {"told", "pause", "look_at"},
+    "State": {"logged_waits", "counts", "last_death", "service_at", "comebacks"},
+    "Slot": {"last_reason", "backoff", "retry_at"},
 }
 _PLACES = {"Engine": {"heard"}, "Queued": {"place"}}
 

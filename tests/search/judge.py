@@ -39,7 +39,7 @@ class JudgedWorld(Lawful):
         super()._note(node, daemon, entry)
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
-        if node.ocfs2 is not None and not node.ocfs2.good:
+        if node.ocfs2 is not None and not node.ocfs2.has_quorum:
             raise Broken(f"law 6: n{node.number} has n{target} evicted without quorum")
         super()._judge_eviction(node, target)
 

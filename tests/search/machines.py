@@ -49,7 +49,7 @@ class Complete:
 
 _QUIET = (
     *(Log, ocdo.Ready, ocdo.WatchProcess, ocdo.KeepRefs, ocdo.SendOrdering, ocdo.KeepLock, ocdo.DropLock),
-    *(o2do.Ready, o2do.NotReady, o2do.WakeAt, o2do.Say),
+    *(o2do.Ready, o2do.NotReady, o2do.WakeAt, o2do.SendMessage),
 )
 """Actions that nobody else can see, or that go into a queue that dies with their daemon."""
 
@@ -246,7 +246,7 @@ class Machines(JudgedWorld):
     def _o2cb_act(self, node: SimNode) -> None:
         action: Any = node.o2cb_todo[0]
         match action:
-            case o2do.Say(_, ordering.Queued() | ordering.Waiting()):
+            case o2do.SendMessage(_, ordering.Queued() | ordering.Waiting()):
                 node.o2cb_todo.popleft()
             case o2do.MakeNode(identity, local) if self.begun and node.number in self.scene.careful:
                 node.o2cb_todo[0] = Complete(identity, local)  # type: ignore[assignment]  # our own second half
@@ -254,7 +254,7 @@ class Machines(JudgedWorld):
             case Complete(identity, local):
                 node.o2cb_todo.popleft()
                 node.kernel = node.kernel.complete_node(identity, local)
-                self.o2cb(node.number, o2ev.Made(identity.number, identity, local))
+                self.o2cb(node.number, o2ev.NodeMade(identity.number, identity, local))
             case _:
                 super()._o2cb_act(node)
 

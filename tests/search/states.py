@@ -180,7 +180,7 @@ class _Connected:
 
 
 _NOWHERE: Sequence[Piece | None] = (None,) * 16
-_LEFT_OUT = ("named", "counts", "last_death", "service_at", "comebacks")
+_LEFT_OUT = ("logged_waits", "counts", "last_death", "service_at", "comebacks")
 
 
 def _whole_port(port: Port, inner: list[Part]) -> Port:

@@ -76,7 +76,7 @@ def test_a_search_that_is_cut_off_says_so() -> None:
 
 def test_a_start_that_does_not_wait_for_fencing_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def may_start(state: State, g: Group) -> bool:
-        return state.good and (g.phase is Phase.START or not g.away)
+        return state.has_quorum and (g.phase is Phase.START or not g.away)
 
     monkeypatch.setattr(phases, "_may_start", may_start)
     assert "law 11" in _first("group3-cut")
@@ -98,8 +98,8 @@ def test_a_start_without_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_a_removal_that_does_not_look_at_the_links_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     real = changes.dispatch
 
-    def blind(s: Any, number: int, cue: changes.Cue, *cause: Any) -> None:
-        real(s, number, changes.Cue.FREE if cue is changes.Cue.LINKED else cue, *cause)
+    def blind(s: Any, number: int, cue: changes.Input, *cause: Any) -> None:
+        real(s, number, changes.Input.FREE if cue is changes.Input.LINKED else cue, *cause)
 
     monkeypatch.setattr(changes, "dispatch", blind)
     assert "law 1" in _first("ordering-c-killed")

@@ -115,7 +115,7 @@ class SearchWorld(Machines):
         """Pauses that may end now."""
         for n, node in self.nodes.items():
             if node.o2cb is not None and not node.o2cb_todo:
-                held = any(s.kept_back for s in node.o2cb.slots.values())
+                held = any(s.blocked for s in node.o2cb.slots.values())
                 if held or node.o2cb.errno or any(r.errno for r in node.o2cb.requests.values()):
                     yield ("look o", str(n))
             if node.ocfs2 is not None and not node.ocfs2_todo:
@@ -355,7 +355,7 @@ class SearchWorld(Machines):
         assert state is not None
         past = -state.settings.grace_seconds
         away = FrozenMap(dict.fromkeys(state.away, past))
-        owed = {fs: x if x.owed_since is None else replace(x, owed_since=past) for fs, x in state.locals.items()}
+        owed = {fs: x if x.awaited_since is None else replace(x, awaited_since=past) for fs, x in state.locals.items()}
         since = past if state.channel.change is None else 0.0
         channel = replace(state.channel, since=since)
         self.nodes[number].ocfs2 = replace(state, away=away, locals=FrozenMap(owed), channel=channel)
@@ -397,7 +397,14 @@ class SearchWorld(Machines):
                 or node.connection <= 0
             ):
                 return False
-            if node.o2cb_todo or node.ocfs2_todo or node.ocfs2_inbox or node.to_o2cb or node.to_ocfs2 or state.said:
+            if (
+                node.o2cb_todo
+                or node.ocfs2_todo
+                or node.ocfs2_inbox
+                or node.to_o2cb
+                or node.to_ocfs2
+                or state.in_flight
+            ):
                 return False
             if self.engine.engines[n].quorate and not all(self._agrees(node, state, fs) for fs in self.filesystems):
                 return False

@@ -9,7 +9,7 @@ from typing import Any
 from libo2cb.daemon.machine import Move, Table
 from o2cb_controld.changes import NODE
 from o2cb_controld.lock_requests import REQUEST
-from o2cb_controld.shutdown import ENDING
+from o2cb_controld.shutdown import SHUTDOWN
 from ocfs2_controld.core.table import PHASES
 from ocfs2_controld.drivers.links.mounts import USAGE
 from ocfs2_controld.fence.coordinator import FENCING
@@ -17,7 +17,7 @@ from ocfs2_controld.mount.clients import SESSIONS
 from protocol.group import Phase
 from tests.cluster.judged import Tally
 
-TABLES: tuple[Table[Any, Any, Any], ...] = (PHASES, USAGE, SESSIONS, FENCING, NODE, REQUEST, ENDING)
+TABLES: tuple[Table[Any, Any, Any], ...] = (PHASES, USAGE, SESSIONS, FENCING, NODE, REQUEST, SHUTDOWN)
 """Every table of both minds."""
 
 

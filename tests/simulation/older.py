@@ -107,7 +107,7 @@ class Compared:
             old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said, **({"dlm": dlm} if dlm else {}))
             self.changes += 1
             assert outcome.change == old.change
-            assert [str(x) for x in outcome.void] == [str(x) for x in (old.void if outcome.minor else old.put_out)]
+            assert [str(x) for x in outcome.stale] == [str(x) for x in (old.void if outcome.minor else old.put_out)]
             self._same(outcome.table, old.table)
         return outcome
 

@@ -64,7 +64,7 @@ def test_a_group_that_stops_during_a_mount_says_what_it_waits_for() -> None:
 
 def test_what_fails_on_another_processor_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     assert list(everywhere(0, 4)) == []
-    monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.good)
+    monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
     told = failures(0, 40)
     assert told
     assert all(line.startswith("seed ") and "law" in line for line in told)
@@ -115,7 +115,7 @@ def test_the_decisions_of_a_run_are_the_run() -> None:
 
 def test_a_failing_run_is_made_short(monkeypatch: pytest.MonkeyPatch) -> None:
     # The checks themselves: without the fencing condition a seed starts a group without a node that can write.
-    monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.good)
+    monkeypatch.setattr("ocfs2_controld.group.phases._may_start", lambda state, _g: state.has_quorum)
     tried = ((run, failure_of(run)) for run in map(Run, range(60)))
     run, failure = next((r, f) for r, f in tried if f is not None)
     short = shrunk(run, failure, tries=40)

@@ -65,7 +65,7 @@ class ScriptedOcfs2:
                 self._ask(self.world.identity(node))
             case ["cancels", request]:
                 self.wanted.pop(int(request))
-                self.world.tell(told.Cancelled(self.world.connection, int(request)))
+                self.world.tell(told.LockCancelled(self.world.connection, int(request)))
             case ["reads"]:
                 self._read()
             case ["links", link]:
@@ -88,7 +88,7 @@ class ScriptedOcfs2:
             raise StoryError("ocfs2 is not connected")
         self.request += 1
         self.wanted[self.request] = identity
-        self.world.tell(told.Asked(self.world.connection, self.request, identity))
+        self.world.tell(told.LockRequested(self.world.connection, self.request, identity))
 
     def _read(self) -> None:
         w = self.world

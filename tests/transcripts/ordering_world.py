@@ -146,7 +146,7 @@ class World:
         """The other end of the connection is gone, and o2cb_controld hears of it."""
         if self.connected:
             self.connected = False
-            self.tell(told.Closed(self.connection))
+            self.tell(told.ConnectionClosed(self.connection))
 
     def _take(self) -> None:
         steps = 0
@@ -156,10 +156,13 @@ class World:
                 raise AssertionError(f"o2cb_controld comes to no rest at {event}")
             self.state, actions = step(self.state, self.now, event)
             hash(self.state)  # an exhaustive search takes it as a key
-            if isinstance(event, told.Closed):
+            if isinstance(event, told.ConnectionClosed):
                 self._ended.add(event.connection)
             for action in actions:
-                if isinstance(action, do.Say | do.Grant | do.Drop) and action.connection in self._ended:
+                if (
+                    isinstance(action, do.SendMessage | do.Grant | do.DropConnection)
+                    and action.connection in self._ended
+                ):
                     raise AssertionError(f"o2cb_controld knows that this connection is gone: {action}")
                 if self._slow and isinstance(action, (*CALLS, do.Grant)):
                     self._line.append(action)
@@ -343,11 +346,11 @@ class World:
         match action:
             case do.Grant(connection, request, number):
                 self._grant(connection, request, number)
-            case do.Say(connection, message):
+            case do.SendMessage(connection, message):
                 self._send(connection, message, None)
-            case do.Drop(connection, why):
+            case do.DropConnection(connection, why):
                 self.say(f"o2cb: closes the connection ({why})")
-                self._inbox.append(told.Closed(connection))
+                self._inbox.append(told.ConnectionClosed(connection))
                 self._disconnect()
             case do.AnswerShutdown(_, allow, reason):
                 self.say(f"o2cb -> engine: {'yes' if allow else 'no'}, {reason}")
@@ -406,11 +409,11 @@ class World:
                 return f"mkdir {identity.name} {identity.address}:{identity.port}{' local' if local else ''}"
             case do.RemoveNode(_, name), _:
                 return f"rmdir {name}"
-            case do.ClaimService(), told.ServiceLock(claimed):
+            case do.ClaimService(), told.ServiceLockResult(claimed):
                 return f"{'takes' if claimed else 'cannot take'} the service lock"
             case do.ReleaseService(), _:
                 return "gives the service lock back"
-            case do.LookForUse(), told.UseFound(uses):
+            case do.FindUsers(), told.UsersFound(uses):
                 return f"looks for use: {'; '.join(uses) or 'none'}"
         return ""
 

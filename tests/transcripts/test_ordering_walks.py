@@ -117,7 +117,9 @@ def test_no_walk_breaks_a_law_and_every_walk_comes_to_rest(lines: list[str]) -> 
 def test_a_mind_that_speaks_to_a_connection_it_knows_to_be_gone_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def talkative(state: State, now: float, event: told.ControllerEvent) -> tuple[State, Sequence[do.Action]]:
         after, actions = controller.step(state, now, event)
-        return after, [*actions, do.Say(event.connection, Queued(1, ""))] if isinstance(event, told.Closed) else actions
+        return after, [*actions, do.SendMessage(event.connection, Queued(1, ""))] if isinstance(
+            event, told.ConnectionClosed
+        ) else actions
 
     monkeypatch.setattr(ordering_world, "step", talkative)
     world = World(ScriptedOcfs2)

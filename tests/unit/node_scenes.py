@@ -57,7 +57,11 @@ class Node:
     def __post_init__(self) -> None:
         fencing = "" if self.setup.driver == "classic" else "manual"
         self.state = State(
-            self.setup.driver, 7777, fencing=fencing, setup=self.setup, lives=DRIVERS[self.setup.driver].initial_lives()
+            self.setup.driver,
+            7777,
+            fencing=fencing,
+            setup=self.setup,
+            entry_boots=DRIVERS[self.setup.driver].initial_entry_boots(),
         )
         self.now = 0.0
         self.logged: list[str] = []
@@ -83,7 +87,7 @@ class Node:
             case do.ReadKernel() if self.standing is not None:
                 return told.KernelRead(("prod",), tuple(self.standing.values()))
             case do.ReadKernel():
-                return told.KernelUnread(self.tree) if self.tree == ENOENT else told.KernelRead((), ())
+                return told.KernelReadFailed(self.tree) if self.tree == ENOENT else told.KernelRead((), ())
             case do.MakeCluster() if self.tree:
                 return told.ClusterRefused(self.tree)
             case do.MakeCluster():
@@ -94,9 +98,9 @@ class Node:
                 self.standing = None
                 return told.ClusterRemoved()
             case do.ClaimService():
-                return told.ServiceLock(True)
-            case do.LookForUse():
-                return told.UseFound(())
+                return told.ServiceLockResult(True)
+            case do.FindUsers():
+                return told.UsersFound(())
             case do.TryLock(number):
                 return told.LockBusy(number) if number in self.pinned else told.LockTaken(number)
             case do.ListLinks(number, _):
@@ -108,13 +112,13 @@ class Node:
                 if errno := self.refused.get(number, EEXIST if taken else 0):
                     return told.CallFailed(number, errno)
                 self.standing[number] = StandingNode(identity.name, number, address, port, local)
-                return told.Made(number, identity, local)
+                return told.NodeMade(number, identity, local)
             case do.RemoveNode(number, name):
                 if errno := self.refused.get(number):
                     return told.CallFailed(number, errno)
                 assert self.standing is not None
                 del self.standing[number]
-                return told.Removed(number, name)
+                return told.NodeRemoved(number, name)
         return None
 
     def after(self, seconds: float) -> tuple[Finding, ...]:

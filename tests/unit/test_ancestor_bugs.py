@@ -30,8 +30,8 @@ from o2cb_controld.state import State as O2State
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.filesystem import Usage
-from ocfs2_controld.runtime.client_server import ClientEvent, Clients
-from ocfs2_controld.runtime.queries import Questions
+from ocfs2_controld.runtime.client_server import ClientEvent, ClientServer
+from ocfs2_controld.runtime.queries import QueryHandler
 from protocol.client import ListClusters, Mount, Status, encode, parse, status
 from protocol.framing import RECORD, BadMessage
 from protocol.identity import NodeIdentity, Ring
@@ -56,19 +56,19 @@ class Shop(Desk):
         super().__init__()
         self.connections = 100_000
         self.heard: list[ClientEvent] = []
-        self.clients = Clients(
+        self.clients = ClientServer(
             name,
             trusted=frozenset({os.geteuid()}),
             max_per_uid=1000,
-            tell=self.take,
-            answer=Questions("sandbox", Logger(Origin("test", "1")), lambda: self.state, lambda: self.now).answer,
-            note=lambda _: None,
+            post=self.take,
+            answer=QueryHandler("sandbox", Logger(Origin("test", "1")), lambda: self.state, lambda: self.now).answer,
+            write_log=lambda _: None,
         )
 
     def take(self, event: ClientEvent) -> None:
         self.heard.append(event)
         self.ocfs2(1, event)
-        self.clients.taken([event])
+        self.clients.resume_after([event])
 
     def _ocfs2_act(self, node: SimNode) -> None:
         action = node.ocfs2_todo[0]
@@ -585,7 +585,7 @@ def test_32_nobody_ends_o2cb_controld_under_a_region(ask_it: str, use: str) -> N
     said = "o2cb log: signal_refused: " if ask_it.startswith("signal") else "o2cb -> engine: no, "
     reasons = {"a region": "region F stands", "a mount": "F is mounted", "the service lock": "unmount it first"}
     assert any(line.startswith(said) and line.endswith(reasons[use]) for line in world.lines)
-    assert not world.state.wishes, "none is remembered"
+    assert not world.state.exit_requests, "none is remembered"
 
 
 @pytest.mark.parametrize("hint", ["ocfs2 closes lock n2", "ocfs2 closes lock n2 silently"])
@@ -611,13 +611,13 @@ def test_33_a_removal_that_the_kernel_refuses_is_tried_again() -> None:
 def test_34_nothing_is_ready_or_granted_before_the_membership_is_known() -> None:
     nodes = (ConfiguredNode(1, "n1", "10.0.0.1"), ConfiguredNode(2, "n2", "10.0.0.2"))
     state, done = O2State("links", 7777), list[o2do.Action]()
-    asked = o2told.Asked(1, 1, NodeIdentity(1, "10.0.0.1", 7777, "n1"))
+    asked = o2told.LockRequested(1, 1, NodeIdentity(1, "10.0.0.1", 7777, "n1"))
     for event in (EngineUp("prod", 1, nodes), o2told.KernelRead(("prod",), ()), asked, o2told.Tick()):
         state, actions = o2cb.step(state, 0.0, event)
         done += actions
     assert not state.ready
     assert not [a for a in done if isinstance(a, o2do.Ready | o2do.Grant | o2do.MakeNode)]
-    answers = [a.message for a in done if isinstance(a, o2do.Say)]
+    answers = [a.message for a in done if isinstance(a, o2do.SendMessage)]
     assert [type(m) for m in answers] == [Queued]
 
 

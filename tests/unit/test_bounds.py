@@ -28,13 +28,13 @@ from libo2cb.sandbox.engine.wire import encode as line
 from libo2cb.sandbox.plan import Plan
 from o2cb_controld import events as o2told
 from o2cb_controld.controller import step as o2step
-from o2cb_controld.state import Ending
+from o2cb_controld.state import ShutdownPhase
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.table import MAX_GROUPS
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
-from ocfs2_controld.runtime.ordering_client import Neighbour
-from ocfs2_controld.runtime.queries import Sightings
-from ocfs2_controld.runtime.transport import ChannelSaid, Voice
+from ocfs2_controld.runtime.ordering_client import OrderingClient
+from ocfs2_controld.runtime.queries import FirstSeen
+from ocfs2_controld.runtime.transport import Transport, TransportEvent
 from protocol import client, ordering
 from protocol import group as words
 from protocol.frozen import FrozenMap
@@ -133,20 +133,20 @@ def test_counts_have_fixed_names() -> None:
 
 
 def test_what_was_sighted_is_forgotten_with_its_cause() -> None:
-    desk, sightings = Desk(3, up=(1, 2)), Sightings()
-    sightings.look(desk.state, 1.0)
+    desk, sightings = Desk(3, up=(1, 2)), FirstSeen()
+    sightings.update(desk.state, 1.0)
     assert set(sightings.daemons) == {1, 2}
     desk.held.add("n2 ocfs2_controld")
     desk.call().mount()
     while desk.state.group(F).idle:
         desk.do(desk.choices()[0])
-    sightings.look(desk.state, 2.0)
+    sightings.update(desk.state, 2.0)
     assert {(fs, life.node) for fs, life in sightings.joiners} == {(F, 1)}
     desk.held.clear()
     desk.settle()
     desk.power_off(2)
     desk.settle()
-    sightings.look(desk.state, 3.0)
+    sightings.update(desk.state, 3.0)
     assert sightings.joiners == {}
 
 
@@ -193,14 +193,14 @@ def test_a_hint_about_a_number_that_no_node_has_is_counted_and_not_kept(number: 
 
 
 def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.runtime.ordering_client.MOST_CAME", 2)
+    monkeypatch.setattr("ocfs2_controld.runtime.ordering_client.MAX_QUEUED_GRANTS", 2)
 
     async def scene() -> None:
         heard: asyncio.Queue[told.Event] = asyncio.Queue()
         notes: list[Log] = []
         granter = Granter(tmp_path)
         granter.server.listen()
-        neighbour = Neighbour(granter.server.name, US, heard.put_nowait, notes.append)
+        neighbour = OrderingClient(granter.server.name, US, heard.put_nowait, notes.append)
         neighbour.start()
         to = await asyncio.wait_for(granter.connected.get(), DEADLINE)
         assert await asyncio.wait_for(heard.get(), DEADLINE) == told.OrderingUp()
@@ -313,8 +313,8 @@ class Fed:
 
 def test_half_an_envelope_goes_with_its_sender() -> None:
     async def scene() -> None:
-        port, heard = Fed(), list[ChannelSaid]()
-        voice = Voice(port, heard.append, lambda: len(heard), lambda: None)
+        port, heard = Fed(), list[TransportEvent]()
+        voice = Transport(port, heard.append, lambda: len(heard), lambda: None)
         await voice.start()
         a, b = ChannelMember(1, 11), ChannelMember(2, 22)
         port.sink(ChannelMembers((a, b), ((a, Reason.JOIN), (b, Reason.JOIN)), ()))
@@ -333,12 +333,12 @@ def test_half_an_envelope_goes_with_its_sender() -> None:
 
 
 def test_a_daemon_that_cannot_follow_leaves_the_channel(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ocfs2_controld.runtime.transport.MOST_EVENTS", 3)
+    monkeypatch.setattr("ocfs2_controld.runtime.transport.MAX_EVENTS", 3)
 
     async def scene() -> None:
-        port, inbox = Fed(), list[ChannelSaid]()
+        port, inbox = Fed(), list[TransportEvent]()
         gone: list[str] = []
-        voice = Voice(port, inbox.append, lambda: len(inbox), lambda: gone.append("left"))
+        voice = Transport(port, inbox.append, lambda: len(inbox), lambda: gone.append("left"))
         await voice.start()
         member = ChannelMember(1, 11)
         for i in range(10):
@@ -377,13 +377,13 @@ def test_statements_are_kept_of_members_only() -> None:
 def test_a_signal_said_many_times_is_one_wish() -> None:
     """While the daemon empties the tree, whoever is impatient must not make it remember each press of a key."""
     state = settled()
-    for event in (o2told.Signal("SIGTERM"), o2told.ServiceLock(ok=True), o2told.UseFound(())):
+    for event in (o2told.Signal("SIGTERM"), o2told.ServiceLockResult(ok=True), o2told.UsersFound(())):
         state, _ = o2step(state, 0.0, event)
-    assert state.ending is Ending.EMPTYING
+    assert state.shutdown is ShutdownPhase.EMPTYING
     for _ in range(50):
         state, _ = o2step(state, 0.0, o2told.Signal("SIGINT"))
         state, _ = o2step(state, 0.0, o2told.Signal("SIGTERM"))
-    assert len(state.wishes) <= 2
+    assert len(state.exit_requests) <= 2
 
 
 def test_who_says_more_than_the_mind_can_take_is_told_and_closed(

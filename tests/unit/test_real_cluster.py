@@ -22,8 +22,8 @@ from libo2cb.status.verdict import findings
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
 from o2cb_controld.state import Cause, Pin, State
-from o2cb_controld.status.reasons import of_cause
-from o2cb_controld.topology import unfit
+from o2cb_controld.status.reasons import describe_cause
+from o2cb_controld.topology import invalid_nodes
 from tests.unit import samples
 from tests.unit.test_docs import DOCS, ROOT, blocks, rows, section
 
@@ -83,7 +83,7 @@ def test_the_nodes_of_the_example_can_be_held_and_have_the_name_of_the_volume() 
         for number, name, address in re.findall(r"nodeid: (\d+)\s+name: (\S+)\s+ring0_addr: (\S+)", conf)
     ]
     assert len(nodes) == 2
-    assert not unfit(nodes, 7777)
+    assert not invalid_nodes(nodes, 7777)
     cluster = re.findall(r"cluster_name: (\S+)", conf)
     assert cluster == re.findall(r'name = "(\S+)"', snippets("toml controld.toml")[0])
     assert set(re.findall(r"--cluster-name=([a-z]+)", TEXT)) == set(cluster)
@@ -130,7 +130,7 @@ def sentences() -> list[str]:
     """What the daemons say in the cases of the table of startup problems, each made by the code that says it."""
     up = EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))
     state, _ = step(State("classic", 7777), 0.0, up)
-    absent, _ = step(state, 0.0, told.KernelUnread(ENOENT))
+    absent, _ = step(state, 0.0, told.KernelReadFailed(ENOENT))
     _, another = step(state, 0.0, told.KernelRead(("other",), ()))
     _, differs = step(State("classic", 7777, expected="test"), 0.0, up)
     alone = TreeNode(name="n1", number=1, address="127.0.1.1", port=7777, unreached="why", do="do")
@@ -139,8 +139,8 @@ def sentences() -> list[str]:
         SILENT,
         absent.unready,
         *(str(dict(getattr(a, "fields", ()))) for a in (*another, *differs)),
-        unfit([ConfiguredNode(0, "n0", "10.0.0.9")], 7777)[0].why,
-        of_cause(Cause(Pin.BLIND, ("F",))),
+        invalid_nodes([ConfiguredNode(0, "n0", "10.0.0.9")], 7777)[0].why,
+        describe_cause(Cause(Pin.HEARTBEAT_UNKNOWN, ("F",))),
         WHY_NOT,
     ]
 

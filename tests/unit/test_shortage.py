@@ -21,7 +21,7 @@ from libo2cb.sandbox.engine.ports import SandboxMembership
 from libo2cb.status.schema import O2cbReport
 from ocfs2_controld.core.events import OrderingDown, OrderingReceived, OrderingUp
 from ocfs2_controld.runtime import ordering_client as neighbour_module
-from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.ordering_client import OrderingClient
 from protocol import ordering
 from protocol.identity import NodeIdentity
 from tests.engine.ears import Ear
@@ -55,7 +55,7 @@ def test_a_lock_that_this_process_has_no_descriptor_for_is_asked_for_again_after
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Asked for again at once, the two daemons would spin, and fill the log with a cause that is none."""
-    monkeypatch.setattr(neighbour_module, "AGAIN_SECONDS", 0.2)
+    monkeypatch.setattr(neighbour_module, "RETRY_SECONDS", 0.2)
 
     async def run() -> None:
         lock, handler = Descriptor(os.open(tmp_path / "lock", os.O_RDWR | os.O_CREAT)), Echo()
@@ -70,11 +70,11 @@ def test_a_lock_that_this_process_has_no_descriptor_for_is_asked_for_again_after
         told: list[OrderingUp | OrderingDown | OrderingReceived] = []
         notes: list[object] = []
         taken: list[int] = []
-        neighbour = Neighbour(server.name, frozenset({os.geteuid()}), told.append, notes.append)
+        neighbour = OrderingClient(server.name, frozenset({os.geteuid()}), told.append, notes.append)
         neighbour.start()
         await until(lambda: told == [OrderingUp()] and server.connections)
         with no_descriptors():
-            neighbour.say(ordering.Lock(7, NodeIdentity(1, "10.0.0.1", 7777, "n1")))
+            neighbour.send(ordering.Lock(7, NodeIdentity(1, "10.0.0.1", 7777, "n1")))
             await until(lambda: notes)
             assert DO in str(notes)
             assert told == [OrderingUp()]

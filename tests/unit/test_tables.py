@@ -111,10 +111,10 @@ WHERE: dict[str, tuple[object, Table[Any, Any, Any], After]] = {
     "FENCING": (coordinator, coordinator.FENCING, fence_after),
     "NODE": (changes, changes.NODE, lambda of, _: of[0].state.phase(of[1])),
     "REQUEST": (lock_requests, lock_requests.REQUEST, request_after),
-    "ENDING": (shutdown, shutdown.ENDING, lambda of, _: of[0].state.ending),
+    "SHUTDOWN": (shutdown, shutdown.SHUTDOWN, lambda of, _: of[0].state.shutdown),
 }
 """Each table by the name of its global."""
-ENDS = {("SESSIONS", "CLOSED"), ("FENCING", "NEEDLESS"), ("FENCING", "TAKEN")}
+ENDS = {("SESSIONS", "CLOSED"), ("FENCING", "UNNEEDED"), ("FENCING", "TAKEN_OVER")}
 """Events after which there may be no state any more."""
 
 
@@ -318,14 +318,14 @@ def test_every_change_leads_a_group_along_an_arrow(moved: dict[str, set[tuple[En
 
 def a_local(r: random.Random, state: Usage) -> Local:
     """A filesystem of this usage. Client 1 is being served, or waits; 2 is another."""
-    serving = state in (Usage.JOINING, Usage.TOLD, Usage.TOLD_AGAIN) or (
+    serving = state in (Usage.JOINING, Usage.MOUNTING, Usage.MOUNTING_AGAIN) or (
         state is Usage.WITHDRAWING and r.random() < 0.5
     )
     waiting = state in (Usage.RELEASING, Usage.LEAVING) and r.random() < 0.7
     services = {
         name: Service(kind_of(name), 7, 7.0, "x")
         for name in some(r, ("ocfs2", "/mnt/a", "fsck.ocfs2", "mine"))
-        if state is Usage.USED or (state is Usage.TOLD_AGAIN and r.random() < 0.5)
+        if state is Usage.USED or (state is Usage.MOUNTING_AGAIN and r.random() < 0.5)
     }
     return Local(
         state,
@@ -344,8 +344,8 @@ def a_local(r: random.Random, state: Usage) -> Local:
 
 def a_role(local: Local) -> Role:
     """The role of client 1, as its filesystem has it."""
-    if local.usage in (Usage.TOLD, Usage.TOLD_AGAIN):
-        return Role.TOLD
+    if local.usage in (Usage.MOUNTING, Usage.MOUNTING_AGAIN):
+        return Role.MOUNTING
     return Role.WAITING if 1 in (local.connection, local.waiting) else Role.FREE
 
 
@@ -359,12 +359,12 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
         engine=Engine(up=up, cluster=CLUSTER if up else "", local=1, nodes=NODES, ring=RING, quorate=r.random() < 0.7),
         channel=Channel(ring=RING, members=(member,), change=r.choice((None, "c"))),
         table=GroupTable(FrozenMap({F: a_group(r, r.choice(tuple(Phase)))})) if r.random() < 0.7 else None,
-        said=frozenset({Join(F)} if r.random() < 0.2 else ()),
+        in_flight=frozenset({Join(F)} if r.random() < 0.2 else ()),
         locals=FrozenMap({F: local} if local.region else {}),
         mounts=FrozenMap({F: local.mount_points}),
         sessions=FrozenMap({1: sent, 2: Session(peers[2])}),
         service=r.choice((True, False, None)),
-        found=True,
+        kernel_read=True,
     )
 
 
@@ -422,7 +422,7 @@ def test_everything_that_moves_a_fencing_leads_where_the_table_says(spies: dict[
     r = random.Random(4)  # noqa: S311 (a seed is a situation)
     life = Life(2, "b2")
     for phase in FencePhase:
-        for prod in coordinator.Prod:
+        for prod in coordinator.Input:
             for kind in FencingKind:
                 commands = (FencePhase.ANNOUNCED, FencePhase.RUNNING, FencePhase.FAILED)
                 if phase in commands and kind is not FencingKind.COMMAND:
@@ -431,7 +431,7 @@ def test_everything_that_moves_a_fencing_leads_where_the_table_says(spies: dict[
                     a_state(r, Local(), kind),
                     fences=FrozenMap({life: Fence(phase, attempts=int(phase is not FencePhase.WAITING))}),
                 )
-                coordinator._prod(Step(state, 10.0), life, prod, "it says so")
+                coordinator._dispatch(Step(state, 10.0), life, prod, "it says so")
     assert not spies["FENCING"].unseen
 
 
@@ -447,23 +447,23 @@ def a_tree(r: random.Random) -> o2.State:
         "links",
         7777,
         engine=o2.Engine(up=up, cluster=CLUSTER, local=1, configured=NODES, members=(1, 2) if up else None),
-        tree=o2.Tree.STANDS,
-        standing=tuple(sorted((stands[0], *second))),
+        tree=o2.Tree.EXISTS,
+        entries=tuple(sorted((stands[0], *second))),
         wanted=(identities[0], *((identities[1],) if r.random() < 0.6 else ())),
-        ending=r.choice((o2.Ending.RUNNING, o2.Ending.EMPTYING)),
+        shutdown=r.choice((o2.ShutdownPhase.RUNNING, o2.ShutdownPhase.EMPTYING)),
         peers=frozenset({1}),
     )
 
 
 def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(5)  # noqa: S311 (a seed is a situation)
-    rest = (o2.Node.ABSENT, o2.Node.RIGHT)
-    wishes = (changes.Cue.AGREES, changes.Cue.DIFFERS, changes.Cue.BARS)
-    for phase in o2.Node:
-        for cue in changes.Cue:
+    rest = (o2.Phase.ABSENT, o2.Phase.CORRECT)
+    wishes = (changes.Input.MATCHES, changes.Input.DIFFERS, changes.Input.DEFERRED)
+    for phase in o2.Phase:
+        for cue in changes.Input:
             for _ in range(ROUNDS):
                 s = o2.Step(a_tree(r), 10.0)
-                if isinstance(s.state.need(2), Nothing) != (cue is changes.Cue.AGREES) and cue in wishes:
+                if isinstance(s.state.need(2), Nothing) != (cue is changes.Input.MATCHES) and cue in wishes:
                     continue  # the wish is taken from the difference
                 if phase in rest and s.state.phase(2) is not phase:
                     continue  # and so is which of the two rests it is
@@ -477,7 +477,7 @@ def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[st
 
 def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, Spy]) -> None:
     for phase in o2.LockState:
-        for cue in lock_requests.Cue:
+        for cue in lock_requests.Input:
             for reason in ("", "as before"):
                 s = o2.Step(o2.State("links", 7777), 10.0)
                 request = o2.Request(1, 1, NodeIdentity(2, "10.0.0.2", 7777, "n2"), phase, "as before")
@@ -490,14 +490,14 @@ def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, S
 def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(6)  # noqa: S311 (a seed is a situation)
     wishes = (o2.ExitRequest(signal="SIGTERM"), o2.ExitRequest(signal=making_way.SIGNAL), o2.ExitRequest(question=1))
-    for state in o2.Ending:
-        for cue in shutdown.Cue:
+    for state in o2.ShutdownPhase:
+        for cue in shutdown.Input:
             for _ in range(20):
                 s = o2.Step(a_tree(r), 10.0)
-                s.state.ending, s.state.wishes = state, some(r, wishes)
-                s.state.tree = r.choice((o2.Tree.STANDS, o2.Tree.UNREAD))
+                s.state.shutdown, s.state.exit_requests = state, some(r, wishes)
+                s.state.tree = r.choice((o2.Tree.EXISTS, o2.Tree.UNREAD))
                 shutdown.dispatch(s, cue, "a reason")
-    assert not spies["ENDING"].unseen
+    assert not spies["SHUTDOWN"].unseen
 
 
 # truth, in whole lives of clusters
@@ -539,7 +539,7 @@ def test_whole_lives_of_clusters_follow_the_tables_and_the_further_arrows(
 def test_a_cell_that_lies_is_found() -> None:
     spy = Spy("USAGE")
     pair = Usage.IDLE, filesystem.MountEvent.MOUNT
-    with pytest.raises(AssertionError, match="IDLE MOUNT leads to TOLD"):
-        spy.judge(pair, mounts.USAGE[pair], Usage.TOLD)
+    with pytest.raises(AssertionError, match="IDLE MOUNT leads to MOUNTING"):
+        spy.judge(pair, mounts.USAGE[pair], Usage.MOUNTING)
     with pytest.raises(AssertionError, match="no state after MOUNT"):
         spy.judge(pair, mounts.USAGE[pair], None)

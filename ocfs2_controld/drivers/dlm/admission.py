@@ -15,16 +15,16 @@ from ocfs2_controld.status.reasons import admission_wait, wrong_cluster
 from protocol.group import Join, Withdraw
 
 
-def handle_request(s: Step, happening: MountEvent, fs: str, d: Details) -> None:
+def handle_request(s: Step, event: MountEvent, fs: str, d: Details) -> None:
     """Handle a client's request or disconnection."""
     state = s.state
-    if happening is MountEvent.MOUNT:
+    if event is MountEvent.MOUNT:
         defer_answer(s, fs, d)
         mounter = Mounter(d.cluster, d.label, s.now + state.settings.mount_seconds)
         update(state, mounters=dlm_state(state).mounters.put(d.connection, mounter))
-    elif happening is MountEvent.UNMOUNT:
+    elif event is MountEvent.UNMOUNT:
         answer_unmount(s, fs, d, 0, "OK")
-    elif happening is MountEvent.CLIENT_GONE and d.connection in dlm_state(state).mounters:
+    elif event is MountEvent.CLIENT_GONE and d.connection in dlm_state(state).mounters:
         s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
         update(state, mounters=dlm_state(state).mounters.without(d.connection))
 
@@ -38,7 +38,7 @@ def settle(s: Step) -> None:
             _have_unseen_fenced(s, fs)
         else:
             update(state, mounters=dlm_state(state).mounters.without(connection))
-            answer_mount(s, fs, connection, *answer, role=Role.TOLD if answer[0] in (0, ALREADY) else Role.FREE)
+            answer_mount(s, fs, connection, *answer, role=Role.MOUNTING if answer[0] in (0, ALREADY) else Role.FREE)
 
 
 def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
@@ -47,8 +47,8 @@ def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
         return EINVAL, wrong_cluster(mounter.cluster, state.engine.cluster)
     if state.local(fs).usage is Usage.USED:
         return ALREADY, with_warning(s, "Already mounted, go ahead")
-    if state.barred is not None and state.barred.sure:
-        return EBUSY, state.barred.why
+    if state.join_block is not None and state.join_block.confirmed:
+        return EBUSY, state.join_block.why
     why = admission_wait(state, fs, s.now)
     if not why:
         return 0, with_warning(s, "OK")
@@ -61,6 +61,6 @@ def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
 def _have_unseen_fenced(s: Step, fs: str) -> None:
     """Get unseen nodes fenced. That takes a group that waits for them, which a withdrawn join leaves behind."""
     state = s.state
-    unseen = state.complete and state.good and state.barred is None and state.table and state.table.unseen
+    unseen = state.complete and state.has_quorum and state.join_block is None and state.table and state.table.unseen
     if unseen and state.group(fs).idle and fs not in state.locals and s.send(Join(fs)):
         s.send(Withdraw(fs))

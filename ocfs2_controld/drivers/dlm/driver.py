@@ -30,7 +30,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, withdraw
 from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
-from ocfs2_controld.status.reasons import named, previous_boot_wait, title
+from ocfs2_controld.status.reasons import name_of, previous_boot_wait, title
 from protocol.frozen import replace
 from protocol.group import Group, Leave, Started, Withdraw
 from protocol.identity import Life
@@ -194,7 +194,7 @@ DLM = DlmDriver()
 def _forget_wait(state: State, fs: str) -> str:
     """Describe the lost boot's entry that blocks a lockspace's START or a join; empty if there is none."""
     for life in recovery.unforgotten(state, fs):
-        what = f"the removal of {named(state, life)} from the kernel"
+        what = f"the removal of {name_of(state, life)} from the kernel"
         if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:
             return f"{what}: {pins[0]} still links it"
         return f"{what}: {state.locks.why or 'o2cb_controld has not answered'}"

@@ -66,7 +66,7 @@ class LockspaceCalls:
         done: list[KernelDone] = []
         for call in calls:
             certain = call.call in (Call.STOP, Call.ANSWER)
-            refusal = self._insist(call) if certain else self._try(call)
+            refusal = self._retry_until_done(call) if certain else self._try(call)
             if refusal is not None:
                 gone = call.call is Call.START and self._is_gone(call.fs)
                 done.append(
@@ -78,7 +78,7 @@ class LockspaceCalls:
                 done.append(KernelDone(call.call, call.fs, call.number, 0, ""))
         return done
 
-    def _insist(self, call: CallKernel) -> KernelRefusal | None:
+    def _retry_until_done(self, call: CallKernel) -> KernelRefusal | None:
         """Retry a STOP or an ANSWER until it succeeds.
 
         The next action tells all nodes that the STOP is done (invariant 19), and a process waits for the ANSWER
@@ -90,7 +90,7 @@ class LockspaceCalls:
         failed = None
         while (refusal := self._try(call)) is not None:
             if refusal.errno == EBUSY and failed is None:  # this answer does not fit the lockspace's state
-                self._insist(CallKernel(Call.STOP, call.fs))
+                self._retry_until_done(CallKernel(Call.STOP, call.fs))
                 call, failed = CallKernel(Call.ANSWER, call.fs, call.number or EIO), refusal
             else:
                 self._pause(call, refusal)

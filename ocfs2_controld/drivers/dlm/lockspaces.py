@@ -27,7 +27,7 @@ from ocfs2_controld.drivers.dlm import recovery
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
-from ocfs2_controld.mount.limits import no_room
+from ocfs2_controld.mount.limits import check_limits
 from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status import remedies
 from ocfs2_controld.status.reasons import fence_wait, unfenced, why_mount_waits
@@ -63,7 +63,7 @@ def _invalid(state: State, fs: str) -> tuple[int, str] | None:
         check_lockspace(fs)
     except BadMessage as error:
         return EINVAL, str(error)
-    return no_room(state, fs, "")
+    return check_limits(state, fs, "")
 
 
 def settle_join(s: Step) -> None:
@@ -73,7 +73,7 @@ def settle_join(s: Step) -> None:
         return
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
-    elif state.local(join.fs).usage is Usage.IDLE and state.barred is None and untested(state) is None:
+    elif state.local(join.fs).usage is Usage.IDLE and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
 
 
@@ -97,8 +97,8 @@ def port_tested(s: Step, result: PortTested) -> None:
 def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int, str] | None:
     """Return an errno and message if waiting longer would only hold up this node's other mounts and unmounts."""
     engine = state.engine
-    if state.barred is not None and state.barred.sure:
-        return EBUSY, state.barred.why
+    if state.join_block is not None and state.join_block.confirmed:
+        return EBUSY, state.join_block.why
     if state.fencing.self_fenced:
         return EIO, why_mount_waits(state, join.fs, now)
     if not engine.up and state.table is not None:
@@ -135,7 +135,7 @@ def takes_part(state: State, fs: str) -> bool:
     the second, its own Withdraw would then make B start without it.
     """
     wanted = state.local(fs).usage in (Usage.JOINING, Usage.USED)
-    return wanted and state.said.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
+    return wanted and state.in_flight.isdisjoint((Withdraw(fs), Leave(fs), Leave(fs, clean=True)))
 
 
 def start(s: Step, fs: str) -> None:
@@ -209,7 +209,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
         return
     local = set_usage(s, fs, Usage.USED)
     local.region, local.links = True, FrozenMap(dict.fromkeys(space.links))
-    local.found = space.running in (Running.STARTING, Running.RUNNING)
+    local.found_running = space.running in (Running.STARTING, Running.RUNNING)
     local.driver_state, local.stopped_at = SinceStart(inherited=frozenset(space.links)), s.now
     local.mount_points, (local.path, local.label) = s.state.mounts.get(fs, ()), source
     s.do(log(Event.ADOPTED, fs=fs, links=list(space.links)))
@@ -219,7 +219,7 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
         leave(s, fs)
     elif space.waits is Waits.LEAVE:
         handle_uevent(s, fs, Waits.LEAVE)
-    elif space.waits is Waits.JOIN and local.found:
+    elif space.waits is Waits.JOIN and local.found_running:
         _answer(s, fs, Waits.JOIN)
     elif space.waits is Waits.JOIN:
         # Nothing shows whether it was ever started, so it can neither continue as a member nor join as a new one.

@@ -35,23 +35,23 @@ class Monitor:
     Args:
         lockspaces: the kernel's lockspaces.
         locks: the run directory's lock files.
-        note: takes log entries.
+        write_log: takes log entries.
         claim: the lock that keeps dlm_controld out; it is parked too.
     """
 
     def __init__(
-        self, lockspaces: DlmLockspacesPort, locks: LockDirectory, note: Callable[[Log], None], claim: int
+        self, lockspaces: DlmLockspacesPort, locks: LockDirectory, write_log: Callable[[Log], None], claim: int
     ) -> None:
         self._claim = claim
         self._spaces = lockspaces
         self._locks = locks
-        self._note = note
+        self._log = write_log
         self._loop: asyncio.AbstractEventLoop | None = None
         self._service: Descriptor | None = None
-        self._stirred = False
+        self._has_uevent = False
 
-    async def open(self, stir: Callable[[], None]) -> None:
-        """Open the monitor, and call `stir` on each uevent. Call this before listing lockspaces, so none is missed.
+    async def open(self, wake: Callable[[], None]) -> None:
+        """Open the monitor, and call `wake` on each uevent. Call this before listing lockspaces, so none is missed.
 
         Raises:
             O2cbError, OSError: this kernel has no fs/dlm, or we may not use it.
@@ -76,15 +76,15 @@ class Monitor:
                 await in_thread(partial(parking.park, name, descriptor), "park")
 
         def changed(_: str) -> None:
-            self._stirred = True
-            stir()
+            self._has_uevent = True
+            wake()
 
         self._spaces.watch(changed)
 
-    def news(self) -> list[LockspaceWaits]:
+    def poll(self) -> list[LockspaceWaits]:
         """Return the pending uevent. It is read between steps, so that none is reported after its answer."""
-        stirred, self._stirred = self._stirred, False
-        event = self._spaces.waiting() if stirred else None
+        pending, self._has_uevent = self._has_uevent, False
+        event = self._spaces.waiting() if pending else None
         return [] if event is None else [LockspaceWaits(*event, self._spaces.leaves_cleanly(event[0]))]
 
     def pause(self, call: CallKernel, refusal: KernelRefusal) -> None:
@@ -92,7 +92,7 @@ class Monitor:
         what = call.call.name.lower()
         line = log(Event.KERNEL_REFUSED, "error", fs=call.fs, call=what, errno=refusal.errno, cause=str(refusal))
         if self._loop is not None:
-            self._loop.call_soon_threadsafe(self._note, line)
+            self._loop.call_soon_threadsafe(self._log, line)
         time.sleep(RETRY_SECONDS)
 
     async def close(self, *, for_good: bool) -> None:

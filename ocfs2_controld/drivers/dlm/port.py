@@ -47,7 +47,7 @@ class DlmPort(DriverPort):
 
     def poll(self) -> Iterable[Event]:
         """The join or leave that waits for an answer."""
-        return self._monitor.news()
+        return self._monitor.poll()
 
     async def close(self, *, for_good: bool) -> None:
         """Stop listening; the service manager keeps the monitor device open for a successor."""

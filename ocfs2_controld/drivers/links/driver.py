@@ -73,7 +73,7 @@ class LinksDriver(Driver):
 
     def give_up_join_by(self, s: Step, fs: str, deadline: float) -> None:
         """Shorten the deadline of the client's MOUNT, which also ends the join."""
-        local = s.quietly(fs)
+        local = s.local_unmarked(fs)
         if local.deadline is not None:
             local.deadline = min(local.deadline, deadline)
 
@@ -101,11 +101,11 @@ LINKS = LinksDriver()
 def _adopt(s: Step, found: KernelFound) -> None:
     for fs, numbers in sorted(found.regions.items()):
         links: dict[int, Life | None] = dict.fromkeys(numbers)
-        local = s.quietly(fs)
+        local = s.local_unmarked(fs)
         local.region, local.links, local.mount_points = True, FrozenMap(links), s.state.mounts.get(fs, ())
-        local.found = True  # with this driver, only the daemon ever stops a group
+        local.found_running = True  # with this driver, only the daemon ever stops a group
         local.path, local.label = found.sources.get(fs, ("", ""))
-        local.services = holders.found(found.tools.get(fs, ()), found.hands.get(fs, 0))
+        local.services = holders.adopted(found.tools.get(fs, ()), found.manual_refs.get(fs, 0))
         local.since = local.stopped_at = s.now
         s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
         dispatch(s, MountEvent.ADOPTED, fs)

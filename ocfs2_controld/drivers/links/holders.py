@@ -22,7 +22,7 @@ def kind_of(service: str) -> ServiceKind:
     """Classify a service by name. A mount is "ocfs2" for clients of 1.8.7, and a mount point for those of 2007."""
     if service == MOUNT_SERVICE or service.startswith("/"):
         return ServiceKind.MOUNT
-    return ServiceKind.TOOL if service in TOOLS else ServiceKind.HAND
+    return ServiceKind.TOOL if service in TOOLS else ServiceKind.MANUAL
 
 
 def mounts(services: FrozenMap[str, Service]) -> list[str]:
@@ -37,20 +37,20 @@ def holders(services: FrozenMap[str, Service]) -> FrozenMap[str, Service]:
 
 def count_manual(services: FrozenMap[str, Service]) -> int:
     """Count the manual references."""
-    return sum(service.kind is ServiceKind.HAND for service in services.values())
+    return sum(service.kind is ServiceKind.MANUAL for service in services.values())
 
 
-def ended(services: FrozenMap[str, Service], said: str) -> str | None:
+def released_by(services: FrozenMap[str, Service], service_name: str) -> str | None:
     """Return the holder that an UNMOUNT releases: the one it names or, for a manual reference, an unnamed one."""
-    if said in services:
-        return said
-    if kind_of(said) is not ServiceKind.HAND:
+    if service_name in services:
+        return service_name
+    if kind_of(service_name) is not ServiceKind.MANUAL:
         return None
     return next((name for name, service in sorted(services.items()) if not service.named), None)
 
 
-def found(tools: Iterable[Tool], count: int) -> FrozenMap[str, Service]:
+def adopted(tools: Iterable[Tool], count: int) -> FrozenMap[str, Service]:
     """Return the holders found at startup: the running tools, and `count` unnamed manual references."""
     known = {t.service: Service(ServiceKind.TOOL, t.pid, t.started, t.service) for t in tools}
-    unnamed = Service(ServiceKind.HAND, 0, 0.0, "", named=False)
+    unnamed = Service(ServiceKind.MANUAL, 0, 0.0, "", named=False)
     return FrozenMap({**known, **{f"{UNNAMED} #{n}": unnamed for n in range(1, count + 1)}})

@@ -71,7 +71,7 @@ class RegionCalls:
                     names[call.number] = self._name_of(cluster, call.number)
                 self._make(cluster, call, names.get(call.number, ""))
             except KernelRefusal as refusal:
-                done.append(self._judged(cluster, call, refusal, names.get(call.number, "")))
+                done.append(self._result_of_error(cluster, call, refusal, names.get(call.number, "")))
             else:
                 done.append(KernelDone(call.call, call.fs, call.number, 0, ""))
         return done
@@ -105,7 +105,7 @@ class RegionCalls:
             case Call.UNLINK:
                 self.kernel.unlink(cluster, call.fs, name)
 
-    def _judged(self, cluster: str, call: CallKernel, refusal: KernelRefusal, name: str) -> KernelDone:
+    def _result_of_error(self, cluster: str, call: CallKernel, refusal: KernelRefusal, name: str) -> KernelDone:
         done = refusal.errno == _DONE_ALREADY[call.call]
         if done and call.call is Call.UNLINK and name and self._is_linked(cluster, call.fs, name):
             why = f"{refusal.sentence()}; a link of another name still leads to {name}: remove it by hand"

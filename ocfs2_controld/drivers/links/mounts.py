@@ -38,7 +38,7 @@ from ocfs2_controld.core.filesystem import (
     Usage,
 )
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.links.holders import count_manual, ended, holders, kind_of, mounts
+from ocfs2_controld.drivers.links.holders import count_manual, holders, kind_of, mounts, released_by
 from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, set_usage, with_warning
 from ocfs2_controld.status.reasons import why_mount_waits
 from protocol.client import MOUNT_SERVICE
@@ -74,9 +74,9 @@ def joined(s: Step, fs: str, _: Details) -> None:
         # The client left before it was answered, so nothing will be mounted.
         set_usage(s, fs, Usage.LEAVING).deadline = None
         return
-    local = set_usage(s, fs, Usage.TOLD)
+    local = set_usage(s, fs, Usage.MOUNTING)
     local.deadline, local.gone = None, False
-    answer_mount(s, fs, client, 0, with_warning(s, "OK"), role=Role.TOLD)
+    answer_mount(s, fs, client, 0, with_warning(s, "OK"), role=Role.MOUNTING)
 
 
 def mount_seen(s: Step, fs: str, _: Details) -> None:
@@ -111,19 +111,19 @@ def add_user(s: Step, fs: str, d: Details) -> None:
         return
     if (session := s.session(d.connection)) is not None:
         session.fs, session.service, session.since = fs, d.service, s.now
-    local = set_usage(s, fs, Usage.TOLD_AGAIN)
+    local = set_usage(s, fs, Usage.MOUNTING_AGAIN)
     local.connection, local.service, local.gone = d.connection, d.service, False
     local.device = local.device or d.device
     local.path = local.path or d.path
     local.label = local.label or d.label
-    answer_mount(s, fs, d.connection, ALREADY, with_warning(s, "Already mounted, go ahead"), role=Role.TOLD)
+    answer_mount(s, fs, d.connection, ALREADY, with_warning(s, "Already mounted, go ahead"), role=Role.MOUNTING)
 
 
 def unmount(s: Step, fs: str, d: Details) -> None:
     """Handle UNMOUNT. It alone releases a holder; a mount must also disappear from the mount table."""
     local = s.state.local(fs)
     if kind_of(d.service) is not ServiceKind.MOUNT:
-        name = ended(local.services, d.service)
+        name = released_by(local.services, d.service)
         if name is None:
             answer_unmount(s, fs, d, ENOENT, f"Filesystem {fs} is not held by {d.service}")
             return
@@ -151,7 +151,7 @@ def mount_gone(s: Step, fs: str, d: Details) -> None:
     from the mount table and then runs the helper, so only the manual reference is left when the UNMOUNT arrives. It is
     still answered 0.
     """
-    _mount_gone_told(s, fs, d)
+    _note_mount_gone(s, fs, d)
     _release_if_unused(s, fs)
 
 
@@ -199,7 +199,7 @@ def _refused(s: Step, fs: str, d: Details) -> None:
 
 
 def _give_up(s: Step, fs: str, _: Details) -> None:
-    client, text = s.state.local(fs).connection, _deadline_over(s, fs)
+    client, text = s.state.local(fs).connection, _log_timeout(s, fs)
     if not _join_was_sent(s, fs):
         _forget_client(set_usage(s, fs, Usage.IDLE))
         answer_mount(s, fs, client, ETIMEDOUT, text)
@@ -241,7 +241,7 @@ def _result_failed(s: Step, fs: str, _: Details) -> None:
     _client_done(s, fs)
 
 
-def _told_client_gone(s: Step, fs: str, _: Details) -> None:
+def _mounting_client_gone(s: Step, fs: str, _: Details) -> None:
     """Handle a client that was answered 0 or 114 and exited without MRESULT: the mount table decides (invariant 12)."""
     local = s.state.local(fs)
     s.do(log(Event.CLIENT_LOST, "warning", fs=fs, cause="between MOUNT and MRESULT"))
@@ -263,7 +263,7 @@ def _unmount_again(s: Step, fs: str, d: Details) -> None:
     answer_unmount(s, fs, d, 0, "OK")
 
 
-def _mount_gone_told(s: Step, fs: str, _: Details) -> None:
+def _note_mount_gone(s: Step, fs: str, _: Details) -> None:
     """Note that a mount is gone. If another is in progress, its outcome decides."""
     s.do(log(Event.MOUNT_GONE, fs=fs))
     local = s.local(fs)
@@ -306,7 +306,7 @@ def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
 
 
 def _waiter_gives_up(s: Step, fs: str, _: Details) -> None:
-    text, local = _deadline_over(s, fs), s.local(fs)
+    text, local = _log_timeout(s, fs), s.local(fs)
     waiter, local.waiting, local.deadline = local.waiting, None, None
     answer_mount(s, fs, waiter, ETIMEDOUT, text)
 
@@ -347,10 +347,10 @@ def _join_was_sent(s: Step, fs: str) -> bool:
     """Whether our Join is in flight, or has taken effect in the table."""
     state = s.state
     g = state.group(fs)
-    return Join(fs) in state.said or g.joiner == state.me or state.me in g.queue or state.me in g.members
+    return Join(fs) in state.in_flight or g.joiner == state.me or state.me in g.queue or state.me in g.members
 
 
-def _deadline_over(s: Step, fs: str) -> str:
+def _log_timeout(s: Step, fs: str) -> str:
     """Log that a MOUNT has timed out and why, and return the message for its client."""
     why = why_mount_waits(s.state, fs, s.now)
     s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
@@ -413,8 +413,8 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
             {
                 _J: to(_mounter_gone, _W, _I),
                 _W: to(_withdrawer_gone),
-                _T: to(_told_client_gone, _U, _R),
-                _A: to(_told_client_gone, _U, _R),
+                _T: to(_mounting_client_gone, _U, _R),
+                _A: to(_mounting_client_gone, _U, _R),
                 _R: to(_waiter_gone),
                 _L: to(_waiter_gone),
             },
@@ -439,7 +439,7 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
                 _L: to(_surprise),
             },
         ),
-        _E.MOUNT_GONE: Row(_ignore, {_T: to(_mount_gone_told), _U: to(mount_gone, _R), _A: to(_mount_gone_told)}),
+        _E.MOUNT_GONE: Row(_ignore, {_T: to(_note_mount_gone), _U: to(mount_gone, _R), _A: to(_note_mount_gone)}),
         _E.HOLDER_GONE: Row(_ignore, {_U: to(_holder_gone, _R), _A: to(_holder_gone)}),
         _E.FREE: Row(_ignore, {_R: to(free, _L)}),
         _E.BUSY: Row(_ignore, {_R: to(_still_busy)}),
@@ -449,6 +449,6 @@ USAGE: Table[Usage, MountEvent, Rule] = Table.of(
 )
 
 
-def dispatch(s: Step, happening: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
+def dispatch(s: Step, event: MountEvent, fs: str, details: Details = NO_DETAILS) -> None:
     """Apply the rule for this event to the filesystem."""
-    USAGE[s.state.local(fs).usage, happening].rule(s, fs, details)
+    USAGE[s.state.local(fs).usage, event].rule(s, fs, details)

@@ -60,7 +60,7 @@ class LinksPort(DriverPort):
         if not found.regions:
             return found
         held = FrozenMap({fs: self._refs.count(fs) for fs in found.regions})
-        return replace(found, hands=held, tools=running_tools(found.regions))
+        return replace(found, manual_refs=held, tools=running_tools(found.regions))
 
     def carry_out(self, cluster: str, calls: Iterable[CallKernel], /) -> list[KernelDone]:
         """Create and remove regions and links."""

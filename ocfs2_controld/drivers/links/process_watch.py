@@ -78,7 +78,7 @@ class ProcessWatch:
             # It has exited, the kernel is older than 5.3, or no descriptor is left. Polling covers all three.
             descriptor = None
         if descriptor is None:
-            self._timers[process] = loop.call_later(0, self._look, process)
+            self._timers[process] = loop.call_later(0, self._poll, process)
             return
         self._descriptors[process] = descriptor
         loop.add_reader(descriptor, self._gone, process)
@@ -94,9 +94,9 @@ class ProcessWatch:
             timer.cancel()
         self._timers.clear()
 
-    def _look(self, process: Process) -> None:
+    def _poll(self, process: Process) -> None:
         if process.alive():
-            self._timers[process] = asyncio.get_running_loop().call_later(POLL_SECONDS, self._look, process)
+            self._timers[process] = asyncio.get_running_loop().call_later(POLL_SECONDS, self._poll, process)
             return
         if self._timers.pop(process, None) is not None:
             self._ended(ProcessEnded(process.pid, process.started))

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
-from ocfs2_controld.core.events import NOT_LOOKED
+from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.core.state import State
 from protocol.dlm_controld import OURS, running_version
 from protocol.frozen import frozen
@@ -92,14 +92,14 @@ def decide(known: GuardState, state: State) -> tuple[GuardState, list[GuardActio
         return replace(known, joined=False), []
     # A has a volume mounted. B boots, and its dlm_controld starts before its corosync has found A: nobody rejects
     # it. It would mount the volume, or fence A as a node that it has never seen. It ends with its corosync.
-    new = known.running - known.evicted if state.good else frozenset()
+    new = known.running - known.evicted if state.has_quorum else frozenset()
     return replace(known, evicted=known.evicted | new), [EvictNode(each.node) for each in sorted(new)]
 
 
 def join_block(known: GuardState, state: State) -> tuple[str, bool]:
     """Return why joins are blocked (empty if they are not), and whether a mount should fail rather than wait."""
     if known.members is None:
-        return NOT_LOOKED, False
+        return NOT_CHECKED, False
     nodes = ", ".join(state.engine.name(each.node) for each in sorted(known.running or known.members - known.ours))
     if known.running:
         return f"dlm_controld runs on {nodes}, and two lock managers destroy a volume: stop it on every node", True

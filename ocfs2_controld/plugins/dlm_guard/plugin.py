@@ -10,7 +10,7 @@ from libo2cb.engine.corosync.handles import group_members
 from libo2cb.engine.port import ChannelEvent, ChannelMembers
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from ocfs2_controld.core.events import NOT_LOOKED
+from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.dlm_guard.guard import GuardState, RejectStart, decide, handle_event, join_block
@@ -27,12 +27,12 @@ class DlmGuard(Plugin):
         self._channel = context.channel(GROUP)
         self._known = GuardState()
         self._state: State | None = None
-        self._block = (NOT_LOOKED, False)
+        self._block = (NOT_CHECKED, False)
         self._polling = False
 
     async def start(self) -> None:
         """Block joins until the group's members are known, and join the group."""
-        self.context.block_joins(NOT_LOOKED)
+        self.context.block_joins(NOT_CHECKED)
         await self._channel.start(self.context.guard(self._on_channel_event))
 
     def update(self, state: State) -> None:

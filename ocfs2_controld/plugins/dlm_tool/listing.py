@@ -62,7 +62,7 @@ def _member(state: State, group: Group, node: int) -> bytes:
 def _condition(state: State, group: Group) -> WaitCondition:
     if not (state.engine.up and state.engine.quorate):
         return WaitCondition.QUORUM
-    if not state.good:
+    if not state.has_quorum:
         return WaitCondition.RING
     return WaitCondition.FENCING if _unfenced(state, group) else WaitCondition.NONE
 
@@ -73,7 +73,7 @@ def _lockspace(state: State, name: str, number: int) -> bytes:
     flags = (
         LockspaceFlag.JOINING * (local.usage is Usage.JOINING)
         | LockspaceFlag.LEAVING * (local.usage is Usage.LEAVING)
-        | LockspaceFlag.STOPPED * (not local.running and not local.found)
+        | LockspaceFlag.STOPPED * (not local.running and not local.found_running)
     )
     last = ChangeCounts(len(linked), sequence=local.started.count)
     pending = ChangeCounts()

@@ -45,7 +45,7 @@ class NodeTimes:
             for life in set(self._unfenced) - earlier:
                 self._times[life.node].failed = now
             for life in earlier.intersection(table.fenced):
-                self._times[life.node].fenced, self._times[life.node].fenced_by = now, state.actor
+                self._times[life.node].fenced, self._times[life.node].fenced_by = now, state.leader
         self._seen = (members, table)
 
     def records(self, state: State, now: int, booted: int) -> bytes:
@@ -84,7 +84,7 @@ class NodeTimes:
             "need_fencing": bool(boots),
             "delay_fencing": any(x in state.fences and state.fences[x].phase is FencePhase.FAILED for x in boots),
             "fence_result_wait": state.table is not None and any(life in state.table.begun for life in boots),
-            "fence_actor_last": state.actor if boots else times.fenced_by,
+            "fence_actor_last": state.leader if boots else times.fenced_by,
             "fence_actor_done": times.fenced_by,
             "add_time": times.added,
             "rem_time": times.removed,

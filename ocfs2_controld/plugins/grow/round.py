@@ -36,7 +36,7 @@ def start_round(state: State, request: Refresh, members: frozenset[ChannelMember
     B has the volume active and not mounted. Left out, it would mount the grown filesystem on a device of the old size.
     So the members of the volume group's lockspace count as those of the filesystem's do.
     """
-    if not (state.good and state.complete and members):
+    if not (state.has_quorum and state.complete and members):
         return RefreshResult(EAGAIN, "this node has no quorum, or the cluster is changing: see ocfs2_ctl status")
     groups = (state.group(request.lockspace), state.group(request.group))
     if lost := {life.node for group in groups for life in group.lost}:

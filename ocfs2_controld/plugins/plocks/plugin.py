@@ -136,7 +136,7 @@ class PlockPlugin(Plugin):
         if not self._service or not (manager := self._service.manager):
             return report
         counts = [listing.counts(manager, fsid, name) for name, (_, fsid, _) in self._groups.items()]
-        waits = (*report.waits, *(w for w in self._waits() if w.seconds >= self._state.settings.naming_seconds))
+        waits = (*report.waits, *(w for w in self._waits() if w.seconds >= self._state.settings.report_after))
         return report.model_copy(update={"posix_locks": tuple(filter(None, counts)), "waits": waits})
 
     async def on_failure(self) -> None:
@@ -287,7 +287,7 @@ class PlockPlugin(Plugin):
         if service := self._service:
             service.poll()
             self._log_refusals(service)
-        threshold = self._state.settings.naming_seconds - POLL_SECONDS
+        threshold = self._state.settings.report_after - POLL_SECONDS
         long = {(wait.what, wait.why): wait for wait in waits if wait.seconds >= threshold}
         for key in sorted(long.keys() - self._logged_waits):
             wait = long[key]

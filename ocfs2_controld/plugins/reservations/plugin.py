@@ -68,7 +68,7 @@ class Reservations(Plugin):
     def update(self, state: State) -> None:
         """Follow the cluster."""
         old, self._state = self._state, state
-        parts = ("engine", "channel", "table", "locals", "mounts", "found")
+        parts = ("engine", "channel", "table", "locals", "mounts", "kernel_read")
         if old is None or any(getattr(state, part) is not getattr(old, part) for part in parts):
             self._follow()
 
@@ -110,7 +110,7 @@ class Reservations(Plugin):
             return
         if self._survey is not None and self._own.key:
             self._save().add_done_callback(lambda saving: saving.cancelled() or saving.exception())
-        seen = (inputs(self._state), self._state.found, self._survey and self._cluster())
+        seen = (inputs(self._state), self._state.kernel_read, self._survey and self._cluster())
         if seen != self._seen:
             self._seen = seen
             self._wake.set()
@@ -143,7 +143,7 @@ class Reservations(Plugin):
         while True:
             self._wake.clear()
             state, requests = self._state, dict(self._requests)
-            if state is not None and state.found and state.engine.known(state.engine.local):
+            if state is not None and state.kernel_read and state.engine.known(state.engine.local):
                 step = await self._attempt(state, operator=any(requests.values()))
                 self._report(step)
                 self._answer(list(requests), step)

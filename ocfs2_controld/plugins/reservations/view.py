@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from libo2cb.fence.scsi.rules import Cluster, Node
 from ocfs2_controld.core.state import State
-from ocfs2_controld.core.votes import lowered
+from ocfs2_controld.core.votes import votes_lowered
 from protocol.reservations import Announcement
 
 
@@ -45,8 +45,8 @@ def cluster(
     return Cluster(
         engine.local,
         nodes,
-        quorate=state.good and state.complete and exchanged,
-        contested=engine.two_node or lowered(state),
+        quorate=state.has_quorum and state.complete and exchanged,
+        contested=engine.two_node or votes_lowered(state),
         being_fenced=state.table is not None and any(life.node == engine.local for life in state.table.begun),
         shifted=positional and any(each.key != derived.get(each.number, 0) for each in nodes),
     )

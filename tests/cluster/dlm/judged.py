@@ -3,7 +3,7 @@
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
-from o2cb_controld.changes import LOOK_AT_LEISURE
+from o2cb_controld.changes import IDLE_RETRY_SECONDS
 from ocfs2_controld.core.events import Event
 from tests.cluster.dlm.lawful import DlmLawful
 from tests.cluster.dlm.port import ModelPort
@@ -44,7 +44,12 @@ class DlmJudged(Judged, DlmLawful):
         """Law 3: no entry is renewed at leisure while a lock waits for that."""
         for request in node.o2cb.requests.values() if node.o2cb is not None and not node.o2cb_todo else ():
             slot = node.o2cb.slots.get(request.identity.number)
-            if request.looked and slot is not None and slot.kept_back and slot.look_at > self.now + LOOK_AT_LEISURE / 2:
+            if (
+                request.links_listed
+                and slot is not None
+                and slot.blocked
+                and slot.retry_at > self.now + IDLE_RETRY_SECONDS / 2
+            ):
                 raise Broken(f"law 3: on n{node.number} a lock of n{request.identity.number} waits, and nobody looks")
 
     def finish(self) -> None:

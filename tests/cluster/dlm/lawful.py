@@ -188,7 +188,7 @@ class DlmLawful(Lawful, DlmWorld):
         """Law 5: between two steps the daemon knows what stands and runs, whichever run has made it."""
         for fs in node.kernel.regions.union(node.ocfs2.locals):
             local = node.ocfs2.local(fs)
-            known = sorted(local.links), local.running or local.found
+            known = sorted(local.links), local.running or local.found_running
             real = sorted(map(int, node.kernel.dlm.links.get(fs, ()))), node.kernel.runs(fs)
             if known != real:
                 raise Broken(f"law 5: n{node.number} takes links and running of {short(fs)} for {known}, not {real}")

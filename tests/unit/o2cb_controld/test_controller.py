@@ -16,7 +16,7 @@ from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
-from o2cb_controld.state import Ending, LockState, Node, State
+from o2cb_controld.state import LockState, Phase, ShutdownPhase, State
 from protocol.frozen import replace
 from protocol.identity import Life, NodeIdentity, Ring
 
@@ -30,7 +30,7 @@ def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -
     fails = r.random() < 0.15
     match action:
         case do.ReadKernel():
-            return told.KernelUnread(EIO) if fails else told.KernelRead(("prod",), tuple(tree.values()))
+            return told.KernelReadFailed(EIO) if fails else told.KernelRead(("prod",), tuple(tree.values()))
         case do.MakeCluster():
             return told.ClusterRefused(EEXIST) if fails else told.ClusterMade()
         case do.RemoveCluster():
@@ -43,17 +43,17 @@ def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -
             return told.CallFailed(i.number if isinstance(i, NodeIdentity) else i, r.choice((EBUSY, EIO)))
         case do.MakeNode(i, local):
             tree[i.name] = StandingNode(i.name, i.number, i.address, i.port, local)
-            return told.Made(i.number, i, local)
+            return told.NodeMade(i.number, i, local)
         case do.RemoveNode(number, name):
             tree.pop(name, None)
-            return told.Removed(number, name)
+            return told.NodeRemoved(number, name)
         case do.Grant(connection, request):
             undeliverable = told.GrantUndeliverable(connection, request, EBUSY)
             return undeliverable if fails else told.GrantSent(connection, request)
         case do.ClaimService():
-            return told.ServiceLock(ok=not fails)
-        case do.LookForUse():
-            return told.UseFound(("F links n2",) if fails else ())
+            return told.ServiceLockResult(ok=not fails)
+        case do.FindUsers():
+            return told.UsersFound(("F links n2",) if fails else ())
         case _:
             return None
 
@@ -70,14 +70,14 @@ def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
             EngineDown("gone"),
             Configured(nodes),
             *[Members(Ring(r.randrange(99), 1), True, here, here[1:], tuple({*NUMBERS} - {*here}))] * 4,
-            *[told.Asked(connection, request, asked)] * 4,
-            told.Asked(connection, request, asked, Ring(request * 20, 1)),
-            told.ForgetAsked(connection, Life(number, f"boot{request}"), r.choice("FG")),
-            told.Cancelled(connection, request),
+            *[told.LockRequested(connection, request, asked)] * 4,
+            told.LockRequested(connection, request, asked, Ring(request * 20, 1)),
+            told.ForgetRequested(connection, Life(number, f"boot{request}"), r.choice("FG")),
+            told.LockCancelled(connection, request),
             told.HintUnlocked(connection, number),
-            told.Closed(connection),
+            told.ConnectionClosed(connection),
             told.LockTaken(number),
-            told.Made(number, replace(asked, name=str(number)) if driver == "dlm" else asked, False),
+            told.NodeMade(number, replace(asked, name=str(number)) if driver == "dlm" else asked, False),
             r.choice((told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(request))),
             *[told.Tick()] * 4,
         )
@@ -89,7 +89,11 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
     seen = set()
     for seed in range(12):
         r = random.Random(seed)  # noqa: S311 (a seed is a walk)
-        state, now, tree = State(driver, 7777, lives=DRIVERS[driver].initial_lives()), 0.0, dict[str, StandingNode]()
+        state, now, tree = (
+            State(driver, 7777, entry_boots=DRIVERS[driver].initial_entry_boots()),
+            0.0,
+            dict[str, StandingNode](),
+        )
         told_next: deque[told.ControllerEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
         for _ in range(STEPS):
             event = told_next.popleft() if told_next and r.random() < 0.8 else surprise(r, driver)
@@ -99,13 +103,13 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
             assert repr(before) == text, f"seed {seed}: {event} has changed the state before it"
             told_next.extend(x for action in actions if (x := answer(r, action, tree)) is not None)
             seen |= {
-                state.ending,
+                state.shutdown,
                 *(x.phase for x in state.slots.values()),
                 *(q.phase for q in state.requests.values()),
             }
-            if state.ending is Ending.ENDED:
-                state, tree = State(driver, 7777, lives=DRIVERS[driver].initial_lives()), {}
+            if state.shutdown is ShutdownPhase.ENDED:
+                state, tree = State(driver, 7777, entry_boots=DRIVERS[driver].initial_entry_boots()), {}
                 told_next = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
-    rest = {Node.ABSENT, Node.RIGHT, LockState.ASKED, LockState.GONE}
+    rest = {Phase.ABSENT, Phase.CORRECT, LockState.ASKED, LockState.GONE}
     never = {*LockState} if driver == "classic" else set()
-    assert seen >= {*Node, *LockState, *Ending} - rest - never, "the walks were too short"
+    assert seen >= {*Phase, *LockState, *ShutdownPhase} - rest - never, "the walks were too short"

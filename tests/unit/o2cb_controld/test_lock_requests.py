@@ -17,7 +17,7 @@ from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS, dlm
-from o2cb_controld.state import Cause, Ending, LockState, Node, Pin, Slot, State, Step, Tree
+from o2cb_controld.state import Cause, LockState, Phase, Pin, ShutdownPhase, Slot, State, Step, Tree
 from o2cb_controld.status.report import Facts, build
 from protocol.frozen import FrozenMap, replace
 from protocol.identity import Life, NodeIdentity, Ring
@@ -60,21 +60,21 @@ def without_logs(actions: list[do.Action]) -> list[do.Action]:
     return [a for a in actions if not isinstance(a, Log | do.WakeAt | do.Ready | do.NotReady)]
 
 
-@pytest.mark.parametrize("table", [changes.NODE, lock_requests.REQUEST, shutdown.ENDING], ids=lambda t: t.name)
+@pytest.mark.parametrize("table", [changes.NODE, lock_requests.REQUEST, shutdown.SHUTDOWN], ids=lambda t: t.name)
 def test_every_pair_is_decided_and_can_be_drawn(table: object) -> None:
     drawing = table.drawing()  # type: ignore[attr-defined]
     assert all(f"| **{s.name}** |" in drawing for s in table.states)  # type: ignore[attr-defined]
 
 
-@pytest.mark.parametrize("phase", list(Node), ids=lambda p: p.name)
-@pytest.mark.parametrize("cue", list(changes.Cue), ids=lambda c: c.name)
-def test_a_change_ends_where_its_table_says(phase: Node, cue: changes.Cue) -> None:
+@pytest.mark.parametrize("phase", list(Phase), ids=lambda p: p.name)
+@pytest.mark.parametrize("cue", list(changes.Input), ids=lambda c: c.name)
+def test_a_change_ends_where_its_table_says(phase: Phase, cue: changes.Input) -> None:
     for members in ((1, 2), (1,)):
         s = Step(settled(*members), 0.0)
-        if phase is Node.ABSENT:
+        if phase is Phase.ABSENT:
             continue
-        if phase is Node.RIGHT:
-            s.rest(2)
+        if phase is Phase.CORRECT:
+            s.clear_slot(2)
         else:
             s.state.slots = FrozenMap({2: Slot(phase, "n2")})
         changes.dispatch(s, 2, cue, Cause(Pin.KERNEL, errno=EBUSY))
@@ -82,7 +82,7 @@ def test_a_change_ends_where_its_table_says(phase: Node, cue: changes.Cue) -> No
 
 
 def test_the_lock_of_a_node_that_stands_is_granted_at_once() -> None:
-    state, actions = run(settled(), told.Asked(7, 1, N2))
+    state, actions = run(settled(), told.LockRequested(7, 1, N2))
     assert without_logs(actions) == [do.Grant(7, 1, 2)]
     state, _ = run(state, told.GrantSent(7, 1))
     assert not state.requests
@@ -99,7 +99,7 @@ def test_nothing_waits_for_another_name_of_a_node() -> None:
         told.LockBusy(2),
     )
     assert state.ready
-    state, actions = run(state, told.Asked(7, 1, N2), now=60.0)
+    state, actions = run(state, told.LockRequested(7, 1, N2), now=60.0)
     assert do.Grant(7, 1, 2) in actions
     report = build(state, 60.0, FACTS)
     assert [(n.name, n.tree, n.queue) for n in report.nodes] == [("db1", "ok", None), ("db2", "ok", None)]
@@ -133,9 +133,9 @@ def test_a_node_that_others_do_not_reach_is_named_in_log_and_status() -> None:
     ],
 )
 def test_what_can_never_be_granted_is_refused(asked: NodeIdentity, errno: int, word: str) -> None:
-    state, actions = run(settled(), told.Asked(7, 1, asked))
+    state, actions = run(settled(), told.LockRequested(7, 1, asked))
     (said,) = without_logs(actions)
-    assert isinstance(said, do.Say)
+    assert isinstance(said, do.SendMessage)
     assert isinstance(said.message, LockRefused)
     assert said.message.errno == errno
     assert word in said.message.reason
@@ -146,8 +146,8 @@ def test_nothing_is_granted_while_the_lock_is_or_may_be_held_exclusively() -> No
     state, actions = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)))
     assert do.TryLock(2) in actions
     # n2 is back before the answer: it stands as wanted, but the lock may be ours any moment.
-    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.Asked(7, 1, N2))
-    assert [type(a.message) for a in actions if isinstance(a, do.Say)] == [Queued]
+    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.LockRequested(7, 1, N2))
+    assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
     state, actions = run(state, told.LockTaken(2))
     assert without_logs(actions) == [do.Unlock(2), do.Grant(7, 1, 2)]
 
@@ -156,24 +156,24 @@ def test_nothing_is_granted_while_another_identity_stands() -> None:
     moved = (CONFIGURED[0], ConfiguredNode(2, "n2", "10.0.0.22"))
     new = NodeIdentity(2, "10.0.0.22", 7777, "n2")
     state, _ = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)), told.LockBusy(2), Configured(moved))
-    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.Asked(7, 1, new))
-    assert [type(a.message) for a in actions if isinstance(a, do.Say)] == [Queued]
-    _, actions = run(state, told.Asked(7, 2, N2))
-    assert [type(a.message) for a in actions if isinstance(a, do.Say)] == [Queued]
+    state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.LockRequested(7, 1, new))
+    assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
+    _, actions = run(state, told.LockRequested(7, 2, N2))
+    assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
 
 
 def test_a_reason_is_said_again_only_when_it_changes() -> None:
-    state, actions = run(State("links", 7777), told.Asked(7, 1, N2))
-    assert sum(isinstance(a, do.Say) for a in actions) == 1
+    state, actions = run(State("links", 7777), told.LockRequested(7, 1, N2))
+    assert sum(isinstance(a, do.SendMessage) for a in actions) == 1
     state, actions = run(state, told.Tick(), told.Tick())
-    assert not [a for a in actions if isinstance(a, do.Say)]
+    assert not [a for a in actions if isinstance(a, do.SendMessage)]
 
 
 def test_a_grant_without_descriptor_is_tried_again_in_a_second() -> None:
-    state, _ = run(settled(), told.Asked(7, 1, N2))
+    state, _ = run(settled(), told.LockRequested(7, 1, N2))
     state, actions = run(state, told.GrantUndeliverable(7, 1, 24))
     assert do.WakeAt(1.0) in actions
-    assert [type(a.message) for a in actions if isinstance(a, do.Say)] == [Queued]
+    assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
     state, actions = run(state, told.Tick(), now=0.5)
     assert not without_logs(actions)
     state, actions = run(state, told.Tick(), now=1.0)
@@ -181,11 +181,11 @@ def test_a_grant_without_descriptor_is_tried_again_in_a_second() -> None:
 
 
 def test_one_request_id_twice_ends_the_connection() -> None:
-    state, actions = run(State("links", 7777), told.Asked(7, 1, N2), told.Asked(7, 1, N1))
-    assert any(isinstance(a, do.Drop) for a in actions)
+    state, actions = run(State("links", 7777), told.LockRequested(7, 1, N2), told.LockRequested(7, 1, N1))
+    assert any(isinstance(a, do.DropConnection) for a in actions)
     assert logged(actions, Event.VIOLATION)
     assert len(state.requests) == 1
-    state, _ = run(state, told.Closed(7))
+    state, _ = run(state, told.ConnectionClosed(7))
     assert not state.requests
     assert not state.peers
 
@@ -193,20 +193,20 @@ def test_one_request_id_twice_ends_the_connection() -> None:
 def test_one_connection_cannot_fill_the_memory() -> None:
     s = Step(State("links", 7777), 0.0)
     for i in range(lock_requests.MAX_REQUESTS):
-        lock_requests.ask(s, told.Asked(7, i, N2))
-    lock_requests.ask(s, told.Asked(8, 0, N2))
-    assert not any(isinstance(a, do.Drop) for a in s.actions), "another connection has its own"
-    lock_requests.ask(s, told.Asked(7, -1, N2))
+        lock_requests.handle_lock(s, told.LockRequested(7, i, N2))
+    lock_requests.handle_lock(s, told.LockRequested(8, 0, N2))
+    assert not any(isinstance(a, do.DropConnection) for a in s.actions), "another connection has its own"
+    lock_requests.handle_lock(s, told.LockRequested(7, -1, N2))
     assert len(s.state.requests) == lock_requests.MAX_REQUESTS + 1
-    assert any(isinstance(a, do.Drop) for a in s.actions)
+    assert any(isinstance(a, do.DropConnection) for a in s.actions)
 
 
 def test_those_who_speak_are_told_what_waits_for_them_once() -> None:
-    state, _ = run(settled(), told.Asked(7, 1, N2), told.GrantSent(7, 1))
+    state, _ = run(settled(), told.LockRequested(7, 1, N2), told.GrantSent(7, 1))
     state, actions = run(state, Members(Ring(8, 1), True, (1,), (), (2,)), told.LockBusy(2))
-    assert [a.connection for a in actions if isinstance(a, do.Say) and isinstance(a.message, Waiting)] == [7]
+    assert [a.connection for a in actions if isinstance(a, do.SendMessage) and isinstance(a.message, Waiting)] == [7]
     state, actions = run(state, told.Tick(), told.LockBusy(2), now=1.0)
-    assert not [a for a in actions if isinstance(a, do.Say)]
+    assert not [a for a in actions if isinstance(a, do.SendMessage)]
     assert state.ready, "a queue that is named does not keep us from being ready"
 
 
@@ -230,7 +230,7 @@ def test_another_cluster_in_the_kernel_is_left_alone_and_named(answer: told.Cont
     state, actions = run(State("links", 7777), *events, answer)
     assert do.Exit(1) in actions
     assert "prod" in str(logged(actions, Event.EXITING)[0].fields)
-    assert state.ending is Ending.ENDED
+    assert state.shutdown is ShutdownPhase.ENDED
 
 
 def test_an_engine_that_serves_another_cluster_than_configured_is_refused() -> None:
@@ -246,30 +246,30 @@ def test_an_engine_that_comes_back_as_another_cluster_ends_nothing() -> None:
 
 
 def test_a_signal_before_the_engine_has_answered_leaves_the_tree_alone() -> None:
-    state, actions = run(State("links", 7777), told.Signal("SIGTERM"), told.ServiceLock(True))
-    assert without_logs(actions) == [do.ClaimService(), do.LookForUse(None)]
-    used, actions = run(state, told.UseFound(("F links n2",)))
+    state, actions = run(State("links", 7777), told.Signal("SIGTERM"), told.ServiceLockResult(True))
+    assert without_logs(actions) == [do.ClaimService(), do.FindUsers(None)]
+    used, actions = run(state, told.UsersFound(("F links n2",)))
     assert without_logs(actions) == [do.ReleaseService()]
     assert used.totals.refused_signals == (("SIGTERM", 1),)
-    _, actions = run(state, told.UseFound(()))
+    _, actions = run(state, told.UsersFound(()))
     assert without_logs(actions) == [do.Exit(0)]
 
 
 def test_while_it_ends_locks_are_refused_and_it_gives_up_in_time() -> None:
-    ask: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.ServiceLock(True), told.UseFound(())]
+    ask: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.ServiceLockResult(True), told.UsersFound(())]
     state, actions = run(settled(), *ask)
     assert do.TryLock(2) in actions
     assert do.TryLock(1) not in actions
-    state, actions = run(state, told.Asked(7, 1, N2))
-    assert [a.message.errno for a in actions if isinstance(a, do.Say) and isinstance(a.message, LockRefused)] == [
-        ESHUTDOWN
-    ]
+    state, actions = run(state, told.LockRequested(7, 1, N2))
+    assert [
+        a.message.errno for a in actions if isinstance(a, do.SendMessage) and isinstance(a.message, LockRefused)
+    ] == [ESHUTDOWN]
     state, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.CallFailed(2, EBUSY))
-    state, actions = run(state, told.Tick(), now=shutdown.LONGEST)
+    state, actions = run(state, told.Tick(), now=shutdown.TIMEOUT_SECONDS)
     assert do.ReleaseService() in actions
     assert "EBUSY" in str(logged(actions, Event.SIGNAL_REFUSED)[0].fields)
-    assert state.ending is Ending.RUNNING
-    assert state.tree is Tree.STANDS
+    assert state.shutdown is ShutdownPhase.RUNNING
+    assert state.tree is Tree.EXISTS
 
 
 @pytest.mark.parametrize("when", ["group is live", "something is mounted", "node is held"])
@@ -277,18 +277,18 @@ def test_the_service_managers_stop_of_a_daemon_that_is_needed_makes_way_for_a_su
     stop: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(4)]
     match when:
         case "group is live":
-            state, actions = run(settled(), *stop, told.ServiceLock(False))
+            state, actions = run(settled(), *stop, told.ServiceLockResult(False))
         case "something is mounted":
-            state, actions = run(settled(), *stop, told.ServiceLock(True), told.UseFound(("F links n2",)))
+            state, actions = run(settled(), *stop, told.ServiceLockResult(True), told.UsersFound(("F links n2",)))
             assert "F links n2" in str(logged(actions, Event.EXITING)[0].fields)
         case _:
-            state, _ = run(settled(), *stop, told.ServiceLock(True), told.UseFound(()))
+            state, _ = run(settled(), *stop, told.ServiceLockResult(True), told.UsersFound(()))
             state, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.CallFailed(2, EBUSY))
-            state, actions = run(state, told.Tick(), now=shutdown.LONGEST)
+            state, actions = run(state, told.Tick(), now=shutdown.TIMEOUT_SECONDS)
     assert [a for a in actions if isinstance(a, do.Exit)] == [do.Exit(making_way.MADE_WAY)]
     assert [a.allow for a in actions if isinstance(a, do.AnswerShutdown)] in ([False], [])
     assert logged(actions, Event.REPLACED)
-    assert state.ending is Ending.ENDED
+    assert state.shutdown is ShutdownPhase.ENDED
 
 
 def test_an_answer_that_nobody_waits_for_is_counted_and_its_lock_given_back() -> None:
@@ -306,7 +306,7 @@ def test_nothing_is_ready_while_a_change_is_made_that_nobody_wants_any_more() ->
     assert not state.ready
     state, actions = run(state, Members(Ring(10, 1), True, (1, 2), (2,), ()))
     assert not state.ready
-    state, _ = run(state, told.Removed(2, "n2"))
+    state, _ = run(state, told.NodeRemoved(2, "n2"))
     assert not state.ready, "it has to be made again"
 
 
@@ -314,13 +314,13 @@ def test_equal_futures_are_equal_states() -> None:
     """Moments, counters and what was said do not tell states apart; an exhaustive search depends on it."""
     gone = Members(Ring(8, 1), True, (1,), (), (2,))
     back = Members(Ring(12, 1), True, (1, 2), (2,), ())
-    first, _ = run(settled(), back, told.Asked(7, 1, N2), told.GrantSent(7, 1), now=math.inf)
+    first, _ = run(settled(), back, told.LockRequested(7, 1, N2), told.GrantSent(7, 1), now=math.inf)
     state = first
     for _ in range(3):
         state, _ = run(state, gone, told.LockBusy(2), told.Tick(), told.LockBusy(2), back, now=math.inf)
         assert state == first
         assert hash(state) == hash(first)
-    asked, _ = run(first, told.Asked(7, 2, N2))
+    asked, _ = run(first, told.LockRequested(7, 2, N2))
     assert asked != first
     assert asked.requests[7, 2].phase is LockState.GRANTED
 
@@ -344,16 +344,16 @@ def test_with_the_classic_driver_no_lock_is_granted() -> None:
         told.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
         Members(Ring(4, 1), True, (1, 2), (1, 2), ()),
     )
-    _, actions = run(state, told.Asked(7, 1, N2))
+    _, actions = run(state, told.LockRequested(7, 1, N2))
     [said] = without_logs(actions)
-    assert isinstance(said, do.Say)
+    assert isinstance(said, do.SendMessage)
     assert isinstance(said.message, LockRefused)
     assert "kernel.driver is classic" in said.message.reason
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
 def test_a_kernel_without_the_module_is_waited_for_with_the_line_to_type(driver: str) -> None:
-    state, actions = run(State(driver, 7777), EngineUp("prod", 1, CONFIGURED), told.KernelUnread(ENOENT))
+    state, actions = run(State(driver, 7777), EngineUp("prod", 1, CONFIGURED), told.KernelReadFailed(ENOENT))
     assert not [a for a in actions if isinstance(a, do.Exit)]
     said = str(dict(logged(actions, Event.NOT_READY)[-1].fields)["cause"])
     assert ("modprobe ocfs2_nodemanager" in said) == (driver != "sandbox")
@@ -366,13 +366,13 @@ def test_a_kernel_without_the_module_is_waited_for_with_the_line_to_type(driver:
 def with_lives(*members: int) -> State:
     """Both entries stand, made by this run."""
     state, _ = run(
-        State("dlm", 7777, lives=DRIVERS["dlm"].initial_lives()),
+        State("dlm", 7777, entry_boots=DRIVERS["dlm"].initial_entry_boots()),
         EngineUp("prod", 1, CONFIGURED),
         told.KernelRead(("prod",), (standing(replace(N1, name="1"), local=True),)),
         Members(Ring(4, 1), True, members or (1, 2), (1, 2), ()),
         told.LockTaken(2),
         told.LinksListed(2, ()),
-        told.Made(2, replace(N2, name="2"), False),
+        told.NodeMade(2, replace(N2, name="2"), False),
     )
     assert state.ready
     return state
@@ -380,9 +380,9 @@ def with_lives(*members: int) -> State:
 
 def test_forget_is_for_one_driver_and_for_other_nodes() -> None:
     for before, number, why in ((settled(), 2, "kernel.driver is links here"), (with_lives(), 1, "this node itself")):
-        state, actions = run(before, told.ForgetAsked(7, Life(number, "b"), "F"))
+        state, actions = run(before, told.ForgetRequested(7, Life(number, "b"), "F"))
         [dropped] = without_logs(actions)
-        assert isinstance(dropped, do.Drop)
+        assert isinstance(dropped, do.DropConnection)
         assert why in dropped.why
         assert state.totals.violations == 1
 
@@ -390,21 +390,23 @@ def test_forget_is_for_one_driver_and_for_other_nodes() -> None:
 def test_who_forgets_too_much_at_once_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dlm, "MAX_FORGETS", 2)
     state, actions = run(
-        with_lives(), *(told.ForgetAsked(7, Life(2, "b"), f) for f in "FGH"), told.ForgetAsked(8, Life(2, "b"), "F")
+        with_lives(),
+        *(told.ForgetRequested(7, Life(2, "b"), f) for f in "FGH"),
+        told.ForgetRequested(8, Life(2, "b"), "F"),
     )
-    assert [a.connection for a in actions if isinstance(a, do.Drop)] == [7]
-    state, _ = run(state, told.Closed(7))
-    assert state.lives is not None
-    assert [key[0] for key in state.lives.forgets] == [8]
+    assert [a.connection for a in actions if isinstance(a, do.DropConnection)] == [7]
+    state, _ = run(state, told.ConnectionClosed(7))
+    assert state.entry_boots is not None
+    assert [key[0] for key in state.entry_boots.forgets] == [8]
 
 
 def test_an_entry_is_forgotten_while_the_engine_is_away_only_if_it_is_gone() -> None:
-    state, actions = run(with_lives(), EngineDown("gone"), told.ForgetAsked(7, Life(2, "b"), "F"))
+    state, actions = run(with_lives(), EngineDown("gone"), told.ForgetRequested(7, Life(2, "b"), "F"))
     assert not without_logs(actions)
     state, actions = run(state, EngineUp("prod", 1, CONFIGURED), Members(Ring(8, 1), True, (1,), (), (2,)))
     assert do.TryLock(2) in actions
-    _, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.Removed(2, "2"))
-    assert do.Say(7, Forgotten(Life(2, "b"), "F")) in actions
+    _, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.NodeRemoved(2, "2"))
+    assert do.SendMessage(7, Forgotten(Life(2, "b"), "F")) in actions
 
 
 def test_a_person_reads_names_where_the_kernel_has_numbers() -> None:

@@ -10,14 +10,14 @@ from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.topology import (
     NOTHING,
     ORPHANS,
+    Conflict,
     Difference,
-    Held,
     Make,
     Nothing,
     Remove,
     difference,
     identity_of,
-    unfit,
+    invalid_nodes,
     wanted_nodes,
 )
 from protocol.identity import NodeIdentity
@@ -52,8 +52,8 @@ def test_only_fit_members_of_the_configuration_are_wanted() -> None:
     here = (0, 1, 2, 3, 6, 255, 77)
     assert [w.number for w in wanted_nodes(PORT, nodes, here, 1)] == [1, 3]
     assert [w.number for w in wanted_nodes(PORT, nodes, DRIVERS["classic"].wanted_numbers(nodes, here), 1)] == [1, 3, 4]
-    assert [u.number for u in unfit(nodes, PORT)] == [0, 2, 255, 6]
-    assert all(u.name in u.why for u in unfit(nodes, PORT) if u.name.isalnum())
+    assert [u.number for u in invalid_nodes(nodes, PORT)] == [0, 2, 255, 6]
+    assert all(u.name in u.why for u in invalid_nodes(nodes, PORT) if u.name.isalnum())
 
 
 def test_the_local_node_is_wanted_before_it_is_a_member() -> None:
@@ -94,7 +94,7 @@ def test_a_directory_without_number_belongs_to_whoever_wants_its_name() -> None:
 def test_a_node_stands_whatever_its_directory_is_called() -> None:
     d = Difference([ident(2, "db2"), ident(3)], [stands(2), stands(3, address="10.0.0.9")], 1)
     assert d.need(2) == Remove("n2", ident(2, "db2")), "it is renamed as soon as nothing holds it"
-    assert d.stands(ident(2, "db2"))
+    assert d.exists(ident(2, "db2"))
     assert d.renamed() == (2,), "and nothing waits for that"
 
 
@@ -110,9 +110,9 @@ def test_a_node_whose_name_another_directory_has_goes_by_its_address_meanwhile()
 
 def test_an_address_that_another_holds_is_waited_for() -> None:
     taken = [stands(2), stands(4, "10.0.0.3")]
-    assert Difference([ident(3, "n2")], taken, 1).need(3) == Held(ident(3, "n2"), "n2", "the name n2")
+    assert Difference([ident(3, "n2")], taken, 1).need(3) == Conflict(ident(3, "n2"), "n2", "the name n2")
     by_address = Difference([ident(3, address="10.0.0.2")], [stands(2)], 1)
-    assert by_address.need(3) == Held(ident(3, address="10.0.0.2"), "n2", "the address 10.0.0.2:7777")
+    assert by_address.need(3) == Conflict(ident(3, address="10.0.0.2"), "n2", "the address 10.0.0.2:7777")
 
 
 def test_of_the_same_tuples_it_is_the_same_one_and_of_others_another() -> None:
@@ -153,7 +153,7 @@ def test_from_any_tree_the_steps_lead_to_what_is_wanted(
         assert [d.need(number) for number in d.differing()] == steps
         if not steps:
             break
-        possible = [s for s in steps if not isinstance(s, Held)]
+        possible = [s for s in steps if not isinstance(s, Conflict)]
         assert possible, "everybody waits for somebody"
         match possible[0]:
             case Remove(name):

@@ -20,7 +20,7 @@ def told(*members: Members, spoke: Ring) -> State:
     """n4's mind after these words of the membership; n1 last spoke on the channel in that ring."""
     state = controller.begin(Settings("boot", "run", 100, LINKS))
     state, _ = controller.step(state, 0.0, (EngineUp("demo", 4, NODES), *members))
-    return state.__class__(**{**{f: getattr(state, f) for f in state.__slots__}, "spoke": FrozenMap({1: spoke})})
+    return state.__class__(**{**{f: getattr(state, f) for f in state.__slots__}, "last_ring": FrozenMap({1: spoke})})
 
 
 def test_who_was_cut_off_alone_does_not_take_the_others_for_gone() -> None:
@@ -74,7 +74,7 @@ def test_an_address_that_the_kernel_pins_is_kept_until_nothing_pins_it() -> None
 
 def test_a_fence_that_fails_for_days_is_tried_again() -> None:
     # At a try a minute a power switch that is away for a weekend has refused thousands.
-    state = controller.begin(Settings("boot", "run", 100, LINKS, fence_retry_seconds=5.0, fence_retry_most=60.0))
+    state = controller.begin(Settings("boot", "run", 100, LINKS, fence_retry_seconds=5.0, max_fence_retry=60.0))
     state.fences = FrozenMap({Life(1, "b1"): Fence(FencePhase.RUNNING, attempts=5000)})
     state, _ = controller.step(state, 300_000.0, (FenceDone(1, Proof.NOTHING, "no route to the power switch"),))
     fence = state.fences[Life(1, "b1")]

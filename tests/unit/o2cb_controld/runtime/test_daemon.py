@@ -226,7 +226,7 @@ def hung(lab: Lab) -> Iterator[None]:
 def test_a_kernel_that_does_not_answer_keeps_nobody_waiting_but_its_own_changes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("o2cb_controld.runtime.queries.SILENT_SECONDS", 0.0)
+    monkeypatch.setattr("o2cb_controld.runtime.queries.HUNG_CALL_SECONDS", 0.0)
 
     async def scene(lab: Lab, peer: Peer) -> None:
         peer.drop(await peer.locked(1))
@@ -299,7 +299,7 @@ def test_a_daemon_that_is_replaced_does_not_wait_for_the_kernel_and_keeps_the_lo
             assert await asyncio.wait_for(running, PATIENCE) == 0
             assert lab.locks.exclusive(2) is None
         await until(lambda: lab.names() == ["n1"])
-        lab.daemon._ports.hands.close()
+        lab.daemon._ports.kernel.close()
         peer.close()
 
     asyncio.run(scene())
@@ -347,7 +347,7 @@ def test_who_asks_for_reports_without_end_is_told_and_closed_and_delays_nobody(t
         for _ in range(MAX_WAITING):
             await crowd.say(client.Report())
         assert (await peer.report()).violations == {"too_many_requests": 1}
-        assert lab.daemon._documents._asked, "the crowd still waits: connections take turns"
+        assert lab.daemon._queries._queued, "the crowd still waits: connections take turns"
         os.close(os.open(table, os.O_WRONLY))
         for each in (greedy, crowd):
             each.close()

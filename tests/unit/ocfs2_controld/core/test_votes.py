@@ -25,7 +25,7 @@ def state(configured: int, members: set[int], going: dict[int, float], *, two_no
 def due(
     configured: int, members: set[int], going: dict[int, float], *, two_node: bool = False
 ) -> tuple[object, object]:
-    return votes.due(state(configured, members, going, two_node=two_node), NOW)
+    return votes.due_evictions(state(configured, members, going, two_node=two_node), NOW)
 
 
 def test_whose_vote_is_needed_stays() -> None:
@@ -69,7 +69,7 @@ def test_what_goes_never_costs_a_quorum_that_is_there(
     count, members, going = cluster
     two_node = two_node and count == 2
     here = state(count, members, going, two_node=two_node)
-    go, stay = votes.due(here, NOW)
+    go, stay = votes.due_evictions(here, NOW)
     assert {*go, *stay} == {n for n, at in going.items() if n in members and n != min(members) and at <= NOW}
     every = {*range(1, count + 1), *members}
     left = members - {*go} - {n for n, at in going.items() if at > NOW}

@@ -25,22 +25,22 @@ def after(counting, *memberships):
 
 
 def test_a_tie_breaker_and_uneven_votes_are_real_majorities():
-    assert votes.lowered(after(Votes(), (1, True, (1, 2))))
-    assert not votes.lowered(after(Votes(breaker=1), (1, True, (1, 2))))
-    assert not votes.lowered(after(Votes(uneven=((1, 4),)), (1, True, (1,))))
+    assert votes.votes_lowered(after(Votes(), (1, True, (1, 2))))
+    assert not votes.votes_lowered(after(Votes(breaker=1), (1, True, (1, 2))))
+    assert not votes.votes_lowered(after(Votes(uneven=((1, 4),)), (1, True, (1,))))
 
 
 def test_last_man_standing_is_told_from_an_operator():
     shrinking = Votes(shrinking=True)
-    assert not votes.lowered(after(shrinking, (1, True, (1, 2, 3)), (2, True, (1, 2))))
+    assert not votes.votes_lowered(after(shrinking, (1, True, (1, 2, 3)), (2, True, (1, 2))))
     forced = ((1, False, (1, 2)), (1, True, (1, 2)), (2, True, (1,)))
-    assert votes.lowered(after(shrinking, *forced))
-    assert not votes.lowered(after(shrinking, *forced, (3, True, (1, 2, 3)), (4, True, (1, 2))))
+    assert votes.votes_lowered(after(shrinking, *forced))
+    assert not votes.votes_lowered(after(shrinking, *forced, (3, True, (1, 2, 3)), (4, True, (1, 2))))
 
 
 def test_a_quorum_device_may_vote_late():
     state = after(Votes(device=1), (1, False, (1, 2)), (1, True, (1, 2)))
-    assert not votes.lowered(state)
+    assert not votes.votes_lowered(state)
     assert votes.rests_on_device(state.engine)
     assert not votes.rests_on_device(after(Votes(device=1), (1, True, (1, 2, 3))).engine)
 

@@ -130,14 +130,14 @@ def test_between_a_death_and_the_next_ring_nothing_is_known_and_nothing_said() -
     assert state.view is None
     assert not spoken(done), "a statement for a ring that is over"
     assert not state.complete
-    assert not state.good
+    assert not state.has_quorum
     state, done = told(state, ChannelRing(NEW, (1, 2)))
     assert [w.view for w in spoken(done) if isinstance(w, Statement)] == [view(NEW, 1, 2)]
     state, _ = told(state, *(statement(n, view(NEW, 1, 2)) for n in (1, 2)))
     assert state.complete
-    assert not state.good, "the last word on quorum is of another ring"
+    assert not state.has_quorum, "the last word on quorum is of another ring"
     state, _ = told(state, Members(NEW, True, (1, 2), (), (3,)))
-    assert state.good
+    assert state.has_quorum
 
 
 def test_a_daemon_is_ready_when_the_first_change_is_complete_and_not_before() -> None:
@@ -206,7 +206,7 @@ def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:
     assert do.LeaveChannel() in done
     why = f"this daemon cannot talk to the running cluster: what n2 says cannot be understood: {OTHER}"
     assert [a for a in done if isinstance(a, do.Exit)] == [do.Exit(1, why)]
-    assert state.ending == why
+    assert state.shutdown == why
     assert not state.complete
 
 

@@ -69,11 +69,11 @@ def test_who_has_lost_its_quorum_since_has_stopped(world: Judged) -> None:
     world.start_ocfs2(2)
     state = world.nodes[2].ocfs2
     assert state is not None
-    assert state.local(F).found
+    assert state.local(F).found_running
     world.ocfs2(2, Members(world.engine.engines[2].ring, False, (2,), (), (1, 3)))
     state = world.nodes[2].ocfs2
     assert state is not None
-    assert not state.local(F).found
+    assert not state.local(F).found_running
 
 
 def test_who_is_back_when_another_dies_owes_a_stop(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:

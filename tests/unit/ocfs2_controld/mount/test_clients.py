@@ -39,7 +39,7 @@ class Walk:
     def told(self, caller: Caller) -> str:
         """The service for which it was told to go on; empty if it was not."""
         session = self.desk.state.sessions.get(caller.connection)
-        return session.service if session is not None and session.role is Role.TOLD else ""
+        return session.service if session is not None and session.role is Role.MOUNTING else ""
 
     def mount(self, caller: Caller) -> None:
         """What a client does that was told to go on; once."""
@@ -115,7 +115,7 @@ class Walk:
                 caller.close()
         desk.mounted()
         for service in list(desk.local.services):
-            if kind_of(service) is ServiceKind.HAND:
+            if kind_of(service) is ServiceKind.MANUAL:
                 desk.call().unmount(service)
         for caller in self.callers:
             desk.ocfs2(1, told.ProcessEnded(caller.peer.pid, caller.peer.started))

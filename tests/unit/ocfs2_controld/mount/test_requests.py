@@ -495,7 +495,7 @@ def test_an_mresult_that_does_not_fit_is_answered_and_the_operation_stays_open(m
     caller = told_caller(desk)
     for _ in range(3):
         assert [c for c, _ in caller.send(message)] == [code]
-        assert desk.usage() is Usage.TOLD
+        assert desk.usage() is Usage.MOUNTING
     desk.mounted("/mnt")
     assert caller.result() == [(0, "OK")]
     assert desk.usage() is Usage.USED
@@ -553,7 +553,7 @@ def test_of_500_clients_that_mount_first_one_gets_it_and_the_others_16_at_once()
     assert all(c.codes == [EBUSY] for c in callers[1:])
     for c in callers[1:]:
         c.close()
-    assert desk.usage() is Usage.TOLD
+    assert desk.usage() is Usage.MOUNTING
     assert callers[0].result() == [(0, "OK")]
 
 

@@ -184,7 +184,7 @@ def test_only_root_changes_anything(message: ClientMessage) -> None:
     assert stranger.send(message) == [(EPERM, f"Only root may say {message.word}")]
     desk.settle()
     assert desk.state.locals == before
-    assert desk.state.ending is None
+    assert desk.state.shutdown is None
 
 
 def test_anybody_is_served_lists() -> None:

@@ -40,9 +40,15 @@ from ocfs2_controld.drivers.links.kernel import RegionCalls
 from ocfs2_controld.drivers.links.process_watch import ProcessWatch
 from ocfs2_controld.runtime import client_server as clients_module
 from ocfs2_controld.runtime import mount_table
-from ocfs2_controld.runtime.client_server import MOST_WAITING, Clients
-from ocfs2_controld.runtime.mount_table import KernelVolumes, Looked, Mounted, SandboxVolumes, look
-from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.client_server import MAX_WAITING, ClientServer
+from ocfs2_controld.runtime.mount_table import (
+    KernelVolumes,
+    MountMonitor,
+    ResolvedDevice,
+    SandboxVolumes,
+    resolve_device,
+)
+from ocfs2_controld.runtime.ordering_client import OrderingClient
 from protocol import client, ordering
 from protocol.framing import RECORD, Decoder
 from protocol.frozen import EMPTY, FrozenMap
@@ -147,14 +153,14 @@ def volume(tmp_path: Path) -> Path:
 
 
 def test_a_path_is_looked_at(volume: Path, tmp_path: Path) -> None:
-    found = look(str(volume))
-    assert found == Looked(str(identify(str(volume))), None, "demo")
-    missing = look(str(tmp_path / "none"))
+    found = resolve_device(str(volume))
+    assert found == ResolvedDevice(str(identify(str(volume))), None, "demo")
+    missing = resolve_device(str(tmp_path / "none"))
     assert missing.device is None
     assert missing.problem is not None
     assert missing.problem[0] == errno.ENOENT
     assert missing.problem[1] == f'Failed to stat device "{tmp_path}/none": No such file or directory'
-    no_device = look(str(tmp_path)).problem
+    no_device = resolve_device(str(tmp_path)).problem
     assert no_device is not None
     assert "neither a block device nor an image file" in no_device[1]
 
@@ -162,7 +168,7 @@ def test_a_path_is_looked_at(volume: Path, tmp_path: Path) -> None:
 def test_a_volume_without_a_readable_superblock_is_no_error(tmp_path: Path) -> None:
     image = tmp_path / "empty.img"
     image.write_bytes(bytes(100))
-    assert look(str(image)) == Looked(str(identify(str(image))))
+    assert resolve_device(str(image)) == ResolvedDevice(str(identify(str(image))))
 
 
 def test_the_sandbox_table_answers_by_uuid_also_without_a_path(tmp_path: Path, volume: Path) -> None:
@@ -190,11 +196,11 @@ def test_a_mount_that_goes_while_the_daemon_starts_is_told_as_gone(tmp_path: Pat
     table.enter(str(volume), "/mnt/a", uuid)
 
     async def scene() -> None:
-        mounted = Mounted(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None)
-        assert await mounted.look() == told.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
+        mounted = MountMonitor(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None)
+        assert await mounted.read() == told.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
         table.leave("/mnt/a")  # before anybody watches, and before the mind has been told the first table
-        assert await mounted.news([]) == [told.MountsRead(EMPTY)]
-        assert await mounted.news([]) == []
+        assert await mounted.changes_before([]) == [told.MountsRead(EMPTY)]
+        assert await mounted.changes_before([]) == []
 
     asyncio.run(scene())
 
@@ -409,7 +415,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
         heard: asyncio.Queue[told.Event] = asyncio.Queue()
         notes: list[object] = []
         granter = Granter(tmp_path)
-        neighbour = Neighbour(granter.server.name, US, heard.put_nowait, notes.append)
+        neighbour = OrderingClient(granter.server.name, US, heard.put_nowait, notes.append)
 
         async def following() -> told.Event:
             return await asyncio.wait_for(heard.get(), DEADLINE)
@@ -424,13 +430,13 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
 
         granter.send(to, ordering.Locked(1), 3)
         assert await following() == told.OrderingReceived(ordering.Locked(1), descriptor=True)
-        neighbour.taken()
+        neighbour.next_descriptor()
         neighbour.keep(key)
         neighbour.drop()  # there is no other
         assert not granter.is_free(3)
         granter.send(to, ordering.Locked(2), 4)
         assert await following() == told.OrderingReceived(ordering.Locked(2), descriptor=True)
-        neighbour.taken()
+        neighbour.next_descriptor()
         neighbour.drop()
         assert granter.is_free(4)
         granter.send(to, ordering.Waiting(5, "a change is queued"), 5)
@@ -447,7 +453,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
 
         granter.send(to, ordering.Locked(5), 3)
         await following()
-        neighbour.taken()
+        neighbour.next_descriptor()
         neighbour.keep(key)
         to.close()
         gone = await following()
@@ -477,19 +483,19 @@ class Desk:
         self.told: asyncio.Queue[told.Event] = asyncio.Queue()
         self.notes: list[object] = []
         self.name = str(name)
-        self.clients = Clients(
+        self.clients = ClientServer(
             self.name,
             trusted=trusted,
             max_per_uid=1000,
-            tell=self.told.put_nowait,
+            post=self.told.put_nowait,
             answer=lambda asked: client.items([f"the answer to {asked.word}"]),
-            note=self.notes.append,
+            write_log=self.notes.append,
             refusal=refusal,
         )
 
     async def following(self) -> told.Event:
         event = await asyncio.wait_for(self.told.get(), DEADLINE)
-        self.clients.taken([event])
+        self.clients.resume_after([event])
         return event
 
     async def connect(self) -> tuple[socket.socket, int]:
@@ -576,10 +582,10 @@ def test_a_device_that_does_not_answer_keeps_its_own_client_waiting_only(
 ) -> None:
     go = threading.Event()
 
-    def slow(path: str) -> Looked:
+    def slow(path: str) -> ResolvedDevice:
         if path == "/dev/dead":
             go.wait(DEADLINE)
-        return look(path)
+        return resolve_device(path)
 
     monkeypatch.setattr(clients_module, "look", slow)
 
@@ -640,7 +646,7 @@ def test_reports_are_answered_at_once_and_behind_what_waits_in_their_place(tmp_p
         said = await asyncio.wait_for(desk.told.get(), DEADLINE)
         assert said == told.ClientRequest(number, unmount)
         desk.clients.status(number, 0, "the answer to UNMOUNT")
-        desk.clients.taken([said])
+        desk.clients.resume_after([said])
         found = await answers(sock, 7)
         assert found[0] == client.Status(0, "the answer to UNMOUNT")
         assert [found[2], found[5]] == [client.Item("the answer to REPORT"), client.Item("the answer to LISTCLUSTERS")]
@@ -672,14 +678,14 @@ def test_who_asks_without_end_while_the_mind_is_busy_is_told_and_closed(tmp_path
         sock, number = await desk.connect()
         other, other_number = await desk.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
-        await send(sock, *[unmount] * (MOST_WAITING + 1))
+        await send(sock, *[unmount] * (MAX_WAITING + 1))
         (refused,) = await answers(sock, 1)
         assert isinstance(refused, client.Status)
         assert refused.code == errno.EBUSY
-        assert [len(desk.notes), desk.told.qsize()] == [1, MOST_WAITING + 1]  # and the end of the connection
+        assert [len(desk.notes), desk.told.qsize()] == [1, MAX_WAITING + 1]  # and the end of the connection
         assert desk.clients.server.violations == {Violation.TOO_MANY_REQUESTS: 1}
         await send(other, unmount)
-        seen = [await desk.following() for _ in range(MOST_WAITING + 2)]
+        seen = [await desk.following() for _ in range(MAX_WAITING + 2)]
         assert told.ClientClosed(number) in seen
         assert seen[-1] == told.ClientRequest(other_number, unmount)
         for each in (sock, other):

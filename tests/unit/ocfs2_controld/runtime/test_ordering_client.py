@@ -4,13 +4,13 @@ from pathlib import Path
 
 from libo2cb.kernel.locks import Descriptor, LockDirectory
 from ocfs2_controld.core.events import OrderingDown, OrderingReceived, OrderingUp
-from ocfs2_controld.runtime.ordering_client import Neighbour
+from ocfs2_controld.runtime.ordering_client import OrderingClient
 from protocol import framing, ordering
 
 ONE, TWO, THREE = (1, "10.0.0.11", 7777), (2, "10.0.0.12", 7777), (3, "10.0.0.13", 7777)
 
 
-def come(neighbour: Neighbour, locks: LockDirectory, number: int) -> None:
+def come(neighbour: OrderingClient, locks: LockDirectory, number: int) -> None:
     """A grant of this number's lock comes in."""
     descriptor = locks.shared(number)
     assert descriptor is not None
@@ -30,17 +30,17 @@ def free(locks: LockDirectory, number: int) -> bool:
 def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_path: Path) -> None:
     told: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
-    neighbour = Neighbour(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
+    neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
 
     come(neighbour, locks, 1)
-    neighbour.taken()
+    neighbour.next_descriptor()
     neighbour.keep(ONE)
     # The actions of that step are still being carried out: in a thread, say, with the loop at work.
     come(neighbour, locks, 2)
     come(neighbour, locks, 3)
     neighbour.drop()
     for key in (TWO, THREE):
-        neighbour.taken()
+        neighbour.next_descriptor()
         neighbour.keep(key)
         neighbour.drop()
 
@@ -56,14 +56,14 @@ def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_
 def test_what_the_mind_does_not_keep_is_closed(tmp_path: Path) -> None:
     told: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
-    neighbour = Neighbour(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
+    neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
     come(neighbour, locks, 1)
     come(neighbour, locks, 2)
-    neighbour.taken()
+    neighbour.next_descriptor()
     neighbour.drop()
     assert [free(locks, number) for number in (1, 2)] == [True, False]
-    neighbour.taken()
-    neighbour.taken()  # nothing more has come: what was judged, and not kept, goes
+    neighbour.next_descriptor()
+    neighbour.next_descriptor()  # nothing more has come: what was judged, and not kept, goes
     assert free(locks, 2)
     assert all(isinstance(event, OrderingReceived) and event.descriptor for event in told)
     neighbour.close()

@@ -7,11 +7,11 @@ import pytest
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.verdict import Verdict, findings
-from ocfs2_controld.core.events import Barred
+from ocfs2_controld.core.events import JoinBlock
 from ocfs2_controld.core.plugin import Plugin, PluginSpec
 from ocfs2_controld.plugins import registry
 from ocfs2_controld.runtime import plugin_host
-from ocfs2_controld.runtime.queries import Questions
+from ocfs2_controld.runtime.queries import QueryHandler
 from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
 
 
@@ -79,7 +79,7 @@ def test_a_failed_plugin_shows_in_status_and_the_others_go_on(where, blocks_join
         for _ in range(3):
             await asyncio.sleep(0)
             host.update(state)
-        report = host.extend_report(Questions("dlm", host.logger, lambda: state, lambda: 0.0).report())
+        report = host.extend_report(QueryHandler("dlm", host.logger, lambda: state, lambda: 0.0).report())
         await host.close()
         return report
 
@@ -89,7 +89,7 @@ def test_a_failed_plugin_shows_in_status_and_the_others_go_on(where, blocks_join
     assert [plugin.name for plugin in report.failed_plugins] == ["bad"]
     assert "private detail" not in report.model_dump_json()
     assert any(x.verdict is Verdict.ACTION and "plugin bad" in x.head for x in findings(Facts(ocfs2=report)))
-    assert posted == [Barred("the plugin bad has failed, so nothing works", sure=True)] * blocks_joins
+    assert posted == [JoinBlock("the plugin bad has failed, so nothing works", confirmed=True)] * blocks_joins
 
 
 def test_joins_stay_blocked_until_every_plugin_has_lifted_its_block(spec, tmp_path):
@@ -99,7 +99,7 @@ def test_joins_stay_blocked_until_every_plugin_has_lifted_its_block(spec, tmp_pa
     b.block_joins("b refuses", refuse=True)
     b.block_joins("")
     a.block_joins("")
-    assert posted == [Barred("a waits"), Barred("b refuses", sure=True), Barred("a waits"), Barred("")]
+    assert posted == [JoinBlock("a waits"), JoinBlock("b refuses", confirmed=True), JoinBlock("a waits"), JoinBlock("")]
 
 
 @pytest.mark.parametrize("line", registry.PLUGINS, ids=lambda line: line.name)

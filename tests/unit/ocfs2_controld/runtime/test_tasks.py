@@ -13,7 +13,7 @@ from libo2cb.fence.methods.command import CommandMethod
 from libo2cb.fence.proof import Proof
 from ocfs2_controld.core.actions import RunFence
 from ocfs2_controld.core.cluster import Engine
-from ocfs2_controld.runtime.tasks import Errands
+from ocfs2_controld.runtime.tasks import BackgroundTasks
 from protocol.identity import UNKNOWN_BOOT, Life
 
 
@@ -23,7 +23,7 @@ def answer(name, command, engine=None, *, requested=False):
 
     async def fence():
         done = asyncio.Future()
-        tasks = Errands(
+        tasks = BackgroundTasks(
             None, parse(f"{head}command = {command}"), SimpleNamespace(write=logged.append), done.set_result
         )
         tasks.fence(RunFence(Life(3, UNKNOWN_BOOT), name, ""), engine or Engine(), requested=requested)

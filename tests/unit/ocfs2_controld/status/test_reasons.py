@@ -69,11 +69,11 @@ def test_a_word_that_has_come_back_is_owed_no_more() -> None:
 def test_whose_own_statement_has_not_come_back_waits_for_the_engine() -> None:
     state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
     own = "the cluster engine: it has not delivered what this node said"
-    assert reasons.collection_wait(state) == own
+    assert reasons.exchange_wait(state) == own
     state, _ = told(state, statement(2, view(OLD, 1, 2, 3)))
-    assert reasons.collection_wait(state) == own
+    assert reasons.exchange_wait(state) == own
     state, _ = told(state, statement(1, view(OLD, 1, 2, 3)))
-    assert reasons.collection_wait(state) == "an answer of ocfs2_controld on n3"
+    assert reasons.exchange_wait(state) == "an answer of ocfs2_controld on n3"
 
 
 def test_a_name_with_a_blank_is_quoted_in_what_is_to_be_typed() -> None:

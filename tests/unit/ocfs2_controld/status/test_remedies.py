@@ -8,7 +8,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import findings
-from ocfs2_controld.runtime.queries import Sightings
+from ocfs2_controld.runtime.queries import FirstSeen
 from tests.cluster.world import World
 from tests.unit.group_scenes import (
     daemon_away,
@@ -61,12 +61,12 @@ def test_what_goes_on_by_itself_asks_for_nobody(scene: Callable[[], World]) -> N
 
 def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
     """n1 acts; n3 hears that it has begun, and that it could not."""
-    world, seen = fence_runs(), Sightings()
+    world, seen = fence_runs(), FirstSeen()
 
     def found() -> tuple[Finding, ...]:
         mind = world.nodes[3].ocfs2
         assert mind is not None
-        seen.look(mind, world.now)
+        seen.update(mind, world.now)
         return findings(Facts(ocfs2=report(world, 3, failures=seen.failures)))
 
     assert found()[0].lines[:2] == (

@@ -12,9 +12,9 @@ from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import Group, Ocfs2Report, dump, parse
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import Verdict, findings
-from ocfs2_controld.core.events import Barred
+from ocfs2_controld.core.events import JoinBlock
 from ocfs2_controld.core.settings import FencingKind
-from ocfs2_controld.runtime.queries import Sightings
+from ocfs2_controld.runtime.queries import FirstSeen
 from ocfs2_controld.status.report import Facts, build, life_text
 from protocol.handshake import standard, started_of
 from protocol.identity import Life
@@ -28,8 +28,8 @@ def report(world: World, number: int, **more: object) -> Ocfs2Report:
     """What this node would answer now; read back from its document, as tools do."""
     node = world.nodes[number]
     assert node.ocfs2 is not None
-    sightings = Sightings()
-    sightings.look(node.ocfs2, 0.0)
+    sightings = FirstSeen()
+    sightings.update(node.ocfs2, 0.0)
     values: dict[str, object] = {
         "driver": "sandbox",
         "daemons": sightings.daemons,
@@ -372,7 +372,7 @@ def test_a_mount_whose_client_asked_nobody_is_told_after_five_seconds_until_it_i
     assert [(a.level, dict(a.fields)["what"]) for a in logged] == [("warning", STRAY)]
     desk.mounted()
     assert report(desk, 1).waits == ()
-    assert not desk.state.strays
+    assert not desk.state.unmanaged_mounts
 
 
 def test_a_mount_that_is_asked_for_after_all_is_no_stray() -> None:
@@ -382,7 +382,7 @@ def test_a_mount_that_is_asked_for_after_all_is_no_stray() -> None:
     caller.mount()
     desk.settle()
     assert caller.codes == [0]
-    assert not desk.state.strays
+    assert not desk.state.unmanaged_mounts
 
 
 def test_the_mounts_of_an_earlier_run_are_no_strays_and_one_that_asked_nobody_still_is() -> None:
@@ -392,7 +392,7 @@ def test_the_mounts_of_an_earlier_run_are_no_strays_and_one_that_asked_nobody_st
     desk.kill_ocfs2(1)
     desk.start_ocfs2(1)
     desk.settle()
-    assert list(desk.state.strays) == [uuid("F")]
+    assert list(desk.state.unmanaged_mounts) == [uuid("F")]
     assert list(desk.state.locals) == [uuid("G")]
 
 
@@ -429,13 +429,13 @@ def test_beside_dlm_controld_status_names_it_and_advises_no_fence() -> None:
         world.power_on(number)
     world.wait(6)
 
-    def shown(barred: Barred | None, seconds: float = 0.0) -> str:
-        world.nodes[1].ocfs2.barred = barred
-        return "\n".join(status(Both(ocfs2=report(world, 1, barred=world.now - seconds))))
+    def shown(barred: JoinBlock | None, seconds: float = 0.0) -> str:
+        world.nodes[1].ocfs2.join_block = barred
+        return "\n".join(status(Both(ocfs2=report(world, 1, blocked_since=world.now - seconds))))
 
     assert "may still write" in shown(None)
-    said = shown(Barred("dlm_controld runs on n3", sure=True))
+    said = shown(JoinBlock("dlm_controld runs on n3", confirmed=True))
     assert said.startswith("ACTION 0 s  no lockspace can be joined: dlm_controld runs on n3")
     assert "fence ack" not in said
-    assert shown(Barred("it may run")).startswith("CHANGING")
-    assert shown(Barred("it may run"), 6.0).startswith("ACTION")
+    assert shown(JoinBlock("it may run")).startswith("CHANGING")
+    assert shown(JoinBlock("it may run"), 6.0).startswith("ACTION")

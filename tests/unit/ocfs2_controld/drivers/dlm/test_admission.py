@@ -4,7 +4,7 @@ from errno import EAGAIN, EBUSY, EHOSTUNREACH, ENOTCONN, ETIMEDOUT
 
 import pytest
 
-from ocfs2_controld.core.events import Acknowledged, Barred, PortTested, PortTestsOffered
+from ocfs2_controld.core.events import Acknowledged, JoinBlock, PortTested, PortTestsOffered
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.status.waits import waits
@@ -64,24 +64,24 @@ def test_a_join_does_not_wait_for_an_operator():
 
 def test_another_lock_manager_bars_joins_until_it_is_gone():
     world = cluster(1, 2, 3)
-    world.ocfs2(1, Barred("it is being looked for"))
+    world.ocfs2(1, JoinBlock("it is being looked for"))
     mounter = client(world, 1)
     assert (refused(world, 1), mounter.answered) == ([], [])
-    world.ocfs2(1, Barred("it runs on n2", sure=True))
+    world.ocfs2(1, JoinBlock("it runs on n2", confirmed=True))
     world.settle()
     assert (refused(world, 1), mounter.answered) == ([EBUSY], [EBUSY])
-    world.ocfs2(1, Barred(""))
+    world.ocfs2(1, JoinBlock(""))
     assert refused(world, 1) == []
     assert world.nodes[1].mounts["F"]
 
 
 def test_a_node_that_runs_dlm_controld_is_not_fenced_for_being_unseen():
     world = cluster(1, 2)
-    world.ocfs2(1, Barred("it runs on n3", sure=True))
+    world.ocfs2(1, JoinBlock("it runs on n3", confirmed=True))
     client(world, 2)  # which has not seen that yet
     world.wait(100)
     assert world.nodes[1].ocfs2.table.unseen
-    world.ocfs2(1, Barred(""))
+    world.ocfs2(1, JoinBlock(""))
     world.wait(100)
     assert not world.nodes[1].ocfs2.table.unseen
 

@@ -19,7 +19,7 @@ def test_a_join_that_comes_while_the_daemon_ends_for_good_is_refused(tmp_path):
         assert locks.claim_service() is None
         program = lab.join("F")
         await asyncio.wait_for(stirred.wait(), PATIENCE)
-        assert presence.news() == [LockspaceWaits("F", Waits.JOIN)]
+        assert presence.poll() == [LockspaceWaits("F", Waits.JOIN)]
         await presence.close(for_good=True)
         return program
 

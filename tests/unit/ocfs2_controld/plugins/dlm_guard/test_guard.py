@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from libo2cb.engine.port import ChannelDown, ChannelMembers, Delivered
-from ocfs2_controld.core.events import NOT_LOOKED
+from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.plugins.dlm_guard.guard import EvictNode, GuardState, RejectStart, decide, handle_event, join_block
 from protocol.dlm_controld import handshake
 from tests.unit.ocfs2_controld.plugin_support import A, B, C, state_of
@@ -28,7 +28,7 @@ def play(state, *events, known=None):
 
 
 def test_nothing_is_joined_before_the_group_is_known_to_be_ours():
-    assert play(IDLE)[2] == play(IDLE, group(A, B), ChannelDown("gone"))[2] == (NOT_LOOKED, False)
+    assert play(IDLE)[2] == play(IDLE, group(A, B), ChannelDown("gone"))[2] == (NOT_CHECKED, False)
     assert play(IDLE, group(A, B))[2] == FREE
     assert play(IDLE, group(A, B, C))[2] == ("n3: dlm_controld may be running there; stop it", False)
 
@@ -53,7 +53,7 @@ def test_one_that_was_first_is_left_alone_until_it_ends():
     assert (known.joined, done, sure) == (False, [], True)
     assert why.startswith("dlm_controld runs on n3")
     known, _, barred = play(IDLE, group(), known=known)
-    assert (known.joined, barred) == (True, (NOT_LOOKED, False))
+    assert (known.joined, barred) == (True, (NOT_CHECKED, False))
 
 
 def test_one_that_runs_beside_our_mounts_is_evicted_once_and_only_with_quorum():

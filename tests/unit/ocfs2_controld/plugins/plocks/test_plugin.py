@@ -55,7 +55,7 @@ class Node:
 
     def update(self, group=None, fenced=(), *, mounted=True):
         state = plugin_support.state_of((plugin_support.A, plugin_support.B)[self.number - 1])
-        state.settings = replace(state.settings, naming_seconds=0)
+        state.settings = replace(state.settings, report_after=0)
         state.table = GroupTable(FrozenMap({FS: group or Group((A, B))}), fenced)
         state.locals = FrozenMap({FS: Local(region=mounted, running=mounted)})
         self.host.update(state)
