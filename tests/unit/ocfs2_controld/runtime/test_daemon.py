@@ -587,7 +587,7 @@ def test_a_device_that_does_not_answer_keeps_its_own_client_waiting_only(
             go.wait(DEADLINE)
         return resolve_device(path)
 
-    monkeypatch.setattr(clients_module, "look", slow)
+    monkeypatch.setattr(clients_module, "resolve_device", slow)
 
     async def scene(desk: Desk) -> None:
         slow_sock, slow_number = await desk.connect()
@@ -616,7 +616,7 @@ def test_a_device_that_does_not_answer_keeps_its_own_client_waiting_only(
 def test_a_stranger_is_not_trusted_and_gets_no_device_looked_at(
     tmp_path: Path, volume: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(clients_module, "look", lambda _path: pytest.fail("looked"))
+    monkeypatch.setattr(clients_module, "resolve_device", lambda _path: pytest.fail("looked"))
 
     async def scene(desk: Desk) -> None:
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
