@@ -242,8 +242,12 @@ def at_rest(w: Judged) -> None:
         if standing != wanted:
             raise Broken(f"law 3: the tree of n{n} is {standing}, not {wanted}")
         # An entry of fs/dlm that this run has not made is renewed at leisure; nobody waits for that.
-        if node.o2cb.slots.keys() - node.o2cb.difference().stale or node.o2cb.requests or o2mind.waiting(node.o2cb):
-            raise Broken(f"law 3: o2cb_controld of n{n} has a queue at rest: {o2mind.waiting(node.o2cb)}")
+        if (
+            node.o2cb.slots.keys() - node.o2cb.difference().stale
+            or node.o2cb.requests
+            or o2mind.current_waits(node.o2cb)
+        ):
+            raise Broken(f"law 3: o2cb_controld of n{n} has a queue at rest: {o2mind.current_waits(node.o2cb)}")
         if not node.o2cb.ready or not node.ocfs2.ready:
             raise Broken(f"law 16: n{n} is not ready at rest")
         tables.add(node.ocfs2.table)
