@@ -76,7 +76,9 @@ def boot_id(config: Config, kernel: TreeKernel) -> str:
 
 
 def choose_mounts(config: Config) -> Mounts:
-    """Return the mount table of the configured kernel."""
+    """Return the mount table of the configured kernel. Volumes that O2CB serves itself are left out."""
+    if engine_kind(config.engine.kind).classic_volumes:
+        return KernelMounts(fstypes=())
     return SandboxMounts(sandbox_home(config) / "mounts") if in_sandbox(config) else KernelMounts()
 
 
@@ -95,7 +97,8 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
     if traits(config.kernel.driver).lockspaces:
         from libo2cb.kernel.dlm.node_tree import DlmTree  # noqa: PLC0415 (no other driver needs it)
 
-        return DlmTree(choose_dlm(config), config.cluster.port)
+        keep_stack = engine_kind(config.engine.kind).classic_volumes
+        return DlmTree(choose_dlm(config), config.cluster.port, keep_stack=keep_stack)
     return O2cbTree(kernel, choose_heartbeat(config))
 
 
@@ -166,5 +169,6 @@ def channel(config: Config, listener: str) -> ChannelPort:
 
 def _engine_port(config: Config, where: str, listener: str) -> object:
     module, _, name = where.partition(":")
-    values = [getattr(config.engine, key) for key in engine_kind(config.engine.kind).keys]
+    kind = engine_kind(config.engine.kind)
+    values = [config] if kind.takes_config else [getattr(config.engine, key) for key in kind.keys]
     return getattr(import_module(module), name)(*values, listener)

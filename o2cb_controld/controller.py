@@ -207,9 +207,8 @@ def _notes(state: State, event: EngineUp | Configured) -> tuple[str, ...]:
     names = about_names(cluster, state.driver, (node.name for node in event.nodes))
     numbers = [n.number for n in event.nodes]
     alone = next((n.name for n in event.nodes if event.votes.suffice((n.number,), numbers)), "")
-    warnings = advice(
-        len(numbers), state.fencing, two_node=event.two_node, device=bool(event.votes.device), alone=shown(alone)
-    )
+    arbitrated = bool(event.votes.device) or event.votes.single_partition
+    warnings = advice(len(numbers), state.fencing, two_node=event.two_node, device=arbitrated, alone=shown(alone))
     return (*event.notes, *names, *warnings)
 
 

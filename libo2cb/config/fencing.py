@@ -84,8 +84,9 @@ class Fencing(ConfigTable):
     """Table [fencing].
 
     Attributes:
-        kind: "manual" (an operator runs `ocfs2_ctl fence ack NODE`), "agents", "pacemaker", "command", or "none", which
-            loses data if a node that is believed dead still writes. Default: manual, and command in the sandbox.
+        kind: "manual" (an operator runs `ocfs2_ctl fence ack NODE`), "agents", "pacemaker", "command", "heartbeat"
+            (O2CB resets the node), or "none", which loses data if a node that is believed dead still writes. Default:
+            manual; heartbeat on O2CB, and command in the sandbox.
         command: program and arguments, run without a shell.
         device: the fence agents of all nodes, in order.
         timeout: seconds until a call of the command, or of an agent, counts as failed.
@@ -96,7 +97,7 @@ class Fencing(ConfigTable):
         test_every: seconds from one test of the devices to the next.
     """
 
-    kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker"], Word] = "manual"
+    kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker", "heartbeat"], Word] = "manual"
     command: Annotated[tuple[Argument, ...], Field(strict=False)] = ()
     device: Annotated[tuple[FenceDevice, ...], Field(strict=False)] = ()
     timeout: Seconds = 60.0

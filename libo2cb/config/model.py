@@ -36,6 +36,12 @@ from libo2cb.config.values import (
 
 DEFAULT_PATH: Final = Path("/etc/ocfs2/controld.toml")
 ENVIRONMENT: Final = "OCFS2_CONTROLD_CONFIG"
+_ENGINE_DEFAULTS: Final[Mapping[str, Mapping[str, Mapping[str, object]]]] = {
+    "sandbox": {"fencing": {"kind": "command"}},
+    # o2net has port 7777, and the control volume blocks for minutes while O2CB recovers a node.
+    "o2cb": {"fencing": {"kind": "heartbeat"}, "cluster": {"port": 21064}, "timeouts": {"grace": 240.0, "join": 60.0}},
+}
+"""By engine.kind and table: the defaults that differ from the usual ones."""
 
 
 class Cluster(ConfigTable):
@@ -57,17 +63,19 @@ class Engine(ConfigTable):
         kind: which cluster engine tells who is here.
         hub: the sandbox's hub (its socket). Sandbox only, and needed there.
         node: name of this node in the sandbox, as the hub knows it. Sandbox only, and needed there.
+        volume: the mount point of the control volume, a classic OCFS2 volume. With "o2cb" only, and needed there.
     """
 
-    kind: Annotated[Literal["corosync", "sandbox"], Word]
+    kind: Annotated[Literal["corosync", "o2cb", "sandbox"], Word]
     hub: SocketName | None = None
     node: Name | None = None
+    volume: AbsolutePath | None = None
 
     @field_validator("hub", "node")
     @classmethod
     def _sandbox_only(cls, value: str | None, info: ValidationInfo) -> str | None:
-        if info.data.get("kind") == "corosync" and value is not None:
-            raise ValueError("only the sandbox has this key; corosync says by itself who we are (remove it)")
+        if (kind := info.data.get("kind", "sandbox")) != "sandbox" and value is not None:
+            raise ValueError(f"only the sandbox has this key; {kind} says by itself who we are (remove it)")
         return value
 
     @model_validator(mode="after")
@@ -76,6 +84,10 @@ class Engine(ConfigTable):
         if self.kind == "sandbox" and missing:
             needed = " and ".join(f"engine.{key}" for key in missing)
             raise AtKey(missing[0], f"the sandbox also needs {needed}; `o2cb_sandbox up` writes them")
+        if self.kind == "o2cb" and self.volume is None:
+            raise AtKey("volume", 'o2cb also needs the mount point of the control volume: volume = "/srv/control"')
+        if self.kind != "o2cb" and self.volume is not None:
+            raise AtKey("volume", 'only kind = "o2cb" has a control volume: remove this key')
         return self
 
 
@@ -186,14 +198,26 @@ class Config(ConfigTable):
 
     @model_validator(mode="before")
     @classmethod
-    def _default_fencing(cls, data: Any) -> Any:
-        """In the sandbox, default fencing.kind to "command"."""
-        if not isinstance(data, dict):
+    def _engine_defaults(cls, data: Any) -> Any:
+        if not isinstance(data, dict) or not isinstance(engine := data.get("engine"), dict):
             return data
-        engine, fencing = data.get("engine"), data.get("fencing", {})
-        if isinstance(engine, dict) and word(engine.get("kind")) == "sandbox" and isinstance(fencing, dict):
-            return {**data, "fencing": {"kind": "command", **fencing}}
-        return data
+        defaults = _ENGINE_DEFAULTS.get(str(word(engine.get("kind"))), {})
+        given = {table: data.get(table, {}) for table in defaults}
+        return data | {table: {**defaults[table], **keys} for table, keys in given.items() if isinstance(keys, dict)}
+
+    @field_validator("kernel")
+    @classmethod
+    def _driver_fits_engine(cls, kernel: Kernel, info: ValidationInfo) -> Kernel:
+        if "engine" in info.data and info.data["engine"].kind == "o2cb" and kernel.driver != "dlm":
+            raise AtKey("driver", 'engine.kind = "o2cb" works only with driver = "dlm"')
+        return kernel
+
+    @field_validator("fencing")
+    @classmethod
+    def _fencing_fits_engine(cls, fencing: Fencing, info: ValidationInfo) -> Fencing:
+        if "engine" in info.data and info.data["engine"].kind != "o2cb" and fencing.kind == "heartbeat":
+            raise AtKey("kind", '"heartbeat" needs engine.kind = "o2cb"; on corosync, use "agents"')
+        return fencing
 
     def with_port(self, port: int | None) -> "Config":
         """Return the configuration with `--port` applied. None changes nothing."""

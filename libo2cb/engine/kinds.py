@@ -18,7 +18,9 @@ class EngineKind:
     Attributes:
         membership: its MembershipPort, as "module:Class". It is imported on use, since it may not be installed.
         channel: its ChannelPort, likewise.
-        keys: the [engine] keys whose values are passed to both classes, before the listener's name.
+        keys: the [engine] keys whose values are passed to both classes, before the listener's name. Without any,
+            `takes_config` says whether the whole configuration is passed instead.
+        classic_volumes: it runs on O2CB, which keeps the kernel's cluster stack and serves all OCFS2 mounts itself.
         real_machines: its nodes are machines: they run systemd, reach each other over a network, and may be reset.
         in_sandbox: its nodes are controlled with `o2cb_sandbox`.
         dlm_controld: dlm_controld can run on it, so it has to be kept out.
@@ -39,6 +41,8 @@ class EngineKind:
         " hangs too: systemctl kill -s KILL corosync, then systemctl start corosync (mounts stay)"
     )
     remedies: Remedies = ANYWHERE
+    takes_config: bool = False
+    classic_volumes: bool = False
 
 
 ENGINES: Final = {
@@ -49,6 +53,25 @@ ENGINES: Final = {
         dlm_controld=True,
         start="systemctl start corosync; where it runs, do what the reason names",
         remedies=REMEDIES["corosync"],
+    ),
+    "o2cb": EngineKind(
+        membership="libo2cb.engine.o2cb.ports:membership",
+        channel="libo2cb.engine.o2cb.ports:channel",
+        takes_config=True,
+        classic_volumes=True,
+        real_machines=True,
+        start="do what the reason names; O2CB must be online (systemctl start o2cb), and the control volume mounted",
+        revive=(
+            "the control volume blocks while O2CB recovers a node, for up to three minutes by default; if this lasts"
+            " longer, check its disk and the kernel's log (dmesg) on all nodes"
+        ),
+        remedies=Remedies(
+            cluster_key="the cluster's name in /etc/ocfs2/cluster.conf",
+            cluster="give the cluster a name of 1 to 16 letters and digits in /etc/ocfs2/cluster.conf on all nodes",
+            number="give it a number from 0 to 253 in /etc/ocfs2/cluster.conf on all nodes: the DLM adds one to it",
+            name="give it a name of 1 to 64 bytes without a slash in /etc/ocfs2/cluster.conf on all nodes",
+            address="set its ip_address in /etc/ocfs2/cluster.conf on all nodes",
+        ),
     ),
     "sandbox": EngineKind(
         membership="libo2cb.sandbox.engine.ports:SandboxMembership",

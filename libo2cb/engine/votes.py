@@ -17,6 +17,7 @@ class Votes:
         breaker: the number of the node whose side has quorum in a tie; 0 without a tie breaker.
         shrinking: the total follows the current members (last_man_standing).
         together: there is no quorum until all nodes have been members at once (wait_for_all).
+        single_partition: the membership layer never has two partitions at once, so any member has quorum (O2CB).
     """
 
     uneven: tuple[tuple[int, int], ...] = ()
@@ -25,6 +26,7 @@ class Votes:
     breaker: int = 0
     shrinking: bool = False
     together: bool = False
+    single_partition: bool = False
 
     def of(self, nodes: Iterable[int]) -> int:
         """Return the total votes of these nodes."""
@@ -34,6 +36,8 @@ class Votes:
     def suffice(self, here: Iterable[int], configured: Iterable[int], *, with_device: bool = False) -> bool:
         """Return whether the nodes in `here` have quorum, counting the quorum device's votes if `with_device`."""
         side = set(here)
+        if self.single_partition:
+            return bool(side)
         total = self.of(configured) + self.device
         if not self.shrinking:
             total = max(total, self.expected)

@@ -71,8 +71,10 @@ def in_doubt(
 
     With two_node either node has quorum alone. A and B have nothing mounted and are partitioned: each would mount F as
     its first member, without knowing of the other. A quorum device does not help: it may vote for B, which mounts F,
-    and later for A.
+    and later for A. With a single partition, a daemon misses nothing for as long as it stays on its channel.
     """
+    if votes.single_partition:
+        return False
     every = set(configured)
     absent = every - set(here)
     if two_node:

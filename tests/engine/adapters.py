@@ -27,6 +27,7 @@ from libo2cb.engine.port import (
 from libo2cb.sandbox.engine.ports import SandboxChannel, SandboxMembership
 from tests.engine.ears import Ear
 from tests.engine.hubs import RunningHub, running_hub
+from tests.engine.o2cb import o2cb
 from tests.real.corosync import cluster as real
 from tests.real.corosync.cluster import Cluster, Member, Settings
 
@@ -215,7 +216,7 @@ def no_corosync() -> str:
     return f"no real corosync here: {why}" if (why := real.missing()) else ""
 
 
-ENGINES: list[Callable[[], AbstractAsyncContextManager[Engine]]] = [sandbox, corosync]
+ENGINES: list[Callable[[], AbstractAsyncContextManager[Engine]]] = [sandbox, corosync, o2cb]
 
 
 class Listeners:

@@ -1,21 +1,26 @@
 """A process on a channel, to be killed: `python -m tests.engine.member ENGINE [HUB NODE] LISTENER WORD`.
 
-ENGINE is sandbox, with its hub and the node's name, or corosync, that of the machine it runs on. It says WORD on the
-channel as soon as it is on it, prints "joined", and then hears without end.
+ENGINE is sandbox, with its hub and the node's name; o2cb, with its directory and the node's number; or corosync, that
+of the machine it runs on. It says WORD on the channel as soon as it is on it, prints "joined", and then hears without
+end. On o2cb a thread writes the message, so there it prints only once that has been delivered.
 """
 
 import asyncio
 import sys
+from pathlib import Path
 
 from libo2cb.engine.corosync.channel import CorosyncChannel
-from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort
+from libo2cb.engine.o2cb.ports import O2cbChannel
+from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, Delivered
 from libo2cb.sandbox.engine.ports import SandboxChannel
+from tests.engine.o2cb import session_of
 
 
 async def hear(channel: ChannelPort, word: str) -> None:
     def sink(event: ChannelEvent) -> None:
         if isinstance(event, ChannelMembers) and event.joined:
             channel.send(word.encode())
+        if isinstance(event, Delivered if isinstance(channel, O2cbChannel) else ChannelMembers):
             print("joined", flush=True)
 
     await channel.start(sink)
@@ -24,7 +29,12 @@ async def hear(channel: ChannelPort, word: str) -> None:
 
 def main(engine: str, *arguments: str) -> None:
     *where, listener, word = arguments
-    channel = SandboxChannel(where[0], where[1], listener) if engine == "sandbox" else CorosyncChannel(listener)
+    if engine == "o2cb":
+        channel = O2cbChannel(session_of(Path(where[0]), int(where[1])), listener)
+    elif engine == "sandbox":
+        channel = SandboxChannel(where[0], where[1], listener)
+    else:
+        channel = CorosyncChannel(listener)
     asyncio.run(hear(channel, word))
 
 

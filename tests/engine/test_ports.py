@@ -22,12 +22,18 @@ from libo2cb.engine.port import (
     Reason,
     ShutdownAsked,
 )
-from tests.engine.adapters import ENGINES, Engine, listeners
+from tests.engine.adapters import ENGINES, Engine, listeners, o2cb
 
 Make = Callable[[], AbstractAsyncContextManager[Engine]]
 
 pytestmark = pytest.mark.parametrize("make", ENGINES)
 ALL = (1, 2, 3)
+
+
+def unless_o2cb(make: Make, difference: str) -> None:
+    """Skip what O2CB does differently. test_o2cb.py and tests/real/vm/o2cb cover what it does instead."""
+    if make is o2cb:
+        pytest.skip(f"on O2CB {difference}")
 
 
 def me(node: int) -> ChannelMember:
@@ -242,6 +248,8 @@ def test_a_node_comes_back_with_another_address(make: Make) -> None:
 
 
 def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> None:
+    unless_o2cb(make, "the node leaves in one event, and joins in the next")
+
     async def run() -> None:
         async with listeners(make) as world:
             (_, ear), (_, _other) = await world.channel(1), await world.channel(3)
@@ -259,6 +267,8 @@ def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> 
 
 
 def test_a_cut_and_its_healing(make: Make) -> None:
+    unless_o2cb(make, "a partition blocks the log until it heals or one side has reset itself")
+
     async def run() -> None:
         async with listeners(make) as world:
             (_, ear), (port, alone) = await world.channel(1), await world.channel(3)
@@ -282,6 +292,8 @@ def test_a_cut_and_its_healing(make: Make) -> None:
 
 
 def test_a_pause_shows_all_others_leave_and_come_back(make: Make) -> None:
+    unless_o2cb(make, "a node never has a ring of its own: it reads that it was removed, and its ports go down")
+
     async def run() -> None:
         async with listeners(make) as world:
             (_, ear), (port, paused) = await world.channel(1), await world.channel(3)
@@ -327,6 +339,8 @@ def test_a_node_that_is_put_out_is_gone_and_its_listeners_have_no_engine(make: M
     ("first", "second", "stopped"), [(True, True, True), (True, False, False), (True, None, False)]
 )
 def test_a_shutdown_needs_every_yes(make: Make, first: bool, second: bool | None, stopped: bool) -> None:
+    unless_o2cb(make, "nobody is asked: the pin keeps the heartbeat from stopping")
+
     async def run() -> None:
         async with listeners(make) as world:
             ports = [await world.membership(3, name) for name in ("o2cb", "ocfs2")]

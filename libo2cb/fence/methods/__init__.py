@@ -7,6 +7,7 @@ from libo2cb.config import Fencing
 from libo2cb.fence.method import FenceContext, FenceMethod
 from libo2cb.fence.methods.agents import AgentsMethod
 from libo2cb.fence.methods.command import CommandMethod
+from libo2cb.fence.methods.heartbeat import HeartbeatMethod
 from libo2cb.fence.methods.pacemaker import PacemakerMethod
 
 METHODS: Final[Mapping[str, type[FenceMethod]]] = {
@@ -15,6 +16,7 @@ METHODS: Final[Mapping[str, type[FenceMethod]]] = {
     "command": CommandMethod,
     "agents": AgentsMethod,
     "pacemaker": PacemakerMethod,
+    "heartbeat": HeartbeatMethod,
 }
 
 

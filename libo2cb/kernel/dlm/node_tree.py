@@ -27,9 +27,11 @@ class DlmTree:
     Args:
         fs: the primitive calls.
         port: the cluster's port.
+        keep_stack: leave OCFS2's cluster stack alone, because O2CB serves its volumes.
     """
 
-    def __init__(self, fs: DlmFs, port: int) -> None:
+    def __init__(self, fs: DlmFs, port: int, *, keep_stack: bool = False) -> None:
+        self._keep_stack = keep_stack
         self._fs = fs
         self._calls = Calls(fs)
         self._nodes = DlmNodes(fs)
@@ -43,7 +45,7 @@ class DlmTree:
     def create_cluster(self, cluster: str) -> None:
         """Create or adopt the cluster, and select a cluster stack that uses fs/dlm."""
         self._nodes.set_up(cluster, port=self._port)
-        if self._nodes.stack() not in LABELS:
+        if not self._keep_stack and self._nodes.stack() not in LABELS:
             self._nodes.set_stack(LABELS[0])
 
     def remove_cluster(self, cluster: str) -> None:

@@ -66,7 +66,7 @@ def test_the_sandbox_is_never_chosen_silently() -> None:
     error = refused("")
     assert [problem.key for problem in error.problems] == ["engine", "kernel"]
     assert "table [engine] is needed" in str(error)
-    assert "'corosync' or 'sandbox'" in str(refused('[engine]\n[kernel]\ndriver = "links"\n'))
+    assert "'corosync' or 'o2cb' or 'sandbox'" in str(refused('[engine]\n[kernel]\ndriver = "links"\n'))
 
 
 @pytest.mark.parametrize(

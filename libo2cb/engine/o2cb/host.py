@@ -1,0 +1,253 @@
+"""O2CB in the running kernel: its configuration, its live map, the slots of its regions, and the pin."""
+
+import mmap
+import os
+import re
+import secrets
+import struct
+import subprocess
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.config import Config
+from libo2cb.engine.o2cb.directory import VolumeDirectory
+from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable
+from libo2cb.engine.o2cb.witness import BEAT_SECONDS, Slot, Witness, observe
+from libo2cb.engine.port import ConfiguredNode
+from libo2cb.kernel.alive import DiskHeartbeat
+from libo2cb.kernel.processes import Process
+from libo2cb.wording import one_line
+
+READ_INTERVAL: Final = 0.5
+_NO_ADDRESS: Final = "0.0.0.0"  # noqa: S104 (o2cb's value for an unset address)
+_SLOT: Final = struct.Struct("<Q8xQI")
+"""Of struct o2hb_disk_heartbeat_block: hb_seq, hb_generation, hb_dead_ms."""
+_VOLUME_GROUP: Final = re.compile(r"(?:[^-]|--)+")
+"""At the start of a logical volume's device-mapper name, in which LVM doubles all other hyphens."""
+
+
+class Region(NamedTuple):
+    """Where a heartbeat region's slots are: `slots` blocks from `offset` on, in the file `device`."""
+
+    device: Path
+    offset: int
+    block_bytes: int
+    slots: int
+
+
+def read_slots(region: Region) -> dict[int, Slot]:
+    """Read the slots from the disk, by node number. The page cache would not show the writes of other nodes."""
+    with mmap.mmap(-1, region.slots * region.block_bytes) as buffer:  # aligned, as O_DIRECT requires
+        descriptor = os.open(region.device, os.O_RDONLY | os.O_DIRECT)
+        try:
+            size = os.preadv(descriptor, [buffer], region.offset)
+        finally:
+            os.close(descriptor)
+        blocks = (_SLOT.unpack_from(buffer, index * region.block_bytes) for index in range(size // region.block_bytes))
+        return {node: Slot(stamp, generation, ms / 1000) for node, (stamp, generation, ms) in enumerate(blocks, 1)}
+
+
+class _Reader:
+    """Watches a region in a thread of its own, because one disk can hang while the others work."""
+
+    def __init__(self, region: Region, local: int) -> None:
+        self.region = region
+        self.local = local
+        self.witness = Witness()
+        self.stop = threading.Event()
+        try:
+            threading.Thread(target=self._run, name="heartbeat region", daemon=True).start()
+        except RuntimeError as error:
+            raise Unusable("no thread can be started to read the heartbeat: raise this service's limit") from error
+
+    def _run(self) -> None:
+        while not self.stop.is_set():
+            began = time.monotonic()
+            with suppress(OSError):  # silence counts only up to the last successful read
+                slots = read_slots(self.region)
+                self.witness = observe(self.witness, self.local, slots, began, time.monotonic())
+            self.stop.wait(READ_INTERVAL)
+
+
+def _text(attribute: Path) -> str:
+    return os.fsdecode(attribute.read_bytes()).strip()
+
+
+class Host:
+    """A follower.Machine.
+
+    Args:
+        config: the configuration.
+        root: the directory that contains sys, proc and dev.
+    """
+
+    def __init__(self, config: Config, root: Path = Path("/")) -> None:
+        self._root = root
+        self._volume = config.engine.volume or Path()
+        self._pin = config.sockets.run / "pin"
+        self._heartbeat = DiskHeartbeat(root / "sys/kernel/debug")
+        self._device: int | None = None
+        self._regions: dict[str, Region] = {}
+        self._readers: dict[str, _Reader] = {}
+        self._entries: dict[int, Path] = {}
+        self._local = 0
+        self.boot = _text(root / "proc/sys/kernel/random/boot_id")
+        process = Process.current()
+        self.pid, self.started = process.pid, process.started
+
+    def now(self) -> float:
+        """Return the monotonic time."""
+        return time.monotonic()
+
+    def new_id(self) -> str:
+        """Return a random word."""
+        return secrets.token_hex(8)
+
+    def is_running(self, pid: int, started: int) -> bool:
+        """Whether this process still runs."""
+        return Process(pid, started).alive()
+
+    # The control volume.
+
+    def open(self) -> VolumeDirectory:
+        """Open the log's directory. On a local filesystem each node would have a cluster of its own."""
+        try:
+            directory = VolumeDirectory(self._volume)
+        except (FileNotFoundError, NotADirectoryError):
+            raise self._not_mounted() from None
+        try:
+            self._require_cluster_volume(directory.device)
+        except (Unusable, OSError):
+            directory.close()
+            raise
+        self._device = directory.device
+        return directory
+
+    def _require_cluster_volume(self, device: int) -> None:
+        number = f"{os.major(device)}:{os.minor(device)}"
+        mounts = (line.split(" ") for line in _text(self._root / "proc/self/mountinfo").split("\n"))
+        options = {option for fields in mounts if fields[2:3] == [number] for option in fields[-1].split(",")}
+        if options.isdisjoint({"heartbeat=local", "heartbeat=global"}):
+            raise self._not_mounted()
+
+    def _not_mounted(self) -> Unusable:
+        return Unusable(
+            f"no OCFS2 volume of the O2CB cluster is mounted on {self._volume} (engine.volume): mount the control"
+            " volume, which must not be on a shared logical volume"
+        )
+
+    # O2CB.
+
+    def setup(self) -> O2cbSetup:
+        """Read configfs, and note which regions guard the control volume."""
+        if self._device is None:
+            self.open().close()
+        number = self._device or 0
+        volume = (self._root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve()
+        cluster = next((self._root / "sys/kernel/config/cluster").glob("*"), None)
+        entries = self._entries = self._node_entries(cluster)
+        local = next((number for number, node in entries.items() if _text(node / "local") == "1"), None)
+        if cluster is None or local is None:
+            raise Unusable("O2CB is not online, or configfs is not mounted: systemctl start o2cb")
+        regions = dict(self._guarding_regions(cluster / "heartbeat", volume.name, max(entries)))
+        if not regions:
+            raise Unusable(f"no heartbeat region guards {self._volume}: mount it again with mount.ocfs2")
+        self._regions, self._local = regions, local
+        devices = sorted({volume.name, *(_text(cluster / "heartbeat" / name / "dev") for name in regions)})
+        return O2cbSetup(
+            cluster.name,
+            local,
+            tuple(ConfiguredNode(n, node.name, _text(node / "ipv4_address")) for n, node in sorted(entries.items())),
+            frozenset(int(_text(node / "ipv4_port")) for node in entries.values()),
+            int(_text(cluster / "heartbeat/dead_threshold")) * BEAT_SECONDS,
+            int(_text(cluster / "idle_timeout_ms")) / 1000,
+            tuple(f"/dev/{name}" for name in devices if self._on_shared_lvm(self._root / "sys/class/block" / name)),
+        )
+
+    def _node_entries(self, cluster: Path | None) -> dict[int, Path]:
+        """A node that is being added shows number 0 until the end, and must not displace the real node 0."""
+        known = set(self._entries.values())
+        nodes = sorted(cluster.glob("node/*") if cluster else (), key=known.__contains__)
+        return {int(_text(node / "num")) + 1: node for node in nodes if _text(node / "ipv4_address") != _NO_ADDRESS}
+
+    def _guarding_regions(self, heartbeat: Path, volume: str, last_node: int) -> Iterator[tuple[str, Region]]:
+        is_global = _text(heartbeat / "mode") == "global"
+        for attribute in heartbeat.glob("*/dev"):
+            region = attribute.parent
+            with suppress(FileNotFoundError):  # the region of another volume, which has just been unmounted
+                device = _text(attribute)
+                if device == volume or (device and is_global):
+                    size, start, blocks = (int(_text(region / key)) for key in ("block_bytes", "start_block", "blocks"))
+                    file = self._root / "dev" / device.replace("!", "/")
+                    yield region.name, Region(file, start * size, size, min(blocks, last_node))
+
+    def _on_shared_lvm(self, device: Path) -> bool:
+        """A volume group is shared if it has a lockspace. Asking LVM would need that lockspace to be running."""
+        with suppress(FileNotFoundError):
+            group = _VOLUME_GROUP.match(_text(device / "dm/name"))
+            if group and _text(device / "dm/uuid").startswith("LVM-"):
+                return (self._root / "sys/kernel/dlm" / f"lvm_{group[0].replace('--', '-')}").exists()
+        return any(self._on_shared_lvm(lower) for lower in device.glob("slaves/*"))
+
+    def live(self) -> frozenset[int]:
+        """Return the union of the regions' live maps, and make sure that their slots are being read."""
+        self._watch(self._regions)
+        live: set[int] = set()
+        for name in self._regions:
+            numbers = self._heartbeat.live(name)
+            if numbers is None:
+                raise Unusable(f"/sys/kernel/debug/o2hb/{name} cannot be read: mount debugfs, and run this as root")
+            live.update(number + 1 for number in numbers)
+        return frozenset(live)
+
+    def _watch(self, regions: Mapping[str, Region]) -> None:
+        for name, reader in self._readers.items():
+            if name in regions and reader.local == self._local:
+                reader.region = regions[name]
+            else:
+                reader.stop.set()
+        kept = {name: reader for name, reader in self._readers.items() if not reader.stop.is_set()}
+        self._readers = {name: kept.get(name) or _Reader(region, self._local) for name, region in regions.items()}
+
+    def witnesses(self) -> dict[str, Witness]:
+        """Return what has been seen in each region."""
+        return {name: reader.witness for name, reader in self._readers.items()}
+
+    def close(self) -> None:
+        """Stop reading the regions."""
+        self._watch({})
+
+    # The pin.
+
+    def pin(self) -> None:
+        """Join an o2dlm domain with a region's name, which pins that region, or with global heartbeat all of them.
+
+        A directory in dlmfs needs no process. The mount is our own, because the o2cb service unmounts /dlm.
+        """
+        if not self._pin.is_mount():
+            self._pin.mkdir(exist_ok=True)
+            _run("mount", "-t", "ocfs2_dlmfs", "ocfs2_dlmfs", str(self._pin))
+        (self._pin / min(self._regions)).mkdir(exist_ok=True)
+
+    def unpin(self) -> None:
+        """Leave the domain, and let the o2cb service unload its modules."""
+        if self._pin.is_mount():
+            for domain in self._pin.iterdir():
+                domain.rmdir()
+            _run("umount", str(self._pin))
+
+    def dlm_in_use(self) -> bool:
+        """Whether a lockspace exists, or the local node's entry without which none can be created."""
+        kernel = self._root / "sys/kernel"
+        return any(kernel.glob("dlm/*")) or (kernel / f"config/dlm/cluster/comms/{self._local}").exists()
+
+
+def _run(*command: str) -> None:
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (fixed words)
+    if done.returncode:
+        output = one_line(os.fsdecode(done.stderr))
+        raise Unusable(f"`{' '.join(command)}` failed ({output}): is the kernel module ocfs2_dlmfs installed?")

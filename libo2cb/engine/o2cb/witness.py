@@ -1,0 +1,130 @@
+"""Decides from a heartbeat region's slots whether a node's kernel must have reset it. Pure.
+
+o2hb reads all slots and writes its own every two seconds. Each completed write restarts a timer, slightly shorter than
+the dead time, that resets the node. There are two exceptions (fs/ocfs2/cluster/heartbeat.c): stopping the heartbeat
+cancels the timer, and it is restarted when all nodes that the kernel considers alive agree that the disk hangs.
+"""
+
+from collections.abc import Mapping
+from typing import Final, TypeAlias
+
+from protocol.frozen import EMPTY, FrozenMap, frozen
+
+BEAT_SECONDS: Final = 2.0
+MIN_BEATS: Final = 3
+"""After this many beats a node has read our slot twice, which makes us alive in its eyes."""
+
+Generations: TypeAlias = tuple[tuple[str, int], ...]
+"""A node's heartbeat generation in each region, sorted. Every start of a heartbeat draws a random one."""
+
+
+@frozen
+class Slot:
+    """A node's block in a region. A clean stop of the heartbeat writes generation 0."""
+
+    stamp: int
+    generation: int
+    dead_seconds: float
+
+
+@frozen
+class Beat:
+    """A node's last write, which reached the disk between `earliest` and `latest`, and how many were seen before it."""
+
+    slot: Slot
+    earliest: float
+    latest: float
+    count: int = 0
+
+
+@frozen
+class Witness:
+    """What one process has seen in one region.
+
+    Attributes:
+        beats: by node.
+        read_at: when the last successful read began.
+        steady_since: the last time at which this node's own heartbeat may have been stalled.
+    """
+
+    beats: FrozenMap[int, Beat] = EMPTY
+    read_at: float = float("-inf")
+    steady_since: float = 0.0
+
+    def generation(self, node: int) -> int:
+        """Return the generation in a node's slot; 0 if the slot has not been read."""
+        beat = self.beats.get(node)
+        return beat.slot.generation if beat else 0
+
+
+def observe(witness: Witness, local: int, slots: Mapping[int, Slot], began: float, ended: float) -> Witness:
+    """Add a read of the region that lasted from `began` to `ended`."""
+    own = witness.beats.get(local)
+    stalled = own is None or ended - own.earliest >= _stall_seconds(own.slot)
+    beats = {}
+    for node, slot in slots.items():
+        last = witness.beats.get(node)
+        if last is None:
+            beats[node] = Beat(slot, began, ended)
+        elif last.slot == slot:
+            beats[node] = last
+        else:
+            # A node that beats while we are stalled may conclude that it is alone.
+            counts = last.slot.generation == slot.generation and not stalled
+            beats[node] = Beat(slot, witness.read_at, ended, last.count + 1 if counts else 0)
+    return Witness(FrozenMap(beats), began, ended if stalled else witness.steady_since)
+
+
+def _stall_seconds(slot: Slot) -> float:
+    """Return the shortest gap between two of our beats during which our kernel may agree that the disk hangs.
+
+    It agrees half a write timeout after the last completed write. The hanging write is issued one beat later, and may
+    be on the disk at once.
+    """
+    return (slot.dead_seconds - BEAT_SECONDS) / 2 - BEAT_SECONDS
+
+
+def generations(witnesses: Mapping[str, Witness], node: int) -> Generations:
+    """Return a node's generations; empty unless it has one in every region."""
+    found = tuple(sorted((region, witness.generation(node)) for region, witness in witnesses.items()))
+    return found if all(generation for _, generation in found) else ()
+
+
+def has_restarted(witnesses: Mapping[str, Witness], node: int, armed: Generations, since: float) -> bool:
+    """Whether reads after `since` show that none of the armed heartbeats runs any more.
+
+    A node that reboots within the dead time is missing from the live map for one beat only, which is easy to miss.
+    """
+    return all(
+        (witness := witnesses.get(region)) is not None
+        and witness.read_at > since
+        and node in witness.beats
+        and witness.generation(node) != generation
+        for region, generation in armed
+    )
+
+
+def why_unprovable(witnesses: Mapping[str, Witness], node: int, armed: Generations) -> str:
+    """Return why this node's silence would prove nothing, however long it lasts; empty if it would."""
+    if witnesses.keys() != dict(armed).keys():
+        return "it used other heartbeat regions than this node"
+    for region, generation in armed:
+        beat = witnesses[region].beats.get(node)
+        if beat is None:
+            return f"its slot in heartbeat region {region} has not been read"
+        if beat.slot.generation != generation:  # rule 5
+            return f"its heartbeat was {'restarted' if beat.slot.generation else 'stopped'}, so it may still be running"
+        if beat.count < MIN_BEATS:  # rule 6: a node that believes it is alone postpones its reset indefinitely
+            return "this daemon did not see it beat, and a node that beats alone does not reset itself"
+    return ""
+
+
+def is_reset(witnesses: Mapping[str, Witness], node: int, armed: Generations) -> bool:
+    """Whether the node's kernel must have reset it. With several regions, it must be silent in all of them."""
+    return not why_unprovable(witnesses, node, armed) and all(_is_silent(each, node) for each in witnesses.values())
+
+
+def _is_silent(witness: Witness, node: int) -> bool:
+    """Rule 7: the timer starts when the last write completes, which can be a dead time after it reached the disk."""
+    beat = witness.beats[node]
+    return witness.read_at - max(beat.latest, witness.steady_since) >= 2 * beat.slot.dead_seconds
