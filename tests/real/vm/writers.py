@@ -18,6 +18,7 @@ class Writers:
 
     def __init__(self, cluster: StockCluster, volume: int = 0, rest: int = 150) -> None:
         self._cluster = cluster
+        self._volume = volume
         self._rest = rest
         self._command = f"/out/writer {shlex.quote(cluster.disks[volume].point)}"
         self._program = cluster.lab.home / "writer"
@@ -34,7 +35,7 @@ class Writers:
     def begin(self, *numbers: int) -> None:
         """Start one on these nodes, or on all that are on, and see them write."""
         for number in numbers or self._cluster.on:
-            tag = f"writer{len(self._logs)}"
+            tag = f"writer{self._volume}-{len(self._logs)}"
             self._give(number)
             # A guest has one processor: a daemon that starts would take it away from the writer.
             self._at[number] = self._cluster.begin(number, f"nice -n -15 {self._command} {tag} {self._rest}", tag)
