@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
@@ -21,6 +22,7 @@ from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.node_tree import NodeTree, O2cbTree
 from libo2cb.kernel.semaphores import RegionRefs, RegionSemaphores
+from libo2cb.kernel.timeouts import write_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.refs import SandboxRefs
@@ -99,7 +101,7 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
 
         keep_stack = engine_kind(config.engine.kind).classic_volumes
         return DlmTree(choose_dlm(config), config.cluster.port, keep_stack=keep_stack)
-    return O2cbTree(kernel, choose_heartbeat(config))
+    return O2cbTree(kernel, choose_heartbeat(config), partial(write_timeouts, kernel, wanted=config.o2cb.given))
 
 
 def choose_dlm(config: Config) -> "DlmFs":

@@ -54,6 +54,9 @@ class Event(StrEnum):
     LOCK_QUEUED = "lock_queued"  # number, request, cause
     LOCK_REFUSED = "lock_refused"  # number, request, errno, cause
     LOCK_CANCELLED = "lock_cancelled"  # number, request
+    HEARTBEAT_UP = "heartbeat_up"  # region, device, number, name: a node has begun to heartbeat in this region
+    HEARTBEAT_DOWN = "heartbeat_down"  # region, device, number, name: it has unmounted, or is dead
+    HEARTBEAT_STOPPED = "heartbeat_stopped"  # region, device: this node has left the region, and sees nobody in it
 
     # ocfs2_controld, for the CPG group and the mount groups
     VIEW = "view"  # ring, members

@@ -13,14 +13,18 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_tree
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory
+    from libo2cb.daemon import cli, dlm_claim, memory, running_stack
     from libo2cb.daemon.last_end import LastEnd
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.pidfile import PidFile, PidFileError
+    from libo2cb.drivers import traits
     from libo2cb.errors import O2cbError
+    from libo2cb.events import Log
     from libo2cb.kernel.locks import LockDirectory
+    from libo2cb.kernel.modules import load_disk_heartbeat
     from libo2cb.kernel.processes import set_program_name
     from o2cb_controld.runtime.daemon import Daemon, Ports
+    from o2cb_controld.runtime.heartbeat import watch_for
     from o2cb_controld.runtime.kernel import KernelExecutor
 
 NAME: Final = "o2cb_controld"
@@ -32,12 +36,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = cli.configure(options)
         set_program_name(NAME)
-        with (
-            PidFile.take(config.sockets.run / f"{NAME}.pid"),
-            LastEnd(config.sockets.run, NAME) as end,
-            dlm_claim.claimed(config),
-        ):
-            return _serve(config, end)
+        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastEnd(config.sockets.run, NAME) as end:
+            running_stack.take_over(config)
+            if traits(config.kernel.driver).disk_heartbeat:
+                load_disk_heartbeat()
+            with dlm_claim.claimed(config):
+                return _serve(config, end)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())
     except (ConfigError, PidFileError, OSError) as error:
@@ -45,16 +49,21 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _serve(config: Config, end: LastEnd) -> int:
+    def observe(entry: Log) -> None:
+        end.hear(entry)
+        running_stack.follow(config, entry)
+
     memory.tune()
     kernel = choose_kernel(config)
     origin = Origin(NAME, uuid.uuid4().hex[:8], choose.boot_id(config, kernel), config.engine.node or "")
     ring = LineRing(config.status.ring)
-    logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
+    logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=observe)
     locks = LockDirectory(config.sockets.run)
     executor = KernelExecutor(choose_tree(config, kernel), choose_mounts(config), locks)
     membership = choose.membership(config, NAME)
     try:
-        daemon = Daemon(config, Ports(membership, executor, frozenset({0, os.geteuid()})), logger)
+        ports = Ports(membership, executor, frozenset({0, os.geteuid()}), watch_for(config, kernel))
+        daemon = Daemon(config, ports, logger)
         return asyncio.run(memory.level(daemon.run()))
     finally:
         logger.close()

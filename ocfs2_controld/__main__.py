@@ -13,7 +13,7 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory
+    from libo2cb.daemon import cli, dlm_claim, memory, running_stack
     from libo2cb.daemon.last_end import LastEnd
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
@@ -44,14 +44,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = cli.configure(options)
         set_program_name(NAME)
-        if not traits(config.kernel.driver).mount_groups:
+        refusal = running_stack.refusal(config)
+        if refusal is None and not traits(config.kernel.driver).mount_groups:
             return _not_needed()
-        with (
-            PidFile.take(config.sockets.run / f"{NAME}.pid"),
-            LastEnd(config.sockets.run, NAME) as end,
-            dlm_claim.claimed(config) as claim,
-        ):
-            return _serve(config, end, claim)
+        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastEnd(config.sockets.run, NAME) as end:
+            if refusal is not None:
+                raise refusal
+            with dlm_claim.claimed(config) as claim:
+                return _serve(config, end, claim)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())
     except (ConfigError, PidFileError, OSError) as error:

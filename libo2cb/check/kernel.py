@@ -3,13 +3,13 @@
 import os
 import stat
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from libo2cb.check.line import CheckLine, fine, wrong
 from libo2cb.config import Kernel
 from libo2cb.drivers import traits
+from libo2cb.kernel.modules import disk_heartbeat, listed
 
 _DEVICES: Final = ("dlm-control", "dlm-monitor", "dlm_plock")
 _RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm trigger --subsystem-match=misc"
@@ -17,25 +17,17 @@ _RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm t
 
 def of_kernel(kernel: Kernel) -> Iterator[CheckLine]:
     """Whether a real kernel has what this driver needs."""
-    needed = traits(kernel.driver).modules
+    needed = traits(kernel.driver).modules + (disk_heartbeat() if traits(kernel.driver).disk_heartbeat else ())
     yield from [*_modules(needed), *_filesystems(kernel)] or [fine("kernel", f"{', '.join(needed)} are loaded")]
     if traits(kernel.driver).lockspaces and Path("/sys/class/misc/dlm-control").exists():
         yield from [*_devices()] or [fine("devices", f"{', '.join(_DEVICES)} are there")]
 
 
-def _listed(file: str) -> set[str]:
-    """The modules in one of the running kernel's lists."""
-    with suppress(OSError):
-        lines = Path("/lib/modules", os.uname().release, file).read_text("ascii", "replace").splitlines()
-        return {line.partition(".ko")[0].rpartition("/")[2] for line in lines}
-    return set()
-
-
 def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
-    absent = [m for m in needed if not Path("/sys/module", m).exists() and m not in _listed("modules.builtin")]
+    absent = [m for m in needed if not Path("/sys/module", m).exists() and m not in listed("modules.builtin")]
     if not absent:
         return
-    known = _listed("modules.dep")
+    known = listed("modules.dep")
     if known and (lacking := [m for m in absent if m not in known]):
         do = "boot a kernel that has OCFS2 (cloud kernels do not): apt-get install linux-image-generic"
         yield wrong("kernel", f"kernel {os.uname().release} has no module {', '.join(lacking)}", do)

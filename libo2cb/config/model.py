@@ -42,6 +42,7 @@ _ENGINE_DEFAULTS: Final[Mapping[str, Mapping[str, Mapping[str, object]]]] = {
     "o2cb": {"fencing": {"kind": "heartbeat"}, "cluster": {"port": 21064}, "timeouts": {"grace": 240.0, "join": 60.0}},
 }
 """By engine.kind and table: the defaults that differ from the usual ones."""
+_KERNEL_IDLE_MS: Final = 30_000
 
 
 class Cluster(ConfigTable):
@@ -172,6 +173,34 @@ class Timeouts(ConfigTable):
     restart: Annotated[float, Field(ge=0, le=86400, allow_inf_nan=False)] = 30.0
 
 
+class O2cb(ConfigTable):
+    """Table [o2cb]: the time-outs of o2cb's kernel modules. One that is not given keeps the kernel's value.
+
+    Attributes:
+        dead_threshold: missed disk heartbeats, of two seconds each, after which a node is dead.
+        idle_timeout_ms: silence after which a connection is dead.
+        keepalive_delay_ms: silence after which a keepalive is sent.
+        reconnect_delay_ms: pause between attempts to connect.
+    """
+
+    dead_threshold: Annotated[int, Field(ge=7, le=43200)] | None = None
+    idle_timeout_ms: Annotated[int, Field(ge=5000, le=86_400_000)] | None = None
+    keepalive_delay_ms: Annotated[int, Field(ge=1000, le=86_400_000)] | None = None
+    reconnect_delay_ms: Annotated[int, Field(ge=2000, le=86_400_000)] | None = None
+
+    @model_validator(mode="after")
+    def _keepalive_comes_first(self) -> Self:
+        idle = self.idle_timeout_ms or _KERNEL_IDLE_MS
+        if (self.keepalive_delay_ms or 0) >= idle:
+            raise AtKey("keepalive_delay_ms", f"must be less than o2cb.idle_timeout_ms, which is {idle}")
+        return self
+
+    @property
+    def given(self) -> dict[str, int]:
+        """The time-outs that are set."""
+        return self.model_dump(exclude_none=True)
+
+
 class Status(ConfigTable):
     """Table [status].
 
@@ -195,6 +224,15 @@ class Config(ConfigTable):
     log: Log = Log()
     timeouts: Timeouts = Timeouts()
     status: Status = Status()
+    o2cb: O2cb = O2cb()
+
+    @field_validator("o2cb")
+    @classmethod
+    def _not_with_dlm(cls, table: O2cb, info: ValidationInfo) -> O2cb:
+        if table.given and "kernel" in info.data and info.data["kernel"].driver == "dlm":
+            where = "the o2cb service takes its time-outs from /etc/default/o2cb"
+            raise AtKey(next(iter(table.given)), f'has no effect with kernel.driver "dlm": remove it ({where})')
+        return table
 
     @model_validator(mode="before")
     @classmethod

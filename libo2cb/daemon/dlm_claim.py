@@ -36,11 +36,29 @@ def claimed(config: Config) -> Iterator[int | None]:
     if not traits(config.kernel.driver).lockspaces:
         yield None
         return
-    descriptor = take(config.sockets.run / PID_FILE.name if in_sandbox(config) else PID_FILE)
+    descriptor = take(_pid_file(config))
     try:
         yield descriptor
     finally:
         os.close(descriptor)
+
+
+def was_only_ours(config: Config) -> bool:
+    """Whether our daemons created the file, and no dlm_controld has written its pid there since."""
+    with suppress(OSError):
+        return _pid_file(config).stat().st_size == 0
+    return False
+
+
+def is_lost(config: Config) -> bool:
+    """Whether a dlm_controld holds the lock."""
+    with suppress(OSError), _pid_file(config).open("rb") as file:
+        return bool(_FLOCK.unpack(fcntl.fcntl(file, fcntl.F_OFD_GETLK, _SHARED))[0] != fcntl.F_UNLCK)
+    return False
+
+
+def _pid_file(config: Config) -> Path:
+    return config.sockets.run / PID_FILE.name if in_sandbox(config) else PID_FILE
 
 
 def take(path: Path) -> int:

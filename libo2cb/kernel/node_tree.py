@@ -3,7 +3,7 @@
 Here "region" means whatever references nodes: a heartbeat region in o2cb, a lockspace in fs/dlm.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
 from libo2cb.errors import NotThere
@@ -78,20 +78,28 @@ class O2cbTree:
     Args:
         kernel: the kernel.
         heartbeat: the disk heartbeat, with the classic driver; None if heartbeat links mark the live nodes.
+        tune: sets the time-outs of a cluster that was just created or adopted, and so before its local node is added.
     """
 
-    def __init__(self, kernel: KernelPort, heartbeat: DiskHeartbeat | None = None) -> None:
+    def __init__(
+        self, kernel: KernelPort, heartbeat: DiskHeartbeat | None = None, tune: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self._tune = tune
         self._kernel = kernel
         self._heartbeat = heartbeat
 
     def read(self, cluster: str) -> StandingTree:
         """Return the current clusters and nodes."""
         clusters = tuple(self._kernel.clusters())
-        return StandingTree(clusters, tuple(self._kernel.nodes(cluster)) if cluster in clusters else ())
+        if cluster not in clusters:
+            return StandingTree(clusters, ())
+        self._tune(cluster)
+        return StandingTree(clusters, tuple(self._kernel.nodes(cluster)))
 
     def create_cluster(self, cluster: str) -> None:
         """Create the cluster."""
         o2cb_create_cluster(self._kernel, cluster)
+        self._tune(cluster)
 
     def remove_cluster(self, cluster: str) -> None:
         """Remove the cluster."""

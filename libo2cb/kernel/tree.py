@@ -93,6 +93,16 @@ class TreeKernel:
         """Remove the cluster. ENOTEMPTY while it has nodes or regions."""
         self._rmdir(Kind.CLUSTER, cluster)
 
+    def cluster_attribute(self, cluster: str, *names: str) -> str:
+        """Read an attribute at this path below the cluster, without its newline."""
+        path = path_to("read", cluster, *names)
+        return run("read", Kind.ATTRIBUTE, path, lambda: self._fs.read(path)).decode("ascii", "replace").strip()
+
+    def set_cluster_attribute(self, cluster: str, *names: str, value: str) -> None:
+        """Write an attribute at this path below the cluster."""
+        path = path_to("write", cluster, *names)
+        run("write", Kind.ATTRIBUTE, path, lambda: self._fs.write(path, value.encode()), value)
+
     def nodes(self, cluster: str) -> list[StandingNode]:
         """Return all node entries, complete or not, sorted by name. One that disappears meanwhile is skipped.
 
@@ -134,6 +144,10 @@ class TreeKernel:
     def regions(self, cluster: str) -> list[str]:
         """Return the names (UUIDs) of the heartbeat regions."""
         return self._list(What.DIRECTORY, cluster, "heartbeat")
+
+    def region_device(self, cluster: str, region: str) -> str:
+        """Return the name of the block device on which the region heartbeats; empty if it has no disk heartbeat."""
+        return self.cluster_attribute(cluster, "heartbeat", region, "dev")
 
     def create_region(self, cluster: str, region: str) -> None:
         """Create the region. EEXIST; ENAMETOOLONG beyond 32 bytes."""

@@ -34,6 +34,7 @@ from libo2cb.status.schema_groups import (
     PeerDaemon,
 )
 from libo2cb.status.schema_health import JournalReplay, KernelProblem, ListedNode, QuorumDevice
+from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.status.schema_parts import Part, Seconds, Text
 
 __all__ = [
@@ -264,6 +265,7 @@ class O2cbReport(_Report):
         requests: lock requests that wait, oldest first.
         staying: why it would refuse to exit now (invariant 15); None when it would.
         cut_links: with the driver dlm, the members that the kernel cannot reach.
+        heartbeat: o2cb's disk heartbeat and time-outs; None where they are not in use.
     """
 
     daemon: Literal["o2cb_controld"] = "o2cb_controld"
@@ -272,6 +274,7 @@ class O2cbReport(_Report):
     requests: tuple[LockRequest, ...] = ()
     staying: Text | None = None
     cut_links: tuple[CutLink, ...] = ()
+    heartbeat: Heartbeat | None = None
 
 
 class FailedPlugin(Part):

@@ -8,7 +8,7 @@ import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
-from libo2cb.status import screens_dlm
+from libo2cb.status import of_heartbeat, screens_dlm
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.human import clean, columns, counted, names, short, since, took, until
 from libo2cb.status.lockspaces import is_volume
@@ -47,6 +47,7 @@ def status(facts: Facts) -> list[str]:
         lines.append(clean(f"{_DEGRADED}  {'; '.join(reasons)}"))
     lines += _nodes(facts)
     lines += _lockspaces(facts) if facts.dlm else _filesystems(facts)
+    lines += of_heartbeat.regions(facts)
     lines += _foot(facts)
     if facts.kernel is not None:
         lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict
 from libo2cb.status.of_groups import of_group, of_unseen
+from libo2cb.status.of_heartbeat import of_timeouts
 from libo2cb.status.of_kernel import of_kernel
 from libo2cb.status.of_nodes import of_engine, of_nodes, of_readiness, of_unreached
 from libo2cb.status.schema import Wait
@@ -38,6 +39,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += of_unseen(facts)
     found += _failed_tests(facts)
     found += _failed_plugins(facts)
+    found += of_timeouts(facts)
     groups = {finding.group for finding in found if finding.group} | explained
     nodes = {finding.node for finding in found if finding.node}
     nodes |= {life.number for group in facts.groups if group.fs in groups for life in group.lost}

@@ -14,6 +14,7 @@ from libo2cb.check.peers import of_peers
 from libo2cb.check.stacks import in_the_way
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError, find_config
+from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
 from libo2cb.engine.corosync.quorum_device import nodes_with_vote
 from libo2cb.engine.kinds import engine_kind
@@ -48,6 +49,8 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
         config = left
     else:
         yield fine("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
+    if conflict := running_stack.conflict(config):
+        yield wrong("stacks", f"{conflict.head()}: {conflict.why}", conflict.do)
     if in_sandbox(config):
         yield skipped("kernel", f"the directory {config.kernel.root} simulates it in a sandbox")
     elif os.geteuid() != 0:

@@ -20,6 +20,7 @@ from libo2cb.client.join import begin_group_join, complete_group_join, group_lea
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import Unanswered, ask, server_uids
 from libo2cb.config import Config
+from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.status.human import clean
@@ -260,7 +261,9 @@ def _find_device(config: Config, fs: str) -> str:
 
 def replace(config: Config, named: str) -> int:
     """Make the daemons exit and keep their kernel state. ocfs2_controld goes first, since it needs the other."""
-    needed = traits(config.kernel.driver).daemons
+    if conflict := running_stack.conflict(config):
+        raise Failure(f"nothing was replaced, because no successor could start: {conflict}")
+    needed = traits(running_stack.running(config).kernel.driver).daemons
     if named not in {"both", *needed}:
         raise Failure(f"kernel.driver is classic, where {named} is not needed: there is nothing to replace")
     daemons = needed if named == "both" else (named,)

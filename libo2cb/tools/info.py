@@ -10,6 +10,7 @@ from functools import partial
 
 from libo2cb.choose import choose_refs
 from libo2cb.config import Config, ConfigError
+from libo2cb.daemon import running_stack
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.superblock import read_superblock
@@ -73,6 +74,8 @@ def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Fa
             raise
         mistakes = tuple(str(error).splitlines())
         return lambda: replace(ask(left) if left else Facts(), mistakes=mistakes)
+    if running_stack.is_switched(config) and (conflict := running_stack.conflict(config)):
+        return lambda: replace(ask(running_stack.running(config)), mistakes=(conflict.sentence(),))
     return lambda: ask(config)
 
 

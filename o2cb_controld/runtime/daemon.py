@@ -40,6 +40,7 @@ from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS
+from o2cb_controld.runtime.heartbeat import HeartbeatWatch
 from o2cb_controld.runtime.kernel import KernelExecutor, describe_call
 from o2cb_controld.runtime.ordering_server import OrderingServer
 from o2cb_controld.runtime.queries import QueryHandler
@@ -59,11 +60,13 @@ class Ports:
         membership: the membership layer.
         kernel: kernel, mount table and lock files.
         trusted: uids that may send ordering messages (invariant 14).
+        heartbeat: the watch of the disk heartbeat and the time-outs, where o2cb has them.
     """
 
     membership: MembershipPort
     kernel: KernelExecutor
     trusted: frozenset[int]
+    heartbeat: HeartbeatWatch | None = None
 
 
 class Daemon(Shell[ev.ControllerEvent, do.Action]):
@@ -91,6 +94,7 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
         self._fencing_notes: tuple[str, ...] = ()
         self._worker = Worker("kernel")
         self._queries = QueryHandler(ports.kernel, logger, self._worker, lambda: self._state, self.now)
+        self._queries.heartbeat = ports.heartbeat
         self._ordering = OrderingServer(config.sockets, ports.trusted, self, self._queries)
         self._manager = ServiceManager(lambda: headline(Shown(o2cb=self._queries.report())))
         self._serving: asyncio.Task[None] | None = None
@@ -109,12 +113,16 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
             self._ports.membership.watch_cuts(self._on_link_failures)
         await self._ports.membership.start(self._on_engine_event)
+        if self._ports.heartbeat is not None:
+            await self._ports.heartbeat.start(lambda: self._state, self._on_heartbeat)
 
     async def close(self) -> None:
         """Shut down and close the locks. If a kernel call is still running, they stay held until the process exits."""
         if self._serving is not None:
             self._serving.cancel()
         self._manager.close()
+        if self._ports.heartbeat is not None:
+            await self._ports.heartbeat.close()
         await self._ports.membership.close()
         self._ordering.server.close()
         self._worker.clear()
@@ -137,6 +145,10 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
     def _on_link_failures(self, cuts: frozenset[Cut]) -> None:
         if self._queries.note_cuts(cuts):
             self._manager.stir()
+
+    def _on_heartbeat(self, entry: Log) -> None:
+        self.logger.write(entry)
+        self._manager.stir()
 
     async def take(self) -> list[ev.ControllerEvent]:
         """Return the next event; a step handles one at a time."""

@@ -24,6 +24,7 @@ from libo2cb.engine.port import Cut
 from libo2cb.events import Event, log
 from libo2cb.status import schema
 from libo2cb.status.process import DaemonRun
+from o2cb_controld.runtime.heartbeat import HeartbeatWatch
 from o2cb_controld.runtime.kernel import KernelExecutor
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts, build
@@ -71,9 +72,11 @@ class QueryHandler:
         server: the server of the ordering socket.
         last_cost: seconds of processor time that the last REPORT took.
         cuts: failures of the corosync link that the DLM uses, each with when it was first seen.
+        heartbeat: the watch of the disk heartbeat, if there is one.
     """
 
     server: RecordServer
+    heartbeat: HeartbeatWatch | None = None
 
     def __init__(
         self,
@@ -129,6 +132,7 @@ class QueryHandler:
             violations={v.value: n for v, n in self.server.violations.items()},
             silent=call if call is not None and call[1] >= HUNG_CALL_SECONDS else None,
             cuts=self.cuts,
+            heartbeat=self.heartbeat.report() if self.heartbeat else None,
         )
         return build(self._state(), self._now(), facts)
 

@@ -10,6 +10,7 @@ from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import StandingNode
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import CutLink, EngineState, Identity, ListedNode, LockRequest, O2cbReport, TreeNode, Wait
+from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.wording import shown
 from o2cb_controld.state import State
 from o2cb_controld.status.reasons import describe_change, describe_request, why_queued
@@ -33,6 +34,7 @@ class Facts:
         violations: counts of protocol violations by connections, by kind.
         silent: a kernel call that hangs, and for how many seconds; None if there is none.
         cuts: failures of the corosync link that the DLM uses, each with when it was first seen, on the clock of `now`.
+        heartbeat: the last reading of the disk heartbeat and the time-outs.
     """
 
     process: DaemonRun
@@ -43,6 +45,7 @@ class Facts:
     violations: Mapping[str, int] = field(default_factory=dict)
     silent: tuple[str, float] | None = None
     cuts: Mapping[Cut, float] = field(default_factory=dict)
+    heartbeat: Heartbeat | None = None
 
 
 def build(state: State, now: float, facts: Facts) -> O2cbReport:
@@ -96,6 +99,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
             for c, since in sorted(facts.cuts.items())
             if c.node in members
         ),
+        heartbeat=facts.heartbeat,
         staying="; ".join(facts.uses) or None,
         notes=(*engine.notes, *_old_names(state, difference)),
     )

@@ -20,6 +20,7 @@ SHELLS = {
     "o2cb_controld.__main__",
     "o2cb_controld.runtime.daemon",
     "o2cb_controld.runtime.queries",
+    "o2cb_controld.runtime.heartbeat",
     "o2cb_controld.runtime.kernel",
     "o2cb_controld.runtime.ordering_server",
     "o2cb_controld.status.report",

@@ -1,0 +1,49 @@
+"""Findings and the table for o2cb's disk heartbeat and time-outs. Pure."""
+
+from collections.abc import Iterator
+
+from libo2cb.status.facts import Facts
+from libo2cb.status.finding import Finding, Verdict
+from libo2cb.status.human import columns, names
+from libo2cb.status.schema_heartbeat import TimeoutMismatch
+
+
+def describe(mismatch: TimeoutMismatch) -> tuple[str, str, str]:
+    """What differs, why that matters, and what to do."""
+    restart = "unmount all volumes, stop a global heartbeat, and restart o2cb_controld"
+    if mismatch.node is None:
+        return (
+            f"o2cb.{mismatch.key} is {mismatch.other} in controld.toml, but {mismatch.value} in the kernel",
+            "the kernel accepts no new time-out while a heartbeat runs",
+            f"on this node, {restart}",
+        )
+    effect = "retry connections at different rates"
+    if mismatch.key != "reconnect_delay_ms":
+        effect = "refuse each other's connections, so they cannot mount the same volume"
+    return (
+        f"o2cb.{mismatch.key} is {mismatch.other} on {mismatch.node}, but {mismatch.value} on this node",
+        f"the two kernels {effect}",
+        f"write the same [o2cb] into controld.toml on all nodes; where it changes, {restart}",
+    )
+
+
+def of_timeouts(facts: Facts) -> Iterator[Finding]:
+    """A finding for each time-out that differs."""
+    for mismatch in facts.o2cb.heartbeat.mismatches if facts.o2cb and facts.o2cb.heartbeat else ():
+        head, why, do = describe(mismatch)
+        yield Finding(Verdict.ACTION, head, lines=(("why", why), ("do", do)))
+
+
+def regions(facts: Facts) -> list[str]:
+    """A row for each heartbeat region, with the nodes that heartbeat in it."""
+    rows = [
+        [
+            region.uuid,
+            region.device,
+            "? (is debugfs mounted?)"
+            if region.nodes is None
+            else names([n.name or str(n.number) for n in region.nodes]),
+        ]
+        for region in (facts.o2cb.heartbeat.regions if facts.o2cb and facts.o2cb.heartbeat else ())
+    ]
+    return columns([["REGION", "DEVICE", "HEARTBEATING"], *rows]) if rows else []
