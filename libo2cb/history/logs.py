@@ -91,6 +91,10 @@ def read(paths: Sequence[Path], events: frozenset[str], since: float | None = No
     if not nodes:
         where = ", ".join(map(str, paths)) or "the journal; run this as root, or name the log files"
         raise LogError(f"found no log lines of {DAEMON} in {where}")
+    # If the daemon logs to a file of its own, only the host's name connects a syslog with it.
+    by_host = {_short(node): node for node in nodes.values()}
+    for host in {origin for origin, _ in found if isinstance(origin, str)}:
+        nodes.setdefault(host, by_host.get(_short(host), ""))
     # Lines of corosync and the kernel name no node, and neither do ours until the daemon has reached corosync.
     named = (entry if entry.node else replace(entry, node=nodes.get(origin, "")) for origin, entry in found)
     unique = {(e.time, e.node, e.event, *sorted(e.fields.items())): e for e in named if e.node}
@@ -106,6 +110,10 @@ def parse(line: bytes) -> tuple[str, Entry] | None:
         if entry := _entry(time, message):
             return host, entry
     return None
+
+
+def _short(host: str) -> str:
+    return host.partition(".")[0].casefold()
 
 
 def _unwrap(line: str) -> tuple[str, float | None, str]:

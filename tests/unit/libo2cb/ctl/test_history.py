@@ -114,6 +114,16 @@ def test_recorded_logs_of_three_nodes_merge_into_two_incidents(history):
     assert second["ended"]
 
 
+@pytest.mark.parametrize(("host", "whole"), [("n1", True), ("N1.example.org", True), ("n2", False)])
+def test_the_daemons_own_log_file_is_matched_with_a_syslog_by_the_host_name(history, tmp_path, host, whole):
+    lines = whole_failure()
+    (tmp_path / "own").write_text("".join(f"{message}\n" for _, name, message in lines if name == "ocfs2_controld"))
+    others = (f"{stamp(at)} {host} {name}: {message}\n" for at, name, message in lines if name != "ocfs2_controld")
+    (tmp_path / "syslog").write_text("".join(others))
+    [incident] = history(tmp_path / "own", tmp_path / "syslog")
+    assert (phases(incident) == WHOLE) == whole
+
+
 def test_a_node_without_quorum_does_not_blame_the_others(history):
     last = history(RECORDED / "n2.log")[-1]
     assert (last["summary"], last["ended"], len(last["nodes"])) == ("n2 lost quorum", False, 1)
