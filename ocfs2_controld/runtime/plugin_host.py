@@ -73,7 +73,7 @@ class PluginHost:
                 with slot.catching():
                     report = plugin.extend_report(report)
         failed = tuple(failure for slot in self.slots.values() if (failure := slot.failure()))
-        return report.model_copy(update={"failed_plugins": failed}) if failed else report
+        return report.model_copy(update={"failed_plugins": (*report.failed_plugins, *failed)}) if failed else report
 
     async def close(self) -> None:
         """Close all plugins. Never raises."""

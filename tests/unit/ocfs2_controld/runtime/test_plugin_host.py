@@ -12,6 +12,7 @@ from ocfs2_controld.core.plugin import Plugin, PluginSpec
 from ocfs2_controld.plugins import registry
 from ocfs2_controld.runtime import plugin_host
 from ocfs2_controld.runtime.queries import QueryHandler
+from tests.unit import samples
 from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
 
 
@@ -90,6 +91,14 @@ def test_a_failed_plugin_shows_in_status_and_the_others_go_on(where, blocks_join
     assert "private detail" not in report.model_dump_json()
     assert any(x.verdict is Verdict.ACTION and "plugin bad" in x.head for x in findings(Facts(ocfs2=report)))
     assert posted == [JoinBlock("the plugin bad has failed, so nothing works", confirmed=True)] * blocks_joins
+
+
+def test_a_failure_that_a_running_plugin_reports_itself_stays_beside_that_of_another(spec, tmp_path):
+    host = host_of([spec("bad", "Missing"), spec("plocks", "Healthy")], tmp_path, post=[].append)
+    asyncio.run(host.start())
+    own = (host.slots["bad"].failure().model_copy(update={"name": "plocks"}),)
+    host.slots["plocks"].running.extend_report = lambda report: report.model_copy(update={"failed_plugins": own})
+    assert [plugin.name for plugin in host.extend_report(samples.ocfs2()).failed_plugins] == ["plocks", "bad"]
 
 
 def test_joins_stay_blocked_until_every_plugin_has_lifted_its_block(spec, tmp_path):
