@@ -17,8 +17,8 @@ from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelPort, MembershipPort
 from libo2cb.errors import ConfigurationError, NotThere
-from libo2cb.kernel.alive import DiskHeartbeat
 from libo2cb.kernel.configfs import RealFs
+from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.node_tree import NodeTree, O2cbTree
 from libo2cb.kernel.semaphores import RegionRefs, RegionSemaphores

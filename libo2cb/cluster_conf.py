@@ -14,12 +14,12 @@ from libo2cb.config.problems import ConfigError, Problem
 from libo2cb.config.reading import read_text, refuse
 from libo2cb.config.text import plain
 from libo2cb.engine.corosync.addresses import is_ipv4
-from libo2cb.kernel.limits import LAST_PORT, bad_cluster_name
+from libo2cb.kernel.limits import MAX_PORT, bad_cluster_name
 from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 
-MOST_BYTES: Final = 1 << 20
-LAST_NUMBER: Final = 254
+MAX_BYTES: Final = 1 << 20
+MAX_NODE_NUMBER: Final = 254
 _KEYS: Final = {
     "cluster": ("name", "node_count", "heartbeat_mode"),
     "node": ("name", "cluster", "number", "ip_address", "ip_port"),
@@ -76,7 +76,7 @@ def read_cluster_conf(path: Path) -> list[OldCluster]:
     Raises:
         ConfigError: gives the line and key of the first error.
     """
-    return parse_cluster_conf(plain(read_text(path, MOST_BYTES)), path)
+    return parse_cluster_conf(plain(read_text(path, MAX_BYTES)), path)
 
 
 def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
@@ -87,7 +87,7 @@ def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
         name = stanza.name()
         if why := "it stands in the file twice" if name in clusters else bad_cluster_name(name):
             stanza.refuse("name", f"cluster {name}: {why}")
-        counted = stanza.number("node_count", 0, LAST_NUMBER + 1) if "node_count" in stanza.values else None
+        counted = stanza.number("node_count", 0, MAX_NODE_NUMBER + 1) if "node_count" in stanza.values else None
         clusters[name] = OldCluster(name, counted, stanza.values.get("heartbeat_mode", "").lower() == "global")
     by_lower_case = {name.lower(): cluster for name, cluster in reversed(clusters.items())}
     for stanza in (s for s in stanzas if s.kind == "node"):
@@ -104,8 +104,8 @@ def _node(stanza: _Stanza, others: list[NodeIdentity]) -> NodeIdentity:
     address = re.sub(r"\b0+(?=\d)", "", stanza.text("ip_address"))
     if not is_ipv4(address):
         stanza.refuse("ip_address", f'"{shown(stanza.text("ip_address"))}" is no IPv4 address')
-    port = stanza.number("ip_port", 1, LAST_PORT) if "ip_port" in stanza.values else 7777
-    node = NodeIdentity(stanza.number("number", 0, LAST_NUMBER), address, port, stanza.name())
+    port = stanza.number("ip_port", 1, MAX_PORT) if "ip_port" in stanza.values else 7777
+    node = NodeIdentity(stanza.number("number", 0, MAX_NODE_NUMBER), address, port, stanza.name())
     for other in others:
         for key, same in (
             ("name", other.name.lower() == node.name.lower()),

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.config.reading import refuse
-from libo2cb.wording import shown, unseen
+from libo2cb.wording import describe_invisible, shown
 
 MAX_STATEMENTS: Final = 4096
 """For scale: 128 nodes with nine fence devices each need 2,304."""
@@ -85,7 +85,7 @@ def parse_dlm_conf(text: str, path: Path) -> DlmConf:
 
 
 def _read_line(conf: DlmConf, number: int, line: str) -> None:
-    if found := unseen(" ".join(line.split())):
+    if found := describe_invisible(" ".join(line.split())):
         raise ValueError(f"holds a character that cannot be seen, {found}: type it anew")
     match re.sub(r"^fence_all\s*=", "fence_all ", line).split():
         case ["fence_all", agent, *words]:

@@ -41,7 +41,7 @@ from libo2cb.kernel.error_table import (
     describe_code,
     from_code,
 )
-from libo2cb.wording import errno_name, errno_words, shown
+from libo2cb.wording import errno_name, errno_text, shown
 
 __all__ = [
     "BASE",
@@ -184,7 +184,7 @@ class KernelRefusal(O2cbError):
 
     def head(self) -> str:
         """Return the call, its target and the errno."""
-        return f"{self.call} {shown(self.subject, 200)}: {errno_words(self.errno)}"
+        return f"{self.call} {shown(self.subject, 200)}: {errno_text(self.errno)}"
 
 
 class Pinned(KernelRefusal):

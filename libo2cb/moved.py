@@ -5,6 +5,8 @@ This is the only place where an old name may appear. When you rename something:
 - a module that moves gets a line in MOVED. The old name gives the same module as the new one, also to `python -m`;
 - a module that is split gets a line in SPLIT;
 - a public name of `libo2cb` or `protocol` gets a line in RENAMED.
+
+Arguments, dataclass fields and methods that subclasses override cannot be aliased, so they keep their released names.
 """
 
 import sys
@@ -26,18 +28,36 @@ _DAEMON: Final = "cli logs memory notify pidfile server signals stream threads u
 MOVED: Final = {
     **{f"libo2cb.{name}": f"libo2cb.{room}.{name}" for room, names in _ROOMS.items() for name in names.split()},
     **{f"libo2cb.service.{name}": f"libo2cb.daemon.{name}" for name in _DAEMON.split()},
+    "libo2cb.check.knock": "libo2cb.check.syn_probe",
+    "libo2cb.check.words": "libo2cb.check.messages",
+    "libo2cb.config_fencing": "libo2cb.config.fencing",
+    "libo2cb.config_problems": "libo2cb.config.problems",
+    "libo2cb.config_syntax": "libo2cb.config.syntax",
+    "libo2cb.config_text": "libo2cb.config.text",
+    "libo2cb.config_values": "libo2cb.config.values",
+    "libo2cb.daemon.last_end": "libo2cb.daemon.last_exit",
+    "libo2cb.daemon.making_way": "libo2cb.daemon.replacement",
+    "libo2cb.daemon.parking": "libo2cb.daemon.fd_store",
+    "libo2cb.daemon.shell": "libo2cb.daemon.event_loop",
     "libo2cb.engine.choose": "libo2cb.choose",
+    "libo2cb.engine.corosync.cuts": "libo2cb.engine.corosync.link_monitor",
+    "libo2cb.engine.corosync.said": "libo2cb.engine.corosync.callbacks",
     "libo2cb.engine.model": "libo2cb.sandbox.engine.model",
     "libo2cb.engine.sandbox": "libo2cb.sandbox.engine.ports",
     "libo2cb.engine.switchboard": "libo2cb.sandbox.engine.switchboard",
     "libo2cb.engine.values": "libo2cb.sandbox.engine.values",
     "libo2cb.engine.wire": "libo2cb.sandbox.engine.wire",
+    "libo2cb.fence.running": "libo2cb.fence.runner",
+    "libo2cb.fence.trial": "libo2cb.fence.tester",
+    "libo2cb.kernel.alive": "libo2cb.kernel.disk_heartbeat",
     "libo2cb.kernel.choose": "libo2cb.choose",
+    "libo2cb.kernel.dlm.told": "libo2cb.kernel.dlm.tracker",
     "libo2cb.kernel.home": "libo2cb.sandbox.kernel.home",
     "libo2cb.kernel.journal": "libo2cb.sandbox.kernel.journal",
     "libo2cb.kernel.rules": "libo2cb.sandbox.kernel.rules",
     "libo2cb.kernel.sandbox": "libo2cb.sandbox.kernel.tree",
     "libo2cb.report_client": "libo2cb.client.report",
+    "libo2cb.sandbox.ask": "libo2cb.sandbox.hub_client",
     "libo2cb.sandbox.mount_journal": "libo2cb.sandbox.kernel.mount_journal",
     "libo2cb.sandbox.mounts": "libo2cb.sandbox.kernel.mounts",
     "libo2cb.sandbox.refs": "libo2cb.sandbox.kernel.refs",
@@ -47,17 +67,13 @@ MOVED: Final = {
     "libo2cb.service.report_groups": "libo2cb.status.schema_groups",
     "libo2cb.service.report_parts": "libo2cb.status.schema_parts",
     "libo2cb.service.ring": "libo2cb.daemon.logs",
+    "libo2cb.status.of_groups": "libo2cb.status.findings_groups",
+    "libo2cb.status.of_nodes": "libo2cb.status.findings_nodes",
     "libo2cb.tools.facts": "libo2cb.status.facts",
     "libo2cb.tools.human": "libo2cb.status.human",
     "libo2cb.tools.screens": "libo2cb.status.screens",
+    "libo2cb.tools.silence": "libo2cb.tools.no_answer",
     "libo2cb.tools.verdict": "libo2cb.status.verdict",
-    "libo2cb.check.knock": "libo2cb.check.syn_probe",
-    "libo2cb.check.words": "libo2cb.check.messages",
-    "libo2cb.config_fencing": "libo2cb.config.fencing",
-    "libo2cb.config_problems": "libo2cb.config.problems",
-    "libo2cb.config_syntax": "libo2cb.config.syntax",
-    "libo2cb.config_text": "libo2cb.config.text",
-    "libo2cb.config_values": "libo2cb.config.values",
     "o2cb_controld.daemon": "o2cb_controld.runtime.daemon",
     "o2cb_controld.documents": "o2cb_controld.runtime.queries",
     "o2cb_controld.ending": "o2cb_controld.shutdown",
@@ -149,19 +165,213 @@ SPLIT: Final = {
 """Old module to the modules that share its contents now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
+    "libo2cb.check.cluster": {
+        "of_daemons": "check_daemons",
+        "of_nodelist": "check_nodelist",
+        "of_quorum": "check_quorum",
+    },
+    "libo2cb.check.fencing": {"of_cut": "check_partition", "of_kind": "check_kind", "of_test": "check_device_test"},
+    "libo2cb.check.kernel": {"of_kernel": "check_kernel"},
+    "libo2cb.check.line": {"EXIT_WRONG": "EXIT_FAILED", "fine": "passed", "wrong": "failed"},
     "libo2cb.check.messages": {"CheckWord": "CheckMessage", "has_witness": "answers_peer_check"},
-    "libo2cb.check.syn_probe": {"Knocker": "SynProbe", "KNOCKS": "TRIES"},
+    "libo2cb.check.peers": {"of_peers": "check_peers"},
+    "libo2cb.check.stacks": {"in_the_way": "check_other_stacks"},
+    "libo2cb.check.syn_probe": {
+        "KNOCKS": "TRIES",
+        "Knocker": "SynProbe",
+        "SynProbe.heard": "answered",
+        "SynProbe.knock": "send",
+    },
+    "libo2cb.check.volumes": {"of_volumes": "check_volumes"},
+    "libo2cb.cluster_conf": {"LAST_NUMBER": "MAX_NODE_NUMBER", "MOST_BYTES": "MAX_BYTES"},
+    "libo2cb.config": {
+        name: f"libo2cb.config.values:{name}" for name in ("AbsolutePath", "Port", "Seconds", "SocketName")
+    },
+    "libo2cb.config.fencing": {"Fencing.head_start": "survivor_delay", "Fencing.way": "mode"},
+    "libo2cb.config.text": {"places": "key_lines"},
+    "libo2cb.config.values": {"Word": "Choice", "word": "normalize_choice"},
+    "libo2cb.daemon.event_loop": {
+        "EventLoop.of_engine": "note_node_name",
+        "EventLoop.stir": "wake",
+        "EventLoop.tell": "post",
+        "Shell": "EventLoop",
+    },
+    "libo2cb.daemon.fd_store": {
+        "handed_back": "inherited_descriptors",
+        "park": "store_descriptor",
+        "unpark": "remove_descriptors",
+    },
+    "libo2cb.daemon.last_exit": {"End": "ExitRecord", "LastEnd": "LastExit", "LastExit.hear": "observe"},
+    "libo2cb.daemon.machine": {"Table.drawing": "markdown"},
+    "libo2cb.daemon.memory": {
+        "HOLES": "INTERNED_STRINGS",
+        "KEPT": "TRIM_THRESHOLD",
+        "YOUNG": "YOUNG_THRESHOLD",
+        "level": "run_with_flat_memory",
+    },
+    "libo2cb.daemon.notify": {
+        "LONGEST_PACE": "MAX_INTERVAL",
+        "PACE": "MIN_INTERVAL",
+        "ServiceManager.stir": "schedule_update",
+    },
+    "libo2cb.daemon.program": {
+        "LOOK_SECONDS": "CHECK_SECONDS",
+        "trouble": "why_not_runnable",
+        "troubles": "check_runnable",
+    },
+    "libo2cb.daemon.replacement": {"MADE_WAY": "EXIT_REPLACED"},
+    "libo2cb.daemon.signals": {"ASKED": "HANDLED"},
+    "libo2cb.daemon.stream": {"Budget.give": "release", "Cause": "StreamEnd"},
+    "libo2cb.daemon.threads": {"MOST_IDLE": "MAX_IDLE", "Worker.under_way": "in_progress"},
+    "libo2cb.engine.advice": {
+        "NOT_ALONE": "MANUAL_FENCING",
+        "about_cut": "partition_advice",
+        "about_fencing": "fencing_warnings",
+        "for_quorum": "quorum_advice",
+    },
+    "libo2cb.engine.corosync.addresses": {"Whereabouts": "NodeAddress", "places": "choose_addresses"},
+    "libo2cb.engine.corosync.assembler": {
+        "Assembler": "QuorumTracker",
+        "QuorumNews": "QuorumTracker",
+        "QuorumTracker.hear": "handle",
+    },
+    "libo2cb.engine.corosync.channel": {"LONGEST_PAUSE": "MAX_PAUSE"},
+    "libo2cb.engine.corosync.errors": {"AWAY": "NOT_RUNNING", "ENDED": "EXITED", "NoSeat": "RingTooLarge"},
+    "libo2cb.engine.corosync.handles": {"Handle.say": "emit"},
+    "libo2cb.engine.corosync.libraries": {
+        "LONGEST_PAUSE": "MAX_PAUSE",
+        "insist": "call_with_retry",
+        "outcome": "retry_for_code",
+    },
+    "libo2cb.engine.corosync.link_monitor": {"CONFIRM": "CONFIRM_SECONDS", "LOOK": "POLL_SECONDS"},
+    "libo2cb.engine.corosync.membership": {
+        "ASK_AGAIN": "RETRY_SECONDS",
+        "CorosyncMembership.put_out": "evict",
+        "MANY": "MAX_KEY_CHANGES",
+    },
+    "libo2cb.engine.corosync.names": {"call": "name_nodes"},
+    "libo2cb.engine.corosync.nodelist": {
+        "Configuration.told": "event_fields",
+        "SEATS": "MAX_RING_MEMBERS",
+        "seated": "can_join_cpg",
+    },
+    "libo2cb.engine.corosync.process": {"ProcessEnd": "ProcessWatch", "shows_the_end": "signals_exit"},
+    "libo2cb.engine.corosync.session": {
+        "Connector.tell": "emit",
+        "Hear": "Handler",
+        "LONGEST_PAUSE": "MAX_PAUSE",
+        "Link": "Connection",
+        "SILENCE": "CONNECT_SECONDS",
+        "SILENT": "NOT_RESPONDING",
+        "Session": "Connector",
+    },
+    "libo2cb.engine.port": {"MembershipPort.put_out": "evict"},
+    "libo2cb.engine.votes": {"ONE_EACH": "DEFAULT_VOTES", "Votes.suffice": "has_quorum"},
+    "libo2cb.fence.agent": {"FenceAgent.aim": "outlet"},
+    "libo2cb.fence.runner": {"DEATH_SECONDS": "KILL_SECONDS", "KEPT_BYTES": "MAX_OUTPUT_BYTES"},
+    "libo2cb.fence.secret_file": {"DeviceTrouble": "DeviceError", "MOST_BYTES": "MAX_BYTES"},
+    "libo2cb.kernel.dlm.lockspaces": {"LOG_PACE": "LOG_INTERVAL", "STEP": "POLL_SECONDS", "TAKEN_UP": "START_SECONDS"},
+    "libo2cb.kernel.dlm.nodes": {"LAST_NUMBER": "MAX_NODE_NUMBER", "MOST_ADDRESSES": "MAX_ADDRESSES"},
+    "libo2cb.kernel.dlm.tracker": {
+        "LockspaceTracker.heard": "note_uevent",
+        "LockspaceTracker.heard_all": "end_uevents",
+        "Told": "LockspaceTracker",
+    },
+    "libo2cb.kernel.limits": {
+        "ANYWHERE": "DEFAULT_REMEDIES",
+        "FIRST_NODE": "MIN_NODE",
+        "LAST_NODE": "MAX_NODE",
+        "LAST_PORT": "MAX_PORT",
+        "about_names": "name_warnings",
+    },
+    "libo2cb.kernel.links": {"NOBODY": "IMPOSSIBLE_NAME", "WHY_NOT": "LINKS_REFUSED", "takes_links": "supports_links"},
+    "libo2cb.kernel.node_tree": {"StandingTree": "ExistingTree"},
+    "libo2cb.kernel.port": {"StandingNode": "NodeEntry"},
+    "libo2cb.kernel.semaphores": {"LARGEST": "MAX_VALUE"},
+    "libo2cb.kernel.tree": {"Listed": "DirectoryEntry", "What": "EntryType"},
+    "libo2cb.kernel.verbose": {"everything_told": "trace_everything", "told": "traced_call"},
+    "libo2cb.sandbox.arguments": {"of_up": "add_up_arguments"},
+    "libo2cb.sandbox.connection": {"Connection.say": "send"},
+    "libo2cb.sandbox.engine.model": {
+        "Cluster.put_out": "evict",
+        "Queued": "QueuedEvent",
+        "State": "Activity",
+        "Underway": "QueuedEvent",
+        "Verdict": "ShutdownVerdict",
+    },
+    "libo2cb.sandbox.engine.ports": {"LONGEST_PAUSE": "MAX_PAUSE", "SandboxMembership.put_out": "evict"},
+    "libo2cb.sandbox.engine.values": {
+        "Queued": "QueuedEvent",
+        "State": "Activity",
+        "Underway": "QueuedEvent",
+        "Verdict": "ShutdownVerdict",
+    },
+    "libo2cb.sandbox.exchange": {"Exchange.hear": "handle_message", "Word": "RequestHandler"},
+    "libo2cb.sandbox.homes": {"PATIENCE": "TIMEOUT", "STEP": "POLL_SECONDS", "Settings": "NodeSettings"},
+    "libo2cb.sandbox.hub_client": {"HubAway": "HubUnreachable"},
+    "libo2cb.sandbox.kernel.dlm.home": {"DlmHome.look": "current"},
+    "libo2cb.sandbox.kernel.dlm.model": {"Broken": "UnsafeCall", "MOST_ADDRESSES": "MAX_ADDRESSES"},
+    "libo2cb.sandbox.kernel.dlm.parts": {"LEAST": "MIN_VALUES", "MOST": "MAX_VALUES"},
+    "libo2cb.sandbox.kernel.dlm.programs": {"LOOK": "POLL_MILLISECONDS"},
+    "libo2cb.sandbox.kernel.dlm.state": {"Said": "KernelOutput", "carry_out": "execute", "said": "kernel_output"},
+    "libo2cb.sandbox.kernel.mounts": {"ASIDE": "NEW_TABLE", "Hold.lasts": "is_active"},
+    "libo2cb.sandbox.kernel.rules": {
+        "LARGEST_BLOCK": "MAX_BLOCK",
+        "LARGEST_OCTET": "MAX_OCTET",
+        "SMALLEST_BLOCK": "MIN_BLOCK",
+    },
+    "libo2cb.sandbox.power": {"living": "live_processes"},
+    "libo2cb.sandbox.skew": {"LONGEST_SKEW": "MAX_SKEW", "LONGEST_STOP": "MAX_STOP", "SHORTEST_STOP": "MIN_STOP"},
+    "libo2cb.sandbox.store": {"FIRST": "FIRST_DESCRIPTOR", "MOST": "MAX_DESCRIPTORS"},
+    "libo2cb.status.facts": {"Silent": "NoAnswer"},
+    "libo2cb.status.finding": {"Finding.tells": "mentions"},
+    "libo2cb.status.findings_groups": {
+        "FOR_QUORUM": "QUORUM_ADVICE",
+        "of_group": "group_finding",
+        "of_unseen": "unseen_findings",
+    },
+    "libo2cb.status.findings_nodes": {
+        "of_engine": "engine_findings",
+        "of_nodes": "node_findings",
+        "of_readiness": "readiness_findings",
+        "of_unreached": "unreachable_findings",
+    },
+    "libo2cb.status.process": {"Named": "RunFields"},
+    "libo2cb.status.setup": {"PLAIN": "DEFAULT_SETUP", "Setup.begin_anew": "restart_all"},
+    "libo2cb.tools.common": {
+        "SOON": "SHORT_TIMEOUT",
+        "answer": "print_result",
+        "complain": "print_error",
+        "given": "require_nonempty",
+        "say": "print_stderr",
+    },
+    "libo2cb.tools.lockspaces": {"COUNTING": "COUNT_SECONDS"},
+    "libo2cb.tools.mount": {"Signals.came": "received"},
+    "libo2cb.tools.mount_dlm": {"complaints_of": "kernel_errors_of"},
+    "libo2cb.tools.mount_options": {"strange": "unknown_option"},
+    "libo2cb.tools.no_answer": {"unserved": "describe_failure"},
+    "libo2cb.tools.waiting": {"Waiting": "WaitDisplay"},
+    "libo2cb.tools.watch": {"LEAST": "MIN_SECONDS", "MOST": "MAX_SECONDS", "Picture": "Screen"},
+    "libo2cb.wording": {"errno_words": "errno_text", "os_words": "os_error_text", "unseen": "describe_invisible"},
+    "protocol.client": {"Worded": "HasKeyword"},
+    "protocol.dlm_controld": {"OURS": "UNSUPPORTED_MAJOR"},
+    "protocol.dlm_tool": {"MOST_BODY": "MAX_BODY", "MOST_NODES": "MAX_NODES", "MOST_TEXT": "MAX_TEXT"},
+    "protocol.framing": {"spell": "join_words"},
     "protocol.group": {
+        "GroupWord": "GroupMessage",
         "MOST": "MAX_DOCUMENT",
         "MOST_GROUPS": "MAX_GROUPS",
         "MOST_LIVES": "MAX_LIVES",
         "PIECE": "MAX_PIECE",
         "Word": "Message",
-        "GroupWord": "GroupMessage",
     },
-    "libo2cb.tools.mount_options": {"strange": "unknown_option"},
+    "protocol.handshake": {"Handshake.judge": "compare_nodes", "LONGEST_PROGRAM": "MAX_PROGRAM"},
+    "protocol.plocks": {"EVERYBODY": "ALL_NODES", "LockWord": "LockRecord"},
 }
-"""Current module to {old name: new name}. A new name that is in another module is written "module:name"."""
+"""Current module to {old name: new name}.
+
+A new name that is in another module is written "module:name". A method or property is written "Class.old": "new".
+"""
 
 
 class Moved:
@@ -190,7 +400,14 @@ class _RenamingLoader(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        renamed = RENAMED[self.name]
+        renamed = {}
+        for old, new in RENAMED[self.name].items():
+            class_name, _, member = old.rpartition(".")
+            if class_name:
+                owner = getattr(module, class_name)
+                setattr(owner, member, getattr(owner, new))
+            else:
+                renamed[old] = new
 
         def from_elsewhere(old: str) -> object:
             # Imported on first use: the other module may well import this one.

@@ -34,7 +34,7 @@ def shown(name: str, limit: int = 80) -> str:
     return escaped if len(name) <= limit else escaped[: limit - 3] + "..."
 
 
-def unseen(text: str, *, lines: bool = False) -> str:
+def describe_invisible(text: str, *, lines: bool = False) -> str:
     """Describe the first invisible character that is probably unintended; return "" if there is none.
 
     A non-ASCII space is accepted inside the text, as before a colon in French, but not at either end. A joiner is
@@ -60,7 +60,7 @@ def errno_name(errno: int) -> str:
     return errnos.errorcode.get(errno, f"errno {errno}")
 
 
-def errno_words(errno: int) -> str:
+def errno_text(errno: int) -> str:
     """Return the errno's name and meaning, such as "EBUSY (Device or resource busy)" for 16."""
     return f"{errno_name(errno)} ({os.strerror(errno)})"
 
@@ -70,7 +70,7 @@ def shortage(errno: int | None) -> str:
     return _SHORTAGES.get(errno or 0, "")
 
 
-def os_words(error: OSError) -> str:
+def os_error_text(error: OSError) -> str:
     """Describe a failed connection: the system's message, plus the remedy if a resource has run out."""
     return "; ".join(filter(None, (error.strerror or str(error), shortage(error.errno))))
 

@@ -14,7 +14,7 @@ with lean():
     from libo2cb.choose import choose_kernel, choose_mounts, choose_tree
     from libo2cb.config import Config, ConfigError
     from libo2cb.daemon import cli, dlm_claim, memory, running_stack
-    from libo2cb.daemon.last_end import LastEnd
+    from libo2cb.daemon.last_exit import LastExit
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.pidfile import PidFile, PidFileError
     from libo2cb.drivers import traits
@@ -36,7 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = cli.configure(options)
         set_program_name(NAME)
-        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastEnd(config.sockets.run, NAME) as end:
+        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastExit(config.sockets.run, NAME) as end:
             running_stack.take_over(config)
             if traits(config.kernel.driver).disk_heartbeat:
                 load_disk_heartbeat()
@@ -48,9 +48,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         cli.fail(NAME, error)
 
 
-def _serve(config: Config, end: LastEnd) -> int:
+def _serve(config: Config, end: LastExit) -> int:
     def observe(entry: Log) -> None:
-        end.hear(entry)
+        end.observe(entry)
         running_stack.follow(config, entry)
 
     memory.tune()
@@ -64,7 +64,7 @@ def _serve(config: Config, end: LastEnd) -> int:
     try:
         ports = Ports(membership, executor, frozenset({0, os.geteuid()}), watch_for(config, kernel))
         daemon = Daemon(config, ports, logger)
-        return asyncio.run(memory.level(daemon.run()))
+        return asyncio.run(memory.run_with_flat_memory(daemon.run()))
     finally:
         logger.close()
 

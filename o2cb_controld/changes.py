@@ -35,8 +35,8 @@ from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.port import StandingNode
-from libo2cb.wording import errno_words
+from libo2cb.kernel.port import NodeEntry
+from libo2cb.wording import errno_text
 from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, SendMessage, TryLock, Unlock
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import CallFailed, LinksListed, LockBusy, LockTaken, NodeMade, NodeRemoved, NodeResult
@@ -159,7 +159,7 @@ def back_off(s: Step, number: int, _: Input, cause: Cause) -> None:
     DRIVERS[s.state.driver].change_failed(s, number)
     _unlock(s, number)
     if cause != slot.cause:
-        name, words = _name(s.state, number), errno_words(cause.errno)
+        name, words = _name(s.state, number), errno_text(cause.errno)
         s.do(
             log(Event.NODE_REFUSED, "warning", number=number, name=name, errno=cause.errno, cause=words),
             _queued_log(s.state, number, cause),
@@ -294,7 +294,7 @@ def handle_result(s: Step, answer: NodeResult) -> None:
         case CallFailed(number, errno):
             dispatch(s, number, Input.FAILED, Cause(Pin.KERNEL, errno=errno))
         case NodeRemoved(number, name):
-            unknown = StandingNode(name, number, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
+            unknown = NodeEntry(name, number, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
             gone = next((x for x in s.state.entries if x.name == name), unknown)
             s.state.entries = tuple(x for x in s.state.entries if x.name != name)
             DRIVERS[s.state.driver].removed(s, number)
@@ -302,7 +302,7 @@ def handle_result(s: Step, answer: NodeResult) -> None:
             s.do(log(Event.NODE_REMOVED, number=gone.number, name=called, address=gone.address, port=gone.port))
             dispatch(s, number, Input.REMOVED)
         case NodeMade(number, i, local):
-            new = StandingNode(i.name, i.number, i.address, i.port, local)
+            new = NodeEntry(i.name, i.number, i.address, i.port, local)
             s.state.entries = tuple(sorted((*(x for x in s.state.entries if x.name != i.name), new)))
             called = s.state.display_name(i.name)
             s.do(log(Event.NODE_MADE, number=number, name=called, address=i.address, port=i.port))

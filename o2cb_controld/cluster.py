@@ -9,7 +9,7 @@ from errno import EEXIST, ENOSPC
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import check_cluster_name
-from libo2cb.wording import errno_words, shown
+from libo2cb.wording import errno_text, shown
 from o2cb_controld.actions import Exit, MakeCluster, ReadKernel
 from o2cb_controld.events import ClusterRefused, KernelRead, KernelReadFailed
 from o2cb_controld.state import ShutdownPhase, State, Step, Tree
@@ -63,7 +63,7 @@ def handle_read_failure(s: Step, event: KernelReadFailed) -> None:
     if s.state.tree is Tree.READING:
         _schedule_retry(s, event.errno, event.why)
     else:
-        s.surprise(s.state.tree.name, f"read: {event.why or errno_words(event.errno)}")
+        s.surprise(s.state.tree.name, f"read: {event.why or errno_text(event.errno)}")
 
 
 def handle_created(s: Step) -> None:

@@ -8,7 +8,7 @@ wanted and existing entries, answer requests, then report to the operator.
 from libo2cb.engine.advice import advice
 from libo2cb.engine.port import Configured, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import about_names
+from libo2cb.kernel.limits import name_warnings
 from libo2cb.wording import shown
 from o2cb_controld import changes, cluster, lock_requests, shutdown
 from o2cb_controld.actions import Action, Exit, NotReady, ReadKernel, Ready, WakeAt
@@ -145,7 +145,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         # Invariant 15: mounts may need this daemon, so it keeps running and touches neither cluster.
         mine = shown(state.engine.cluster)
         reason = f"it came back as cluster {shown(event.cluster)}; this daemon serves {mine} until it is restarted"
-        state.engine = replace(state.engine, up=False, members=None, reason=reason, do=state.setup.begin_anew)
+        state.engine = replace(state.engine, up=False, members=None, reason=reason, do=state.setup.restart_all)
         return
     _configure(s, event)
     state.engine = replace(
@@ -204,9 +204,9 @@ def _configure(s: Step, event: EngineUp | Configured) -> None:
 
 def _notes(state: State, event: EngineUp | Configured) -> tuple[str, ...]:
     cluster = event.cluster if isinstance(event, EngineUp) else state.engine.cluster
-    names = about_names(cluster, state.driver, (node.name for node in event.nodes))
+    names = name_warnings(cluster, state.driver, (node.name for node in event.nodes))
     numbers = [n.number for n in event.nodes]
-    alone = next((n.name for n in event.nodes if event.votes.suffice((n.number,), numbers)), "")
+    alone = next((n.name for n in event.nodes if event.votes.has_quorum((n.number,), numbers)), "")
     arbitrated = bool(event.votes.device) or event.votes.single_partition
     warnings = advice(len(numbers), state.fencing, two_node=event.two_node, device=arbitrated, alone=shown(alone))
     return (*event.notes, *names, *warnings)

@@ -7,7 +7,7 @@ the event loop runs kernel and lock-file operations one at a time.
 from typing import TypeAlias
 
 from libo2cb.engine.port import MembershipEvent
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from protocol.frozen import frozen
 from protocol.identity import Life, NodeIdentity, Ring
 
@@ -22,7 +22,7 @@ class KernelRead:
     """
 
     clusters: tuple[str, ...]
-    nodes: tuple[StandingNode, ...]
+    nodes: tuple[NodeEntry, ...]
 
 
 @frozen

@@ -12,8 +12,8 @@ from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
-from libo2cb.wording import errno_words, shown
+from libo2cb.kernel.limits import MAX_NODE, MIN_NODE
+from libo2cb.wording import errno_text, shown
 from o2cb_controld.actions import DropConnection, Grant, SendMessage
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import ForgetRequested, GrantSent, GrantUndeliverable, LockCancelled, LockRequested
@@ -66,7 +66,7 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
         return Later(f"{asked} is not a member of the cluster engine here, or not yet")
     slot = state.slots.get(number)
     if DRIVERS[state.driver].keeps_local(state, number) and not difference.exists(wanted):
-        return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.begin_anew}")
+        return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.restart_all}")
     if number in state.readdressed and slot is not None and slot.cause and slot.cause.pin is not Pin.KERNEL:
         # A reload changed B's address while B is running and linked. Its kernel still uses the old address, so the
         # change must wait until B has left the mount groups here. Another mount would make it wait forever.
@@ -86,7 +86,7 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
 
 
 def _impossible(state: State, asked: NodeIdentity) -> Never | None:
-    if not FIRST_NODE <= asked.number <= LAST_NODE or why_invalid(asked):
+    if not MIN_NODE <= asked.number <= MAX_NODE or why_invalid(asked):
         return Never(EINVAL, why_invalid(asked, state.remedies) or "")
     if state.shutting_down:
         return Never(ESHUTDOWN, "o2cb_controld is ending: start it again, then mount")
@@ -150,7 +150,7 @@ def _schedule_retry(s: Step, r: Request, _: Input, __: str, errno: int) -> None:
     """Retry in a second, because no descriptor could be obtained."""
     r = s.request(r)
     r.errno, r.retry_at = errno, s.now + RETRY_SECONDS
-    _wait(s, r, f"no descriptor for it could be had: {errno_words(errno)}; tried again each second", errno)
+    _wait(s, r, f"no descriptor for it could be had: {errno_text(errno)}; tried again each second", errno)
 
 
 def _ignore(*_: object) -> None:

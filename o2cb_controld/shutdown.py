@@ -12,10 +12,10 @@ from enum import Enum
 from errno import ENOENT
 from typing import TypeAlias
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
-from libo2cb.wording import errno_words, shown
+from libo2cb.wording import errno_text, shown
 from o2cb_controld.actions import AnswerShutdown, ClaimService, Exit, FindUsers, ReleaseService, RemoveCluster
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import ExitRequest, ShutdownPhase, State, Step, Tree
@@ -123,7 +123,7 @@ def _time_out(s: Step, *_: object) -> None:
         f"node {shown(state.name_of(n))}: {describe_cause(x.cause)}" for n, x in sorted(state.slots.items()) if x.cause
     ]
     if state.errno and not reasons:
-        reasons = [f"the kernel says {errno_words(state.errno)} to the removal of the cluster"]
+        reasons = [f"the kernel says {errno_text(state.errno)} to the removal of the cluster"]
     state.errno = 0
     s.do(ReleaseService())
     _refuse_exit(s, "; ".join(reasons) or "a node could not be removed in time")
@@ -145,7 +145,7 @@ def _unexpected(s: Step, event: Input, _: str) -> None:
 
 def _refuse_exit(s: Step, reason: str) -> None:
     """Refuse and discard all requests to exit, giving the reason and counting signals (invariant 15)."""
-    if any(request.signal == making_way.SIGNAL for request in s.state.exit_requests):
+    if any(request.signal == replacement.SIGNAL for request in s.state.exit_requests):
         _exit_for_successor(s, reason)
         return
     totals = s.state.totals
@@ -166,8 +166,8 @@ def _exit_for_successor(s: Step, reason: str) -> None:
         if request.question is not None:
             _answer(s, request.question, reason, allow=False)
     s.state.shutdown, s.state.exit_requests = ShutdownPhase.ENDED, ()
-    exiting = log(Event.EXITING, cause=making_way.cause(reason))
-    s.do(log(Event.REPLACED, "warning"), exiting, Exit(making_way.MADE_WAY))
+    exiting = log(Event.EXITING, cause=replacement.cause(reason))
+    s.do(log(Event.REPLACED, "warning"), exiting, Exit(replacement.EXIT_REPLACED))
 
 
 def _answer(s: Step, question: int, reason: str, *, allow: bool) -> None:

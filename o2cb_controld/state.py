@@ -15,11 +15,11 @@ from libo2cb.daemon import machine
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from libo2cb.events import Event, log
 from libo2cb.kernel.limits import Remedies
-from libo2cb.kernel.port import StandingNode
-from libo2cb.status.setup import PLAIN, Setup
+from libo2cb.kernel.port import NodeEntry
+from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from o2cb_controld.actions import Action
 from o2cb_controld.topology import Difference, EntryBoots, Need, difference
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
@@ -180,7 +180,7 @@ class Engine:
     reason: str = field(default="it has not answered since this daemon started", compare=False)
     notes: tuple[str, ...] = field(default=(), compare=False)
     renumbered: int = 0
-    votes: Votes = field(default=ONE_EACH, compare=False)
+    votes: Votes = field(default=DEFAULT_VOTES, compare=False)
     do: str = field(default="", compare=False)
 
 
@@ -281,10 +281,10 @@ class State:
     expected: str = ""
     report_after: float = 5.0
     fencing: str = ""
-    setup: Setup = PLAIN
+    setup: Setup = DEFAULT_SETUP
     engine: Engine = field(default=Engine())
     tree: Tree = Tree.UNREAD
-    entries: tuple[StandingNode, ...] = ()
+    entries: tuple[NodeEntry, ...] = ()
     wanted: tuple[NodeIdentity, ...] = ()
     readdressed: frozenset[int] = frozenset()
     slots: FrozenMap[int, Slot] = EMPTY

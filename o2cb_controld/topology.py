@@ -9,8 +9,8 @@ from typing import TypeAlias
 
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.errors import O2cbError
-from libo2cb.kernel.limits import ANYWHERE, Remedies, check_identity
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.limits import DEFAULT_REMEDIES, Remedies, check_identity
+from libo2cb.kernel.port import NodeEntry
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 from protocol.identity import Life, NodeIdentity
 
@@ -103,13 +103,15 @@ def _refusal(identity: NodeIdentity, remedies: Remedies) -> O2cbError | None:
 
 
 @lru_cache(maxsize=256)  # called for the local node on every step
-def why_invalid(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> str | None:
+def why_invalid(identity: NodeIdentity, remedies: Remedies = DEFAULT_REMEDIES) -> str | None:
     """Return why this node is invalid for o2cb, with the remedy; None if it is valid."""
     refusal = _refusal(identity, remedies)
     return None if refusal is None else refusal.sentence()
 
 
-def invalid_nodes(nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = ANYWHERE) -> tuple[InvalidNode, ...]:
+def invalid_nodes(
+    nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = DEFAULT_REMEDIES
+) -> tuple[InvalidNode, ...]:
     """Return the configured nodes that are invalid for o2cb. They do not affect the valid ones."""
     refused = ((n, _refusal(identity_of(n, port), remedies)) for n in nodes)
     return tuple(InvalidNode(n.number, n.name, f"{e.head()}: {e.why}", e.do) for n, e in refused if e is not None)
@@ -144,7 +146,7 @@ class Difference:
     def __init__(
         self,
         wanted: Iterable[NodeIdentity],
-        entries: Iterable[StandingNode],
+        entries: Iterable[NodeEntry],
         local: int | None,
         entry_boots: EntryBoots | None = None,
     ) -> None:
@@ -168,7 +170,7 @@ class Difference:
         """Return every wanted or existing node number, ascending; ORPHANS first."""
         return sorted({*self.wanted, *self._by_number, *((ORPHANS,) if self._orphans else ())})
 
-    def entry(self, number: int) -> StandingNode | None:
+    def entry(self, number: int) -> NodeEntry | None:
         """Return the existing directory with this number."""
         return self._by_number.get(number)
 
@@ -239,12 +241,12 @@ class Difference:
         return replace(wanted, name=wanted.address) if is_free == [False, True] else wanted
 
 
-_latest: dict[int | None, tuple[tuple[NodeIdentity, ...], tuple[StandingNode, ...], EntryBoots | None, Difference]] = {}
+_latest: dict[int | None, tuple[tuple[NodeIdentity, ...], tuple[NodeEntry, ...], EntryBoots | None, Difference]] = {}
 
 
 def difference(
     wanted: tuple[NodeIdentity, ...],
-    entries: tuple[StandingNode, ...],
+    entries: tuple[NodeEntry, ...],
     local: int | None,
     entry_boots: EntryBoots | None = None,
 ) -> Difference:

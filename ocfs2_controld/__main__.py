@@ -14,7 +14,7 @@ with lean():
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
     from libo2cb.daemon import cli, dlm_claim, memory, running_stack
-    from libo2cb.daemon.last_end import LastEnd
+    from libo2cb.daemon.last_exit import LastExit
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
     from libo2cb.daemon.pidfile import PidFile, PidFileError
@@ -47,7 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         refusal = running_stack.refusal(config)
         if refusal is None and not traits(config.kernel.driver).mount_groups:
             return _not_needed()
-        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastEnd(config.sockets.run, NAME) as end:
+        with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastExit(config.sockets.run, NAME) as end:
             if refusal is not None:
                 raise refusal
             with dlm_claim.claimed(config) as claim:
@@ -69,13 +69,13 @@ def _not_needed() -> int:
     return NOT_NEEDED
 
 
-def _serve(config: Config, end: LastEnd, claim: int | None) -> int:
+def _serve(config: Config, end: LastExit, claim: int | None) -> int:
     memory.tune()
     kernel = choose_kernel(config, may_reset=True)
     origin = Origin(NAME, uuid.uuid4().hex[:8], choose.boot_id(config, kernel), config.engine.node or "")
     ring = LineRing(config.status.ring)
     locks = LockDirectory(config.sockets.run)
-    logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.hear)
+    logger = Logger(origin, form=config.log.format, level=config.log.level, ring=ring, hear=end.observe)
     try:
         ports = Ports(
             membership=choose.membership(config, NAME),
@@ -85,7 +85,7 @@ def _serve(config: Config, end: LastEnd, claim: int | None) -> int:
             locks=locks,
             trusted=frozenset({0, os.geteuid()}),
         )
-        return asyncio.run(memory.level(Daemon(config, ports, logger, PLUGINS).run()))
+        return asyncio.run(memory.run_with_flat_memory(Daemon(config, ports, logger, PLUGINS).run()))
     finally:
         logger.close()
 

@@ -6,7 +6,7 @@ order, settles each group that they affect, and ends with the messages to send a
 
 from collections.abc import Sequence
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from libo2cb.engine.port import (
     ChannelDown,
     ChannelMembers,
@@ -148,9 +148,9 @@ def _handle_signal(s: Step, name: str) -> None:
 
     A refused signal is not remembered.
     """
-    if s.state.locals and name == making_way.SIGNAL:
-        s.state.shutdown = making_way.cause(why_in_use(s.state))
-        s.do(log(Logged.REPLACED, "warning"), Exit(making_way.MADE_WAY, s.state.shutdown))
+    if s.state.locals and name == replacement.SIGNAL:
+        s.state.shutdown = replacement.cause(why_in_use(s.state))
+        s.do(log(Logged.REPLACED, "warning"), Exit(replacement.EXIT_REPLACED, s.state.shutdown))
         return
     if s.state.locals:
         s.count("signals_refused")

@@ -20,7 +20,7 @@ from errno import EBADMSG
 from typing import ClassVar, Final, Protocol, TypeAlias, assert_never
 
 from protocol import framing
-from protocol.framing import MAX_TEXT, BadMessage, command, read, shown, spell, to_bytes, to_text
+from protocol.framing import MAX_TEXT, BadMessage, command, join_words, read, shown, to_bytes, to_text
 from protocol.frozen import frozen
 
 MAX_ITEM: Final = MAX_TEXT - len("ITEM ")
@@ -277,7 +277,7 @@ class ListError(Exception):
         self.code = code
 
 
-class Worded(Protocol):
+class HasKeyword(Protocol):
     """Any message with a keyword, of this protocol or another."""
 
     word: ClassVar[str]
@@ -291,7 +291,7 @@ class ListReader:
         self._items: list[str] = []
         self._done = False
 
-    def feed(self, message: Worded) -> tuple[str, ...] | None:
+    def feed(self, message: HasKeyword) -> tuple[str, ...] | None:
         """Consume the next message. Return all items once the list is complete, and None until then.
 
         Raises:
@@ -326,38 +326,38 @@ def _text(message: ClientMessage) -> bytes:
             return _mount_text(message)
         case MountResult(fstype, uuid, code, service):
             _check_code(code, message.word, low=_INT_MIN)
-            return spell(message.word, fstype, uuid, str(code), service)
+            return join_words(message.word, fstype, uuid, str(code), service)
         case Status(code, text):
             _check_code(code, message.word, low=0)
             _check_some(text, "STATUS needs a text: clients take one without for an I/O error")
-            return spell(message.word, str(code), text)
+            return join_words(message.word, str(code), text)
         case ItemCount(count):
-            return spell(message.word, str(framing.number(str(count), "the count of items", _UINT_MAX)))
+            return join_words(message.word, str(framing.number(str(count), "the count of items", _UINT_MAX)))
         case Item(text):
             return _item_text(text)
         case Fenced(node, life):
             _check_some(node, "FENCED needs the name of a node")
             if " " in life:
                 raise BadMessage(f"FENCED cannot carry the life {shown(to_bytes(life))}: a boot id holds no blank")
-            return spell(message.word, f"{node} {life}")
+            return join_words(message.word, f"{node} {life}")
         case Fence(node):
             _check_some(node, "FENCE needs the name of a node")
-            return spell(message.word, node)
+            return join_words(message.word, node)
         case Unmount() | ListFs() | ListMounts() | ListClusters() | Dump() | Report() | Replace():
-            return spell(message.word, *astuple(message))
+            return join_words(message.word, *astuple(message))
         case _:
             assert_never(message)
 
 
 def _mount_text(mount: Mount) -> bytes:
     if mount.service == MOUNT_SERVICE:
-        return spell(mount.word, mount.fstype, mount.uuid, mount.cluster, f"{mount.device} {mount.service}")
+        return join_words(mount.word, mount.fstype, mount.uuid, mount.cluster, f"{mount.device} {mount.service}")
     if mount.service.endswith(f" {MOUNT_SERVICE}"):
         raise BadMessage(
             f"MOUNT cannot carry the service {shown(to_bytes(mount.service))}:"
             " all before its last word would be taken for the device"
         )
-    return spell(mount.word, mount.fstype, mount.uuid, mount.cluster, mount.device, mount.service)
+    return join_words(mount.word, mount.fstype, mount.uuid, mount.cluster, mount.device, mount.service)
 
 
 def _mount(fstype: str, uuid: str, cluster: str, device: str, service: str) -> Mount:
@@ -414,7 +414,7 @@ def _strtol(digits: str) -> int | None:
 
 def _item_text(text: str) -> bytes:
     _check_some(text, "ITEM needs a text: readers of a list refuse an empty one")
-    return spell(Item.word, text)
+    return join_words(Item.word, text)
 
 
 def _item(text: str) -> bytes:

@@ -9,7 +9,7 @@ import struct
 from typing import Final
 
 GROUP: Final = "dlm:controld\0"
-OURS: Final = 2007
+UNSUPPORTED_MAJOR: Final = 2007
 """A major version that no dlm_controld supports."""
 
 _TYPE: Final = 1
@@ -25,6 +25,6 @@ def running_version(payload: bytes) -> int | None:
     return int(versions[8]) if kind == _TYPE else None
 
 
-def handshake(node: int, running: int = OURS) -> bytes:
+def handshake(node: int, running: int = UNSUPPORTED_MAJOR) -> bytes:
     """Encode the handshake of a node that runs this major version."""
     return _HANDSHAKE.pack(_TYPE, node, *(running, 1, 1, 0, 1, 1, 1, 0) * 2)

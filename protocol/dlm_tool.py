@@ -13,10 +13,10 @@ HEADER: Final = struct.Struct("=5IiII64s")
 """Magic, version, command, option, length including the header, argument or result, flags, unused, name."""
 MAGIC: Final = 0xD13CD13C
 VERSION: Final = 0x00010001
-MOST_BODY: Final = 4096
-MOST_TEXT: Final = (1 << 20) - 1
+MAX_BODY: Final = 4096
+MAX_TEXT: Final = (1 << 20) - 1
 """Maximum size of a dump, in bytes. The library shows nothing of a longer one."""
-MOST_NODES: Final = 64
+MAX_NODES: Final = 64
 """Maximum number of nodes in a status reply. With more, the library overruns its arrays."""
 
 _RUN_CHECK: Final = 16
@@ -105,7 +105,7 @@ def parse(header: bytes) -> ToolRequest:
     magic, version, command, option, length, data, _, _, name = HEADER.unpack(header)
     if magic != MAGIC or version >> 16 != VERSION >> 16:
         raise BadMessage("it is no request of libdlmcontrol, version 1")
-    if not 0 <= length - HEADER.size <= MOST_BODY:
+    if not 0 <= length - HEADER.size <= MAX_BODY:
         raise BadMessage(f"no request has {length} bytes")
     return ToolRequest(command, option, data, to_text(name.partition(b"\0")[0]), length - HEADER.size)
 

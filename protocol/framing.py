@@ -24,7 +24,7 @@ _NUL_SHOWN: Final = "\N{SYMBOL FOR NULL}".encode()
 _EXCERPT: Final = 60
 _DIGITS: Final = re.compile(r"[0-9]{1,20}")
 _CONTINUATION: Final = 0b10
-_LONGEST_SEQUENCE: Final = 4
+_MAX_SEQUENCE: Final = 4
 
 
 class TextTooLong(ValueError):
@@ -78,7 +78,7 @@ def cut(raw: bytes, limit: int) -> bytes:
     """
     if len(raw) <= limit:
         return raw
-    for end in range(limit, limit - _LONGEST_SEQUENCE, -1):
+    for end in range(limit, limit - _MAX_SEQUENCE, -1):
         if raw[end] >> 6 != _CONTINUATION:
             return raw[:end]
     return raw[:limit]
@@ -125,7 +125,7 @@ def encode_sentence(head: str, sentence: str) -> bytes:
     """
     start = to_bytes(head) + b" "
     room = MAX_TEXT - len(start)
-    return encode(start + human(sentence, max(room, len(_ELLIPSIS) + _LONGEST_SEQUENCE)))
+    return encode(start + human(sentence, max(room, len(_ELLIPSIS) + _MAX_SEQUENCE)))
 
 
 class Decoder:
@@ -189,7 +189,7 @@ def words(text: bytes, arity: int) -> tuple[bytes, list[bytes]]:
     return word, arguments
 
 
-def spell(word: str, *arguments: str) -> bytes:
+def join_words(word: str, *arguments: str) -> bytes:
     """Join a keyword and its arguments into a text: the inverse of `words`.
 
     Raises:

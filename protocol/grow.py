@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from protocol.framing import BadMessage, human, number, read, shown, spell, to_bytes, to_text
+from protocol.framing import BadMessage, human, join_words, number, read, shown, to_bytes, to_text
 from protocol.frozen import frozen
 
 SOCKET: Final = "grow.sock"
@@ -106,8 +106,8 @@ def text(word: Refresh | RefreshAsked | Refreshed) -> bytes:
     """Encode a message."""
     match word:
         case Refresh():
-            return spell("REFRESH", *word.words)
+            return join_words("REFRESH", *word.words)
         case RefreshAsked(serial, refresh):
-            return _VERSION + spell("REFRESH", str(serial), *refresh.words)
+            return _VERSION + join_words("REFRESH", str(serial), *refresh.words)
         case Refreshed(node, pid, serial, problem):
-            return _VERSION + spell("REFRESHED", str(node), str(pid), str(serial), to_text(human(problem)))
+            return _VERSION + join_words("REFRESHED", str(node), str(pid), str(serial), to_text(human(problem)))

@@ -31,7 +31,7 @@ _PORT: Final = struct.Struct("<H")
 _MODE_SHIFT: Final = 14
 _MAX_NUMBER: Final = 2**_MODE_SHIFT - 1
 _MAX_PORT: Final = 65534
-_LONGEST_VALUE_SHOWN: Final = 32
+_MAX_VALUE_SHOWN: Final = 32
 
 
 class Mode(Enum):
@@ -83,8 +83,8 @@ def mode_of(magic: int) -> Mode:
 
 def hexadecimal(data: bytes) -> str:
     """Format data of an unknown type for an error message, truncated to 32 bytes."""
-    tail = "..." if len(data) > _LONGEST_VALUE_SHOWN else ""
-    return f"0x{data[:_LONGEST_VALUE_SHOWN].hex()}{tail}" if data else "nothing"
+    tail = "..." if len(data) > _MAX_VALUE_SHOWN else ""
+    return f"0x{data[:_MAX_VALUE_SHOWN].hex()}{tail}" if data else "nothing"
 
 
 PROTOCOL: Final = magic_of(Mode.NEGOTIATE, 1)
@@ -104,12 +104,12 @@ blocks differ, the one with the lowest magic is reported, which is this one.
 """
 
 PROGRAM: Final = magic_of(Mode.OPTIONAL, 1)
-"""The daemon's release, for display: UTF-8, at most LONGEST_PROGRAM bytes."""
+"""The daemon's release, for display: UTF-8, at most MAX_PROGRAM bytes."""
 
 STARTED: Final = magic_of(Mode.OPTIONAL, 2)
 """When the daemon started, for status: seconds since the epoch, u64."""
 
-LONGEST_PROGRAM: Final = 32
+MAX_PROGRAM: Final = 32
 _STARTED_BYTES: Final = 8
 PROTOCOL_VERSION: Final = Version(1, 0)
 GROUP_VERSION: Final = Version(1, 3)
@@ -254,7 +254,7 @@ class Handshake:
                 raise ValueError(f"{self._subsystems[magic].key}: {len(data)} bytes of data, but {length} registered")
         return encode(made)
 
-    def judge(self, mine: bytes, theirs: bytes, my_node: str, their_node: str) -> Refusal | None:
+    def compare_nodes(self, mine: bytes, theirs: bytes, my_node: str, their_node: str) -> Refusal | None:
         """Return why two nodes are incompatible, or None. Both nodes, and any third one, get the same result.
 
         Blocks that cannot be parsed give a Refusal of their node, never an exception.
@@ -394,7 +394,7 @@ def started_of(raw: bytes) -> int:
 
 def _printable(data: bytes) -> str:
     """Make a peer's string safe to display."""
-    text = data[:LONGEST_PROGRAM].decode("utf-8", "replace")
+    text = data[:MAX_PROGRAM].decode("utf-8", "replace")
     return "".join(c if c.isprintable() else "?" for c in text)
 
 
@@ -417,7 +417,7 @@ def standard(port: int, program: str = "", dlm: str = "", started: int = 0) -> H
     Raises:
         ValueError: the port is out of range.
     """
-    told = Subsystem(PROGRAM, "program version", Mode.OPTIONAL, generate=lambda: program.encode()[:LONGEST_PROGRAM])
+    told = Subsystem(PROGRAM, "program version", Mode.OPTIONAL, generate=lambda: program.encode()[:MAX_PROGRAM])
     since = Subsystem(STARTED, "start time", Mode.OPTIONAL, generate=lambda: started.to_bytes(_STARTED_BYTES, "little"))
     if not 1 <= port <= _MAX_PORT:
         raise ValueError(f"the o2cb port must be from 1 to {_MAX_PORT}, not {port}")

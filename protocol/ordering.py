@@ -21,7 +21,7 @@ from typing import ClassVar, Final, TypeAlias
 
 from protocol import client, framing
 from protocol.client import Dump, Item, ItemCount, Replace, Report, Status
-from protocol.framing import BadMessage, command, number, read, shown, spell, to_bytes
+from protocol.framing import BadMessage, command, join_words, number, read, shown, to_bytes
 from protocol.frozen import frozen
 from protocol.identity import Life, NodeIdentity, Ring
 
@@ -235,28 +235,28 @@ def encode(message: OrderingMessage) -> bytes:
     """
     match message:
         case Lock(request, node):
-            return framing.encode(spell(message.word, _request(request), *_spelled(node)))
+            return framing.encode(join_words(message.word, _request(request), *_arguments(node)))
         case LockIn(request, node, ring):
             in_ring = (_sequence(ring.sequence), _number(ring.representative))
-            return framing.encode(spell(message.word, _request(request), *in_ring, *_spelled(node)))
+            return framing.encode(join_words(message.word, _request(request), *in_ring, *_arguments(node)))
         case Forget(life, lockspace) | Forgotten(life, lockspace):
-            return framing.encode(spell(message.word, _number(life.node), life.boot, check_lockspace(lockspace)))
+            return framing.encode(join_words(message.word, _number(life.node), life.boot, check_lockspace(lockspace)))
         case Locked(request) | Cancel(request):
-            return framing.encode(spell(message.word, _request(request)))
+            return framing.encode(join_words(message.word, _request(request)))
         case Queued(request, reason):
             return framing.encode_sentence(f"{message.word} {_request(request)}", reason)
         case Refused(request, errno, reason):
             code = str(_errno(str(errno)))
             return framing.encode_sentence(f"{message.word} {_request(request)} {code}", reason)
         case Unlocked(node_number):
-            return framing.encode(spell(message.word, _number(node_number)))
+            return framing.encode(join_words(message.word, _number(node_number)))
         case Waiting(node_number, reason):
             return framing.encode_sentence(f"{message.word} {_number(node_number)}", reason)
         case _:
             return client.encode(message)
 
 
-def _spelled(node: NodeIdentity) -> tuple[str, str, str, str]:
+def _arguments(node: NodeIdentity) -> tuple[str, str, str, str]:
     port = _checked(node.port, "a port", _PORT_MAX)
     return _number(node.number), node.address, port, check_name(node.name)
 

@@ -4,7 +4,7 @@ A message is
 
     magic "o2pl" | u8 major | u8 minor | records
 
-in little endian, at most 64 KiB. Each record is a 56-byte LockWord. The records replicate no table, so an unknown verb
+in little endian, at most 64 KiB. Each record is a LockRecord (56 B). The records replicate no table, so an unknown verb
 is skipped, and a later minor version may add verbs. A different major version is rejected.
 """
 
@@ -14,14 +14,14 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 MAJOR, MINOR = 1, 0
-EVERYBODY: Final = 0
+ALL_NODES: Final = 0
 LAST_BYTE: Final = 2**63 - 1
 """The end offset of a lock that extends to the end of the file, however the file grows."""
 
 _MAGIC: Final = b"o2pl"
 _HEAD: Final = _MAGIC + bytes((MAJOR, MINOR))
-_WORD: Final = struct.Struct("<HIIQQQQ??QI")
-_MOST: Final = (64 * 1024 - len(_HEAD)) // _WORD.size
+_RECORD: Final = struct.Struct("<HIIQQQQ??QI")
+_MAX_RECORDS: Final = (64 * 1024 - len(_HEAD)) // _RECORD.size
 
 
 class BadLockMessage(ValueError):
@@ -45,7 +45,7 @@ class Verb(IntEnum):
     LIST_END = 12  # ends the LISTED records; `value` is their count
 
 
-class LockWord(NamedTuple):
+class LockRecord(NamedTuple):
     """One record. Fields that its verb does not use are zero.
 
     Attributes:
@@ -63,7 +63,7 @@ class LockWord(NamedTuple):
     """
 
     verb: int
-    to: int = EVERYBODY
+    to: int = ALL_NODES
     fsid: int = 0
     serial: int = 0
     number: int = 0
@@ -75,13 +75,13 @@ class LockWord(NamedTuple):
     pid: int = 0
 
 
-def encode(words: Sequence[LockWord]) -> Iterator[bytes]:
+def encode(words: Sequence[LockRecord]) -> Iterator[bytes]:
     """Pack records into as many messages as needed, in order."""
-    for at in range(0, len(words), _MOST):
-        yield _HEAD + b"".join([_WORD.pack(*word) for word in words[at : at + _MOST]])
+    for at in range(0, len(words), _MAX_RECORDS):
+        yield _HEAD + b"".join([_RECORD.pack(*word) for word in words[at : at + _MAX_RECORDS]])
 
 
-def decode(message: bytes) -> list[LockWord]:
+def decode(message: bytes) -> list[LockRecord]:
     """Parse a message into its records.
 
     Raises:
@@ -91,9 +91,9 @@ def decode(message: bytes) -> list[LockWord]:
         raise BadLockMessage("it is no message about POSIX locks")
     if (major := message[len(_MAGIC)]) != MAJOR:
         raise BadLockMessage(f"it has version {major} of the protocol for POSIX locks, and this daemon has {MAJOR}")
-    if (len(message) - len(_HEAD)) % _WORD.size:
+    if (len(message) - len(_HEAD)) % _RECORD.size:
         raise BadLockMessage(f"its {len(message)} bytes end within a word")
-    words = list(map(LockWord._make, _WORD.iter_unpack(message[len(_HEAD) :])))
+    words = list(map(LockRecord._make, _RECORD.iter_unpack(message[len(_HEAD) :])))
     for word in words:
         if word.verb <= Verb.BUSY and not (word.start <= word.end <= LAST_BYTE and word.value <= LAST_BYTE):
             raise BadLockMessage(f"bytes {word.start} to {word.end}, or place {word.value}, are out of range")

@@ -156,7 +156,7 @@ def document(chapters: Iterable[Chapter] = CHAPTERS) -> str:
     """All tables."""
     parts = [PREFACE]
     for chapter in chapters:
-        heading, _, rows = chapter.table.drawing().partition("\n")
+        heading, _, rows = chapter.table.markdown().partition("\n")
         about = f"{chapter.daemon}, `{chapter.module}`" + (f". {chapter.note}" if chapter.note else "")
         parts += [f"{heading}\n\n{about}\n{rows}", diagram(chapter)]
     return "\n".join(parts)

@@ -5,16 +5,16 @@ from collections.abc import Collection, Iterator
 
 from libo2cb import choose
 from libo2cb.check import messages
-from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
+from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.config import Config
 from libo2cb.drivers import traits
-from libo2cb.engine.advice import BRING_UP, device_without_vote, for_quorum
+from libo2cb.engine.advice import BRING_UP, device_without_vote, quorum_advice
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import bad_cluster_name, check_identity
 from libo2cb.status.facts import Facts
-from libo2cb.status.of_nodes import of_engine, of_unreached
+from libo2cb.status.findings_nodes import engine_findings, unreachable_findings
 from libo2cb.status.verdict import Verdict, findings
 from protocol.identity import NodeIdentity
 
@@ -26,7 +26,7 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
     try:
         port = choose.membership(config, messages.CHANNEL)
     except O2cbError as error:
-        return wrong("engine", error.head(), error.do)
+        return failed("engine", error.head(), error.do)
     await port.start(events.put_nowait)
     engine = None
     try:
@@ -34,7 +34,7 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
             while True:
                 match event := await events.get():
                     case EngineDown():
-                        return wrong("engine", event.reason, setup.start_engine)
+                        return failed("engine", event.reason, setup.start_engine)
                     case EngineUp():
                         engine = event
                     case Members() if engine:
@@ -42,69 +42,71 @@ async def ask_engine(config: Config) -> tuple[EngineUp, Members] | CheckLine:
                     case ShutdownAsked():
                         port.answer_shutdown(event.question, True, "")
     except TimeoutError:
-        return wrong(
+        return failed(
             "engine", f"{config.engine.kind} does not answer within {messages.ANSWER_SECONDS:g} s", setup.revive_engine
         )
     finally:
         await port.close()
 
 
-def of_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
+def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
     """Whether the kernel can hold the cluster's name and its nodes."""
     remedies, kind, found = remedies_for(config.engine.kind, config.kernel.driver), config.engine.kind, []
     if why := bad_cluster_name(engine.cluster):
-        found.append(wrong("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
+        found.append(failed("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
     elif config.cluster.name not in {None, engine.cluster}:
         what = f"{kind} serves cluster {engine.cluster}, and cluster.name is {config.cluster.name}"
-        found.append(wrong("names", what, f"correct cluster.name in controld.toml, or {remedies.cluster_key}"))
+        found.append(failed("names", what, f"correct cluster.name in controld.toml, or {remedies.cluster_key}"))
     if all(node.number != engine.local for node in engine.nodes):
-        found.append(wrong("names", f"this node, id {engine.local}, is not in the nodelist", "add it to the nodelist"))
+        found.append(failed("names", f"this node, id {engine.local}, is not in the nodelist", "add it to the nodelist"))
     for node in engine.nodes:
         try:
             check_identity(NodeIdentity(node.number, node.address, config.cluster.port, node.name), remedies)
         except O2cbError as error:
-            found.append(wrong("names", f"{error.head()}: {error.why}", error.do))
+            found.append(failed("names", f"{error.head()}: {error.why}", error.do))
         if node.unreached:
-            found.append(wrong("names", f"other nodes do not reach {node.name}: {node.unreached}", node.do))
+            found.append(failed("names", f"other nodes do not reach {node.name}: {node.unreached}", node.do))
     me = messages.nodelist(engine.nodes).get(str(engine.local))
-    yield from found or [fine("names", f"this is {me} in cluster {engine.cluster}")]
+    yield from found or [passed("names", f"this is {me} in cluster {engine.cluster}")]
     yield from (note("names", text) for text in engine.notes)
 
 
-def of_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
+def check_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
     """Whether the cluster has quorum, and all its nodes."""
     missing = " ".join(node.name for node in engine.nodes if node.number not in members.members)
     here = f"{len(members.members)} of {len(engine.nodes)} nodes" + (f", missing: {missing}" if missing else "")
     if members.quorate:
-        return wrong("quorum", f"quorate with {here}", BRING_UP) if missing else fine("quorum", f"quorate with {here}")
-    do = for_quorum(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
-    return (note if traits(config.kernel.driver).disk_heartbeat else wrong)("quorum", f"no quorum with {here}", do)
+        return (
+            failed("quorum", f"quorate with {here}", BRING_UP) if missing else passed("quorum", f"quorate with {here}")
+        )
+    do = quorum_advice(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
+    return (note if traits(config.kernel.driver).disk_heartbeat else failed)("quorum", f"no quorum with {here}", do)
 
 
-def of_quorum_device(engine: EngineUp, members: Members, with_vote: Collection[int] | None) -> CheckLine:
+def check_quorum_device(engine: EngineUp, members: Members, with_vote: Collection[int] | None) -> CheckLine:
     """Whether the configured quorum device votes for every member. `with_vote` is None if that could not be read."""
     if with_vote is None:
         return skipped("quorum", "cannot tell whether the quorum device votes", "corosync-quorumtool -s")
     if without := [n.name for n in engine.nodes if n.number in members.members and n.number not in with_vote]:
         do = "there: systemctl start corosync-qdevice; corosync-qdevice-tool -s shows whether it reaches corosync-qnetd"
-        return wrong("quorum", device_without_vote(without), do)
-    return fine("quorum", "the quorum device votes for every member")
+        return failed("quorum", device_without_vote(without), do)
+    return passed("quorum", "the quorum device votes for every member")
 
 
-def of_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
+def check_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
     """The findings of status, except those that other lines of the check report.
 
     Args:
         facts: the daemons' reports.
         engine_told: a line has reported that corosync is unavailable, or has no quorum.
     """
-    reported = {*of_unreached(facts), *(of_engine(facts) if engine_told else ())}
+    reported = {*unreachable_findings(facts), *(engine_findings(facts) if engine_told else ())}
     found = [finding for finding in findings(facts) if finding not in reported]
     for finding in found:
         lines = dict(reversed(finding.lines))
         what = f"{finding.head}: {lines['why']}" if "why" in lines else finding.head
-        yield (note if finding.verdict is Verdict.CHANGING else wrong)(
+        yield (note if finding.verdict is Verdict.CHANGING else failed)(
             "daemons", what, lines.get("do", "ocfs2_ctl status")
         )
     if not found:
-        yield fine("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")
+        yield passed("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

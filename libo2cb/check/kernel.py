@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check.line import CheckLine, fine, wrong
+from libo2cb.check.line import CheckLine, failed, passed
 from libo2cb.config import Kernel
 from libo2cb.drivers import traits
 from libo2cb.kernel.modules import disk_heartbeat, listed
@@ -15,12 +15,12 @@ _DEVICES: Final = ("dlm-control", "dlm-monitor", "dlm_plock")
 _RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm trigger --subsystem-match=misc"
 
 
-def of_kernel(kernel: Kernel) -> Iterator[CheckLine]:
+def check_kernel(kernel: Kernel) -> Iterator[CheckLine]:
     """Whether a real kernel has what this driver needs."""
     needed = traits(kernel.driver).modules + (disk_heartbeat() if traits(kernel.driver).disk_heartbeat else ())
-    yield from [*_modules(needed), *_filesystems(kernel)] or [fine("kernel", f"{', '.join(needed)} are loaded")]
+    yield from [*_modules(needed), *_filesystems(kernel)] or [passed("kernel", f"{', '.join(needed)} are loaded")]
     if traits(kernel.driver).lockspaces and Path("/sys/class/misc/dlm-control").exists():
-        yield from [*_devices()] or [fine("devices", f"{', '.join(_DEVICES)} are there")]
+        yield from [*_devices()] or [passed("devices", f"{', '.join(_DEVICES)} are there")]
 
 
 def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
@@ -30,9 +30,9 @@ def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
     known = listed("modules.dep")
     if known and (lacking := [m for m in absent if m not in known]):
         do = "boot a kernel that has OCFS2 (cloud kernels do not): apt-get install linux-image-generic"
-        yield wrong("kernel", f"kernel {os.uname().release} has no module {', '.join(lacking)}", do)
+        yield failed("kernel", f"kernel {os.uname().release} has no module {', '.join(lacking)}", do)
     else:
-        yield wrong("kernel", f"not loaded: {', '.join(absent)}", f"modprobe -a {' '.join(absent)}")
+        yield failed("kernel", f"not loaded: {', '.join(absent)}", f"modprobe -a {' '.join(absent)}")
 
 
 def _filesystems(kernel: Kernel) -> Iterator[CheckLine]:
@@ -41,7 +41,7 @@ def _filesystems(kernel: Kernel) -> Iterator[CheckLine]:
     )
     for name, place in needed.items():
         if not os.path.ismount(place):
-            yield wrong("kernel", f"{name} is not mounted", f"mount -t {name} {name} {place}")
+            yield failed("kernel", f"{name} is not mounted", f"mount -t {name} {name} {place}")
 
 
 def _devices() -> Iterator[CheckLine]:
@@ -49,10 +49,10 @@ def _devices() -> Iterator[CheckLine]:
         path = Path("/dev", name)
         if not path.is_char_device():
             numbers = Path("/sys/class/misc", name, "dev").read_text("ascii").strip().replace(":", " ")
-            yield wrong("devices", f"{path} is missing", f"mknod -m 600 {path} c {numbers}")
+            yield failed("devices", f"{path} is missing", f"mknod -m 600 {path} c {numbers}")
         elif name != "dlm-control" and path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH):
-            yield wrong(
+            yield failed(
                 "devices", f"every user can open {path}, and interfere with locks", f"chmod 600 {path}; {_RULES}"
             )
     if not Path("/dev/misc/dlm-control").exists():
-        yield wrong("devices", "/dev/misc/dlm-control is missing, which fsck.ocfs2 and LVM need", _RULES)
+        yield failed("devices", "/dev/misc/dlm-control is missing, which fsck.ocfs2 and LVM need", _RULES)

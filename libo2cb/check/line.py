@@ -6,7 +6,7 @@ from typing import Final
 from libo2cb.wording import one_line
 from protocol.frozen import frozen
 
-EXIT_WRONG: Final = 2
+EXIT_FAILED: Final = 2
 
 
 class Grade(StrEnum):
@@ -42,7 +42,7 @@ class CheckLine:
         return f"{word:8}{self.topic:9}{one_line(self.what)}" + (f"; do: {one_line(self.do)}" if self.do else "")
 
 
-def fine(topic: str, what: str) -> CheckLine:
+def passed(topic: str, what: str) -> CheckLine:
     """A line for something that was verified."""
     return CheckLine(Grade.FINE, topic, what)
 
@@ -57,6 +57,6 @@ def skipped(topic: str, why: str, do: str = "") -> CheckLine:
     return CheckLine(Grade.SKIPPED, topic, why, do)
 
 
-def wrong(topic: str, what: str, do: str) -> CheckLine:
+def failed(topic: str, what: str, do: str) -> CheckLine:
     """A line for something that has to be fixed."""
     return CheckLine(Grade.WRONG, topic, what, do)

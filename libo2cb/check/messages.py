@@ -81,7 +81,7 @@ def settings(config: Config, nodes: Sequence[ConfiguredNode], *, two_node: bool)
         "kernel.driver": config.kernel.driver,
         "fencing.kind": fencing.kind,
     }
-    if two_node and fencing.way == "command":
+    if two_node and fencing.mode == "command":
         found["fencing.survivor"] = names.get(survivor(names, fencing.survivor or ""), "")
-        found["fencing.delay"] = f"{fencing.head_start:g}"
+        found["fencing.delay"] = f"{fencing.survivor_delay:g}"
     return found

@@ -9,12 +9,12 @@ import psutil
 
 from libo2cb import choose
 from libo2cb.check import messages
-from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
+from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.check.messages import CheckMessage
 from libo2cb.check.syn_probe import SynProbe
 from libo2cb.config import Config
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 
 
 class Inquiry:
@@ -62,13 +62,13 @@ class Inquiry:
         return event
 
 
-async def of_peers(config: Config, engine: EngineUp, members: Collection[int]) -> list[CheckLine]:
+async def check_peers(config: Config, engine: EngineUp, members: Collection[int]) -> list[CheckLine]:
     """Ask the daemons of all members, and probe the port of each."""
     nodes = {node.number: node for node in engine.nodes if node.number in members}
     here, port = nodes.get(engine.local), config.cluster.port
     if here is None:
         return [skipped("peers", "this node is not in the nodelist")]
-    lines = [*_taken(here, port)]
+    lines = [*_port_listeners(here, port)]
     probes: dict[int, SynProbe] = {}
     with ExitStack() as stack:
         for peer in (node for node in nodes.values() if node is not here):
@@ -77,8 +77,8 @@ async def of_peers(config: Config, engine: EngineUp, members: Collection[int]) -
             except PermissionError:
                 lines.append(skipped("ports", f"probing {peer.name} needs a raw socket", "run the check as root"))
             except OSError as error:
-                what = f"cannot send from {here.address} to {peer.name} at {peer.address}: {os_words(error)}"
-                lines.append(wrong("ports", what, "correct the address in corosync.conf, or the route"))
+                what = f"cannot send from {here.address} to {peer.name} at {peer.address}: {os_error_text(error)}"
+                lines.append(failed("ports", what, "correct the address in corosync.conf, or the route"))
         inquiry = Inquiry(config, engine.local, engine.detection)
         try:
             await inquiry.join()
@@ -90,7 +90,7 @@ async def of_peers(config: Config, engine: EngineUp, members: Collection[int]) -
         for (number, probe), there in zip(probes.items(), answered, strict=True):
             view = views.get(number)
             if view and number in heard and _probed_same_target(view, port, here, nodes[number]):
-                lines += _ports(here, nodes[number], port, there and heard[number].yes, view.yes and probe.heard)
+                lines += _ports(here, nodes[number], port, there and heard[number].yes, view.yes and probe.answered)
             else:
                 lines += _ports(here, nodes[number], port, there, None)
     seen = _views(config, engine, nodes, views) if messages.answers_peer_check(config) else ()
@@ -109,22 +109,22 @@ def _ports(
     for source, target, reached in ((here, peer, there), (peer, here, back)):
         if reached is False:
             do = f"allow TCP from {source.address} to {target.address} port {port} in the firewalls of both"
-            yield wrong("ports", f"{source.name} does not reach {target.name} at TCP port {port}", do)
+            yield failed("ports", f"{source.name} does not reach {target.name} at TCP port {port}", do)
     if there and back:
-        yield fine("ports", f"TCP port {port} is open from here to {peer.name}, and back")
+        yield passed("ports", f"TCP port {port} is open from here to {peer.name}, and back")
     elif there and back is None:
         what = f"{peer.name}, or its firewall, answers at TCP port {port}; the other direction was not tested"
         yield note("ports", what, f"ocfs2_ctl check on {peer.name}")
 
 
-def _taken(here: ConfiguredNode, port: int) -> Iterator[CheckLine]:
+def _port_listeners(here: ConfiguredNode, port: int) -> Iterator[CheckLine]:
     """Programs that listen on the port. The kernel's own socket belongs to no process."""
     ours = {(address, port) for address in (here.address, "0.0.0.0", "::")}  # noqa: S104 (nothing is bound)
     with suppress(psutil.Error):
         listening = (c for c in psutil.net_connections("tcp") if c.status == psutil.CONN_LISTEN)
         for pid in {c.pid for c in listening if c.pid and tuple(c.laddr) in ours}:
             what = f"{psutil.Process(pid).name()} (pid {pid}) listens at TCP port {port}, which the kernel needs"
-            yield wrong("ports", what, "stop that program, or set another cluster.port in controld.toml on all nodes")
+            yield failed("ports", what, "stop that program, or set another cluster.port in controld.toml on all nodes")
 
 
 def _views(
@@ -136,10 +136,10 @@ def _views(
         if view is None:
             if number != engine.local:
                 do = f"on {name}: systemctl restart ocfs2_controld; update it if it is older than this one"
-                yield wrong("peers", f"ocfs2_controld on {name} does not answer", do)
+                yield failed("peers", f"ocfs2_controld on {name} does not answer", do)
             continue
         found = [
-            wrong(
+            failed(
                 "peers",
                 f"nodeid {key} is {view.nodes.get(key, 'unknown')} on {name}, and {listed.get(key, 'unknown')} here",
                 "make the nodelist in corosync.conf, and /etc/hosts, the same on all nodes; corosync-cfgtool -R",
@@ -148,11 +148,11 @@ def _views(
             if listed.get(key) != view.nodes.get(key)
         ]
         found += [
-            wrong(
+            failed(
                 "peers",
                 f"{name} runs with {key} {view.settings[key]}, and the file here has {value}",
                 "make controld.toml the same on all nodes; where it was changed: "
-                + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).begin_anew),
+                + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all),
             )
             for key, value in ours.items()
             if view.settings.get(key, value) != value
@@ -161,4 +161,4 @@ def _views(
         if view.trouble:
             yield skipped("ports", f"{name} cannot probe this node: {view.trouble}")
         if not found and number != engine.local:
-            yield fine("peers", f"{name} has the same names, addresses and settings")
+            yield passed("peers", f"{name} has the same names, addresses and settings")

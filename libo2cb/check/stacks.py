@@ -9,13 +9,13 @@ from xml.etree import ElementTree as ET
 
 import psutil
 
-from libo2cb.check.line import EXIT_WRONG, CheckLine, wrong
+from libo2cb.check.line import EXIT_FAILED, CheckLine, failed
 from libo2cb.drivers import traits
 
-_THEN: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
+_ENABLE_DAEMONS: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 
 
-def in_the_way(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
+def check_other_stacks(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
     """Each stack that is found, with how to migrate from it.
 
     Args:
@@ -34,10 +34,10 @@ def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
     enabled = [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")]
     do = "ocfs2_ctl convert prints the steps from cluster.conf to corosync"
     if online:
-        yield wrong("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
+        yield failed("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
     elif wanted and enabled:
         off = "systemctl disable --now ocfs2 o2cb"
-        yield wrong("stacks", "the service o2cb is enabled", f"{off}; {do}" if traits(driver).lockspaces else off)
+        yield failed("stacks", "the service o2cb is enabled", f"{off}; {do}" if traits(driver).lockspaces else off)
 
 
 def _pacemaker(root: Path) -> Iterator[CheckLine]:
@@ -49,18 +49,18 @@ def _pacemaker(root: Path) -> Iterator[CheckLine]:
         if resource.get("type") == "controld":
             name = resource.get("id")
             delete = f"pcs resource delete {name} (or: crm configure delete {name})"
-            do = f"stop the resources that need it; {delete}; {_THEN}"
-            yield wrong("stacks", f"Pacemaker has the DLM resource {name}, which starts dlm_controld", do)
+            do = f"stop the resources that need it; {delete}; {_ENABLE_DAEMONS}"
+            yield failed("stacks", f"Pacemaker has the DLM resource {name}, which starts dlm_controld", do)
         elif (resource.get("class"), resource.get("type")) == ("ocf", "lvmlockd"):
             what = f"Pacemaker has the resource {resource.get('id')}, whose agent fails without dlm_controld"
-            yield wrong("stacks", what, "replace it by the resources systemd:lvmlockd and systemd:lvmlocks")
+            yield failed("stacks", what, "replace it by the resources systemd:lvmlockd and systemd:lvmlocks")
 
 
 def _dlm_controld() -> Iterator[CheckLine]:
     for process in psutil.process_iter(["name", "status"]):
         if process.info["name"] == "dlm_controld" and process.info["status"] != psutil.STATUS_ZOMBIE:
-            do = f"unmount, and stop LVM's lockspaces, on all nodes; systemctl disable --now dlm; {_THEN}"
-            yield wrong("stacks", f"dlm_controld runs, with pid {process.pid}", do)
+            do = f"unmount, and stop LVM's lockspaces, on all nodes; systemctl disable --now dlm; {_ENABLE_DAEMONS}"
+            yield failed("stacks", f"dlm_controld runs, with pid {process.pid}", do)
             return
 
 
@@ -72,6 +72,6 @@ def _text(path: Path) -> str:
 
 
 if __name__ == "__main__":
-    lines = in_the_way()
+    lines = check_other_stacks()
     sys.stdout.writelines(f"{line.what}: {line.do}\n" for line in lines)
-    sys.exit(EXIT_WRONG if lines else 0)
+    sys.exit(EXIT_FAILED if lines else 0)

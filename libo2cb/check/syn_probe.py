@@ -72,7 +72,7 @@ class SynProbe:
         self._open.close()
 
     @property
-    def heard(self) -> bool:
+    def answered(self) -> bool:
         """Whether a probe of the peer has come through."""
         self._read()
         return self._heard
@@ -87,8 +87,6 @@ class SynProbe:
                 return await asyncio.wait_for(answer.wait(), PAUSE)
         self._read()  # the answer may have come while this process was not scheduled
         return answer.is_set()
-
-    knock = send  # its name in release 0.1
 
     def _syn(self) -> bytes:
         fields = (self._source, self._port, int.from_bytes(os.urandom(4)), 0, _HEADER.size << 2, _SYN, 1024)

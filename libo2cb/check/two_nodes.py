@@ -4,12 +4,12 @@ import math
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from libo2cb.check.line import CheckLine, fine, note, skipped, wrong
+from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.config import Fencing
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.devices.base import Device
 from libo2cb.fence.method import FenceContext
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.timing import Timing
 
 SWITCHING_SECONDS: Final = 5.0
@@ -30,34 +30,34 @@ class _Fence(NamedTuple):
     slowest: float
 
 
-def of_race(fencing: Fencing, context: FenceContext, survivor: str, other: str) -> CheckLine:
+def check_fence_race(fencing: Fencing, context: FenceContext, survivor: str, other: str) -> CheckLine:
     """Compare the survivor's fence of the other node with the earliest moment at which it can be hit itself."""
     try:
         devices = [[device_for(t, fencing, context) for t in fencing.devices_of(node)] for node in (other, survivor)]
         if not all(devices):
             return skipped("fencing", "two nodes: who survives a cut is known only when both have a device")
         if all(device.fence_seconds() is None for device in (*devices[0], *devices[1])):
-            return fine("fencing", "two nodes: the shared disk decides who survives a cut")
+            return passed("fencing", "two nodes: the shared disk decides who survives a cut")
         ours, theirs = map(_durations, devices)
-    except DeviceTrouble as trouble:
+    except DeviceError as trouble:
         return skipped("fencing", f"two nodes: who survives a cut is not known: {trouble}")
-    lead = fencing.head_start + theirs.earliest
+    lead = fencing.survivor_delay + theirs.earliest
     do = f"set fencing.delay = {math.ceil(ours.slowest - theirs.earliest + SWITCHING_SECONDS)} in controld.toml on both"
-    if not fencing.head_start and not fencing.survivor and theirs.usual < ours.earliest:
-        return of_race(fencing.model_copy(update={"survivor": other, "delay": 0.0}), context, other, survivor)
+    if not fencing.survivor_delay and not fencing.survivor and theirs.usual < ours.earliest:
+        return check_fence_race(fencing.model_copy(update={"survivor": other, "delay": 0.0}), context, other, survivor)
     if not lead and not ours.earliest:
-        return wrong("fencing", "two nodes: after a cut each switches the other off, as neither has a delay", do)
+        return failed("fencing", "two nodes: after a cut each switches the other off, as neither has a delay", do)
     waits = f"{other} waits {lead:g} s to fence it"
     if lead <= ours.usual:
         takes = f"{survivor} needs about {ours.usual:g} s to fence {other}"
         if ours.earliest:
             takes += f", with the delay of {ours.earliest:g} s in the options of that device"
             do = f"remove delay from the options of {other}'s device and choose by fencing.survivor, or {do}"
-        return wrong("fencing", f"two nodes: the delay is too short for {survivor} to survive: {takes}; {waits}", do)
+        return failed("fencing", f"two nodes: the delay is too short for {survivor} to survive: {takes}; {waits}", do)
     if lead <= ours.slowest:
         takes = f"with all its levels and time-outs, {survivor} can need {ours.slowest:g} s to fence {other}"
         return note("fencing", f"two nodes: the delay may be too short for {survivor} to survive: {takes}; {waits}", do)
-    return fine("fencing", f"two nodes: {survivor} survives a cut, the other waits {lead:g} s to fence it")
+    return passed("fencing", f"two nodes: {survivor} survives a cut, the other waits {lead:g} s to fence it")
 
 
 def _durations(devices: list[Device]) -> _Fence:

@@ -14,7 +14,7 @@ from uuid import UUID
 
 from libo2cb.check import fstab as fstab_rules
 from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
-from libo2cb.check.line import CheckLine, fine, note, wrong
+from libo2cb.check.line import CheckLine, failed, note, passed
 from libo2cb.daemon.threads import in_thread
 from libo2cb.drivers import traits
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
@@ -30,7 +30,7 @@ from libo2cb.kernel.superblock import (
 from libo2cb.status.human import counted
 from protocol.frozen import EMPTY
 
-__all__ = ["FSTAB_OPTIONS", "FstabLine", "block_devices", "of_volumes", "parse_fstab", "read_all"]
+__all__ = ["FSTAB_OPTIONS", "FstabLine", "block_devices", "check_volumes", "parse_fstab", "read_all"]
 
 READ_SECONDS: Final = 20.0
 """The limit for all devices together. A device whose paths are down never answers."""
@@ -93,7 +93,7 @@ def _read_volume(path: str) -> Volume:
         raise
 
 
-def of_volumes(
+def check_volumes(
     seen: Seen,
     fstab: Sequence[FstabLine],
     mounted: Collection[str],
@@ -121,14 +121,14 @@ def of_volumes(
     used = [it for source in (*mounted, *(line.source for line in fstab)) for it in _matching(source, seen)]
     stacks = traits(driver).stacks
     stack = next((it.stack for it in used if isinstance(it, Superblock) and it.stack in stacks), "")
-    misfits = {path: _misfit(path, it, driver, stack, cluster) for path, it in volumes.items()}
+    misfits = {path: _why_unmountable(path, it, driver, stack, cluster) for path, it in volumes.items()}
     for path, it in sorted(volumes.items()):
         title = f"{it.label or it.uuid[:8]} on {path}"
         if len(disks[it.uuid]) > 1:
             yield _duplicate(it, disks[it.uuid], fstab)
         if misfit := misfits[path]:
             # An unused volume beside good ones may be a guest's disk, or belong to another cluster.
-            grade = wrong if it in used or all(misfits.values()) else note
+            grade = failed if it in used or all(misfits.values()) else note
             yield grade("volumes", f"{title} {misfit[0]}", misfit[1])
         elif it.local:
             yield note("volumes", f"{title} is a local volume: mounting it on two nodes destroys it")
@@ -138,12 +138,12 @@ def of_volumes(
         elif len(disks[it.uuid]) == 1:
             slots = f", {counted(it.slots, 'slot')}" if isinstance(it, Superblock) else ""
             kind = it.stack if isinstance(it, Superblock) else "GFS2"
-            yield fine("volumes", f"{title}: {kind}, cluster {it.cluster or '-'}{slots}")
-    yield from (wrong("volumes", f"{it.head()}: {it.why}", it.do) for it in seen.values() if isinstance(it, Corrupt))
+            yield passed("volumes", f"{title}: {kind}, cluster {it.cluster or '-'}{slots}")
+    yield from (failed("volumes", f"{it.head()}: {it.why}", it.do) for it in seen.values() if isinstance(it, Corrupt))
     if not volumes:
         do = f"mkfs.ocfs2 --cluster-stack={stacks[0]} --cluster-name={shlex.quote(cluster or 'CLUSTER')} DEVICE"
         yield note("volumes", "no OCFS2 or GFS2 volume is visible here", f"attach the storage, or create one: {do}")
-    yield from _of_fstab(fstab, seen, driver, cluster, shared_groups)
+    yield from _check_fstab(fstab, seen, driver, cluster, shared_groups)
 
 
 def _disks(seen: Seen, devices: Mapping[str, object]) -> dict[str, list[str]]:
@@ -162,11 +162,11 @@ def _duplicate(volume: Volume, paths: Sequence[str], fstab: Sequence[FstabLine])
     do = f"if they are paths to one disk, start multipathd; if one is a copy, hide it, or run {new_uuid} on the copy"
     for line in fstab:
         if _has_tag(volume, line.source):
-            return wrong("volumes", f"{what}: /etc/fstab line {line.number} may mount another on each node", do)
+            return failed("volumes", f"{what}: /etc/fstab line {line.number} may mount another on each node", do)
     return note("volumes", f"{what}: mounting different ones on two nodes corrupts both", do)
 
 
-def _misfit(path: str, volume: Volume, driver: str, stack: str, cluster: str) -> Mistake | None:
+def _why_unmountable(path: str, volume: Volume, driver: str, stack: str, cluster: str) -> Mistake | None:
     """Why this cluster cannot mount a volume. `stack` is that of the OCFS2 volumes in use, if there are any."""
     if volume.local:
         return None
@@ -198,7 +198,7 @@ def _matching(source: str, seen: Seen) -> list[Volume]:
     return list({it.uuid: it for it in found}.values())
 
 
-def _of_fstab(
+def _check_fstab(
     fstab: Sequence[FstabLine], seen: Seen, driver: str, cluster: str, shared_groups: Collection[str]
 ) -> Iterator[CheckLine]:
     clustered: list[FstabLine] = []
@@ -215,10 +215,10 @@ def _of_fstab(
             mistakes += fstab_rules.option_mistakes(line, fstype, driver=driver, stack=stack)
             mistakes += fstab_rules.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
             clustered.append(line)
-        yield from (wrong("fstab", f"/etc/fstab line {line.number}: {what}", do) for what, do in mistakes)
+        yield from (failed("fstab", f"/etc/fstab line {line.number}: {what}", do) for what, do in mistakes)
     for line in fstab:
         if mistake := next(_overlaps(line, clustered), None):
-            yield wrong("fstab", f"/etc/fstab line {line.number}: {mistake[0]}", mistake[1])
+            yield failed("fstab", f"/etc/fstab line {line.number}: {mistake[0]}", mistake[1])
     if any("nofail" in line.options and line.fstype == "ocfs2" for line in fstab):
         what = "a manual mount may fail: ocfs2-tools 1.8.7 passes nofail to the kernel, which refuses it"
         yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
@@ -239,7 +239,7 @@ def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:
         why = error.head() if isinstance(error, SuperblockError) else f"no device here has {line.source}"
     units = [f"ocfs2-lvm@{group}.service" for group in line.started_groups if not isinstance(error, NotOcfs2)]
     do = f"systemctl start {shlex.join(units)}" if units else "attach the storage"
-    grade = wrong if line.automatic and not units else note
+    grade = failed if line.automatic and not units else note
     yield grade("fstab", f"/etc/fstab line {line.number}: {why}", f"{do}, or correct the line")
 
 

@@ -14,7 +14,7 @@ from typing import Self
 from libo2cb.errors import ConfigurationError, IoError, PermissionDenied, ServiceUnavailable
 from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, program_name
 from libo2cb.kernel.verbose import Scope, received, sent, verbosef
-from libo2cb.wording import errno_words, shortage, shown
+from libo2cb.wording import errno_text, shortage, shown
 from protocol import client
 from protocol.framing import RECORD, BadMessage, Decoder, to_text
 
@@ -86,7 +86,7 @@ class Connection:
         verbosef(Scope.O2CB, "connect", self.name)
 
     def _unreachable(self, error: OSError) -> ServiceUnavailable:
-        why, do = errno_words(error.errno or 0), shortage(error.errno)
+        why, do = errno_text(error.errno or 0), shortage(error.errno)
         return ServiceUnavailable(f"socket {shown(self.name, 120)}", says="cannot be reached", why=why, do=do)
 
     def _check_server(self, trusted_uids: frozenset[int]) -> None:

@@ -73,18 +73,18 @@ def ask_report(
         Unanswered: no readable report arrived.
     """
     daemon = str(kind.model_fields["daemon"].default)
-    with _asking(daemon, name, uids, timeout) as connection:
+    with _request_connection(daemon, name, uids, timeout) as connection:
         return parse(_document(connection, client.Report(), timeout, max_bytes), kind)
 
 
 def ask_dump(daemon: str, name: str, uids: frozenset[int], timeout: float = TIMEOUT) -> str:
     """Fetch a daemon's log buffer. Arguments and errors are as for `ask_report`."""
-    with _asking(daemon, name, uids, timeout) as connection:
+    with _request_connection(daemon, name, uids, timeout) as connection:
         return _document(connection, client.Dump(), timeout, MAX_REPORT)
 
 
 @contextmanager
-def _asking(daemon: str, name: str, uids: frozenset[int], timeout: float) -> Iterator[Connection]:
+def _request_connection(daemon: str, name: str, uids: frozenset[int], timeout: float) -> Iterator[Connection]:
     """Open a connection, and convert every failure on it to Unanswered."""
     begun = time.monotonic()
     try:

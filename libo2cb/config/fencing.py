@@ -5,13 +5,13 @@ from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import Field, field_validator, model_validator
 
-from libo2cb.config.values import SECRET, AbsolutePath, Argument, AtKey, ConfigTable, Name, Seconds, Word
-from libo2cb.wording import unseen
+from libo2cb.config.values import SECRET, AbsolutePath, Argument, AtKey, Choice, ConfigTable, Name, Seconds
+from libo2cb.wording import describe_invisible
 
 AGENTS_DELAY: Final = 20.0
 """Default fencing.delay with agents, in seconds: longer than a power switch usually takes."""
 ALL_NODES: Final = "*"
-TALKATIVE: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
+VERBOSE_OPTIONS: Final = frozenset({"verbose", "verbose_level", "debug", "debug_file"})
 """Options that make an agent log everything that it sends to its device."""
 
 
@@ -62,7 +62,7 @@ class FenceDevice(ConfigTable):
                 raise AtKey(
                     key, 'every user can read this file: move it to a file of its own, named by secrets = "FILE"'
                 )
-            if not isinstance(value, str | int | float) or unseen(str(value)):
+            if not isinstance(value, str | int | float) or describe_invisible(str(value)):
                 raise AtKey(key, "is a number, true, false, or one line of text without hidden characters")
             if value is not False:  # agents treat a flag as set even if its value is 0
                 found[name] = "1" if value is True else str(value).strip()
@@ -70,7 +70,7 @@ class FenceDevice(ConfigTable):
 
     @model_validator(mode="after")
     def _discreet(self) -> Self:
-        if self.secrets and (loud := sorted(TALKATIVE & dict(self.options).keys())):
+        if self.secrets and (loud := sorted(VERBOSE_OPTIONS & dict(self.options).keys())):
             raise AtKey("options", f"with {loud[0]} the agent may write its secrets to a log: remove it")
         return self
 
@@ -97,7 +97,7 @@ class Fencing(ConfigTable):
         test_every: seconds from one test of the devices to the next.
     """
 
-    kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker", "heartbeat"], Word] = "manual"
+    kind: Annotated[Literal["none", "manual", "command", "agents", "pacemaker", "heartbeat"], Choice] = "manual"
     command: Annotated[tuple[Argument, ...], Field(strict=False)] = ()
     device: Annotated[tuple[FenceDevice, ...], Field(strict=False)] = ()
     timeout: Seconds = 60.0
@@ -135,7 +135,7 @@ class Fencing(ConfigTable):
         return self
 
     @property
-    def way(self) -> Literal["none", "manual", "command"]:
+    def mode(self) -> Literal["none", "manual", "command"]:
         """The kind as the state machines and status see it: every automatic method counts as "command"."""
         return "none" if self.kind == "none" else "manual" if self.kind == "manual" else "command"
 
@@ -145,9 +145,9 @@ class Fencing(ConfigTable):
         return self.kind in {"agents", "pacemaker"}
 
     @property
-    def head_start(self) -> float:
+    def survivor_delay(self) -> float:
         """The effective delay. A command has none by default: it may have its own delay, favoring the other node."""
-        if self.way != "command":
+        if self.mode != "command":
             return 0.0
         if self.delay is not None:
             return self.delay

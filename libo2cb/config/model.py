@@ -24,14 +24,14 @@ from libo2cb.config.text import plain
 from libo2cb.config.values import (
     AbsolutePath,
     AtKey,
+    Choice,
     ClusterName,
     ConfigTable,
     Name,
     Port,
     Seconds,
     SocketName,
-    Word,
-    word,
+    normalize_choice,
 )
 
 DEFAULT_PATH: Final = Path("/etc/ocfs2/controld.toml")
@@ -67,7 +67,7 @@ class Engine(ConfigTable):
         volume: the mount point of the control volume, a classic OCFS2 volume. With "o2cb" only, and needed there.
     """
 
-    kind: Annotated[Literal["corosync", "o2cb", "sandbox"], Word]
+    kind: Annotated[Literal["corosync", "o2cb", "sandbox"], Choice]
     hub: SocketName | None = None
     node: Name | None = None
     volume: AbsolutePath | None = None
@@ -102,7 +102,7 @@ class Kernel(ConfigTable):
             always names a sandbox's directory.
     """
 
-    driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Word]
+    driver: Annotated[Literal["dlm", "links", "classic", "sandbox"], Choice]
     root: AbsolutePath | None = None
 
     @model_validator(mode="after")
@@ -151,8 +151,8 @@ class Log(ConfigTable):
         level: the least that is written. The ring behind DUMP keeps everything.
     """
 
-    format: Annotated[Literal["human", "json"], Word] = "human"
-    level: Annotated[Literal["debug", "info", "warning", "error"], Word] = "info"
+    format: Annotated[Literal["human", "json"], Choice] = "human"
+    level: Annotated[Literal["debug", "info", "warning", "error"], Choice] = "info"
 
 
 class Timeouts(ConfigTable):
@@ -239,7 +239,7 @@ class Config(ConfigTable):
     def _engine_defaults(cls, data: Any) -> Any:
         if not isinstance(data, dict) or not isinstance(engine := data.get("engine"), dict):
             return data
-        defaults = _ENGINE_DEFAULTS.get(str(word(engine.get("kind"))), {})
+        defaults = _ENGINE_DEFAULTS.get(str(normalize_choice(engine.get("kind"))), {})
         given = {table: data.get(table, {}) for table in defaults}
         return data | {table: {**defaults[table], **keys} for table, keys in given.items() if isinstance(keys, dict)}
 

@@ -58,7 +58,7 @@ def line_of(text: str, key: Key) -> int | None:
 def problems_of(text: str, error: ValidationError, root: type[BaseModel]) -> tuple[Problem, ...]:
     """Convert pydantic's validation errors for the whole file into Problems."""
     details = error.errors(include_url=False)
-    misspelt = {(*d["loc"][:-1], _small(d["loc"][-1])) for d in details if d["type"] == "extra_forbidden"}
+    misspelt = {(*d["loc"][:-1], _normalized_key(d["loc"][-1])) for d in details if d["type"] == "extra_forbidden"}
     details = [d for d in details if d["type"] != "missing" or d["loc"] not in misspelt]
     if len(details) > MAX_PROBLEMS:
         first = _problem({}, details[0], root)
@@ -74,10 +74,12 @@ def _problem(lines: dict[Key, int], detail: Any, root: type[BaseModel]) -> Probl
         key = (*key, cause.key)
     above = [key[:length] for length in range(len(key), 0, -1)]
     line = next((lines[each] for each in above if each in lines), None)
-    return Problem(".".join(shown(str(part), _MAX_QUOTED) for part in key), _masked(_sentence(key, detail, root)), line)
+    return Problem(
+        ".".join(shown(str(part), _MAX_QUOTED) for part in key), _masked(_describe_error(key, detail, root)), line
+    )
 
 
-def _sentence(key: Key, detail: Any, root: type[BaseModel]) -> str:
+def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
     """Reword a pydantic error for the person who edits the file."""
     found = detail["input"]
     if isinstance(found, str):
@@ -114,14 +116,14 @@ def _list(text: str) -> str:
     return json.dumps(words, ensure_ascii=False)
 
 
-def _small(key: str | int) -> str:
+def _normalized_key(key: str | int) -> str:
     """Normalize a key to our spelling: lower case, with underscores between words."""
     return str(key).strip().lower().replace("-", "_").replace(" ", "_")
 
 
 def _unknown(key: Key, root: type[BaseModel]) -> str:
     """Describe an unknown key, and suggest the intended key or the table where it belongs."""
-    small, known = _small(key[-1]), sorted(_known_keys(key, root))
+    small, known = _normalized_key(key[-1]), sorted(_known_keys(key, root))
     if small in known:
         return f"unknown: write  {f'[{small}]' if len(key) == 1 else small}"
     near = difflib.get_close_matches(small, known, n=1)

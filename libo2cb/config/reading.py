@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from libo2cb.config.problems import ConfigError, Problem, syntax_problem
-from libo2cb.config.text import decode, excess, plain, stray_byte
+from libo2cb.config.text import decode, exceeded_limit, plain, stray_byte
 
 MAX_FILE_BYTES: Final = 256 * 1024
 """For scale: 128 nodes with three fence devices each take 76 KB, and twice that in UTF-16."""
@@ -47,7 +47,7 @@ def parse_toml(text: str, path: Path) -> dict[str, Any]:
     text = plain(text)
     if (line := stray_byte(text)) is not None:
         refuse(path, "TOML is written in UTF-8, and this is not: save it as UTF-8", line)
-    if found := excess(text):
+    if found := exceeded_limit(text):
         refuse(path, f"{found[0]}: is it the right file?", found[1])
     try:
         return tomllib.loads(text)

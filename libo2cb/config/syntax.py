@@ -10,12 +10,12 @@ import unicodedata
 from collections.abc import Callable
 from typing import Final
 
-from libo2cb.config.text import open_quote, places, statements
+from libo2cb.config.text import key_lines, open_quote, statements
 from libo2cb.wording import shown
 
 _LINE: Final = 160
 """Maximum number of characters shown of a line."""
-_LONGEST: Final = 1000
+_MAX_LINE: Final = 1000
 """A longer line was not typed by hand, and is not corrected."""
 _VALUE: Final = re.compile(r"(\s*[^\s=#][^=#]*=\s*)([^\s#](?:[^#]*[^\s#])?)(\s*(?:#.*)?)")
 _NUMBER: Final = re.compile(r"0*(\d*)(?:[.,](\d{0,2}))?\s*(?:s|secs?|seconds?)?")
@@ -23,7 +23,7 @@ _STATEMENT: Final = re.compile(r"\s*(\[[\w.-]+\]|[\w.-]+\s*=)")
 _WORDS: Final = re.compile(r"""[^\s,"'\[\]]+|"[^"]*"|'[^']*'""")
 
 
-def _keyboard(character: str) -> str:
+def _ascii_equivalent(character: str) -> str:
     """Return the ASCII equivalent of a typographic quote or dash, or of a fullwidth character."""
     name = unicodedata.name(character, "")
     if character.isascii():
@@ -35,7 +35,7 @@ def _keyboard(character: str) -> str:
 
 
 def _in_ascii(line: str) -> str:
-    return "".join(map(_keyboard, line))
+    return "".join(map(_ascii_equivalent, line))
 
 
 def _comment(line: str) -> str:
@@ -81,7 +81,7 @@ def _quoted(value: str) -> str:
     return f"'{text}'" if "\\" in text else f'"{text}"'
 
 
-_WORDS_OF_THE_PARSER: Final = {
+_PARSER_MESSAGES: Final = {
     "Unclosed array": "a list lacks a comma, or its ] at the end",
     "Invalid statement": "this is no [table], no key = value and no # comment",
     "Invalid value": "no value stands here",
@@ -89,7 +89,7 @@ _WORDS_OF_THE_PARSER: Final = {
     " has nothing but digits and a point",
 }
 
-_SLIPS: Final[tuple[tuple[str, Callable[[str], str]], ...]] = (
+_CORRECTIONS: Final[tuple[tuple[str, Callable[[str], str]], ...]] = (
     ("its quotes or signs are not those of a keyboard", _in_ascii),
     ("a comment begins with #", _comment),
     ("a table's name stands in brackets", _head),
@@ -101,7 +101,7 @@ _SLIPS: Final[tuple[tuple[str, Callable[[str], str]], ...]] = (
 )
 
 
-def _reads(line: str) -> bool:
+def _parses(line: str) -> bool:
     try:
         tomllib.loads(line)
     except (tomllib.TOMLDecodeError, RecursionError):  # a correction may turn other characters into brackets
@@ -112,14 +112,14 @@ def _reads(line: str) -> bool:
 def _advice(line: str) -> str:
     """Return what is wrong with a line and its corrected form; empty if no correction makes it parse."""
     causes: list[str] = []
-    if len(line) > _LONGEST:
+    if len(line) > _MAX_LINE:
         return ""
-    for cause, correct in _SLIPS:
+    for cause, correct in _CORRECTIONS:
         corrected = correct(line)
         if corrected != line:
             causes.append(cause)
             line = corrected
-            if _reads(line):
+            if _parses(line):
                 return f"{'; '.join(causes)}: write  {shown(line.strip(), _LINE)}"
     return ""
 
@@ -139,21 +139,21 @@ def diagnosis(message: str, text: str) -> tuple[str, int | None]:
     if re.match(r"Illegal|Unterminated|Expected [\"']", what):
         at = open_quote(text) or at
     if "twice" in what or "overwrite" in what:
-        return _twice("\n".join(lines[:at])), at
+        return _describe_duplicate("\n".join(lines[:at])), at
     begin = [line for line, _ in statements("\n".join(lines[:at]))][-1]
     if begin == at - 1 and _STATEMENT.match(lines[at - 1]):
         at = begin  # the list on the previous line is not closed
     if begin == at and (advice := _advice(lines[at - 1])):
         return advice, at
-    what = _WORDS_OF_THE_PARSER.get(what, what)
+    what = _PARSER_MESSAGES.get(what, what)
     where = f"at column {found['column']} of" if found["line"] else "at the end of"
     return f"{what}, {where}  {shown(lines[at - 1].strip(), _LINE)}", at
 
 
-def _twice(text: str) -> str:
+def _describe_duplicate(text: str) -> str:
     """Describe the duplicate key or table on the last line of the text, and how to fix it."""
     last = text.count("\n") + 1
-    found = [*places(text)]
+    found = [*key_lines(text)]
     before = {key: line for key, line in reversed(found) if line < last}
     key = next((key for key, line in found if line == last and key in before), None)
     if key is None:

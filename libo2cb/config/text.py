@@ -74,12 +74,12 @@ def plain(text: str) -> str:
 def lines_of(text: str) -> dict[Key, int]:
     """Map each key of a valid TOML text, however it is spelled, to the 1-based line on which its value starts."""
     found: dict[Key, int] = {}
-    for key, line in places(text):
+    for key, line in key_lines(text):
         found.setdefault(key, line)
     return found
 
 
-def places(text: str) -> Iterator[tuple[Key, int]]:
+def key_lines(text: str) -> Iterator[tuple[Key, int]]:
     """Yield each key with its line, in text order, including duplicates."""
     table: Key = ()
     last: dict[Key, int] = {}
@@ -142,7 +142,7 @@ def stray_byte(text: str) -> int | None:
     return None
 
 
-def excess(text: str) -> tuple[str, int] | None:
+def exceeded_limit(text: str) -> tuple[str, int] | None:
     """Return the first limit that the text exceeds and the 1-based line, or None.
 
     The TOML parser raises RecursionError on deep nesting and ValueError on a long number, and takes quadratic time in

@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
-from libo2cb.kernel.limits import LAST_PORT, bad_cluster_name
-from libo2cb.wording import shown, unseen
+from libo2cb.kernel.limits import MAX_PORT, bad_cluster_name
+from libo2cb.wording import describe_invisible, shown
 
 SUN_PATH_BYTES: Final = 108
 """Size of sun_path in unix(7): a path with its NUL, or an abstract name with its leading NUL."""
@@ -48,7 +48,7 @@ def _trimmed(value: Any) -> Any:
 
 
 def _seen(text: str, *, lines: bool = False) -> str:
-    if found := unseen(text, lines=lines):
+    if found := describe_invisible(text, lines=lines):
         raise ValueError(f'"{shown(text)}" holds a character that cannot be seen, {found}: type it anew')
     return text
 
@@ -57,7 +57,7 @@ def _argument(text: str) -> str:
     return text if "\n" in text else _seen(text, lines=True)  # a script's comments may contain anything
 
 
-def word(value: Any) -> Any:
+def normalize_choice(value: Any) -> Any:
     """Normalize a value that must be one of a fixed set: NFKC, stripped and in lower case."""
     return unicodedata.normalize("NFKC", value).strip().lower() if isinstance(value, str) else value
 
@@ -93,7 +93,7 @@ AbsolutePath = Annotated[Path, BeforeValidator(_trimmed), Field(strict=False), A
 ClusterName = Annotated[str, BeforeValidator(_trimmed), AfterValidator(_cluster_name)]
 Name = Annotated[str, BeforeValidator(_trimmed), Field(min_length=1)]
 Argument = Annotated[str, Field(min_length=1), AfterValidator(_argument)]
-Port = Annotated[int, Field(ge=1, le=LAST_PORT)]
+Port = Annotated[int, Field(ge=1, le=MAX_PORT)]
 Seconds = Annotated[float, Field(gt=0, le=86400, allow_inf_nan=False)]
-Word = BeforeValidator(word)
+Choice = BeforeValidator(normalize_choice)
 """Makes a choice case-insensitive."""

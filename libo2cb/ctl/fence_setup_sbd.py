@@ -21,7 +21,7 @@ from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
 from libo2cb.fence import pacemaker
 from libo2cb.fence.sbd import PROGRAM
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.setup import changes, sbd
 from libo2cb.status.human import clean
 from libo2cb.tools import common
@@ -60,11 +60,13 @@ def run(options: argparse.Namespace) -> int:
     disks = [sbd.stable_path(device) for device in options.devices]
     for disk in disks:
         if Path(disk).parent == sbd.DEV:
-            common.answer(clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.\n"))
+            common.print_result(
+                clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.\n")
+            )
     path = find_config(options.config)
     plan = sbd.plan(path, config.fencing, _node_name(config), disks, watchdog=options.watchdog, seconds=seconds)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
-        common.answer(
+        common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(disks)}\n"
             f"Then on every node:    {COMMAND} replace; {COMMAND} check\n"
             f"To prove it:           {COMMAND} fence now NODE, and power NODE on again"
@@ -81,7 +83,7 @@ def _check_node(config: Config) -> None:
         raise Failure("only root can set up sbd")
     if not (Path(PROGRAM).exists() and Path(PROGRAM).with_name("fence_sbd").exists()):
         raise Failure("sbd or fence_sbd is missing: apt-get install sbd fence-agents")
-    with suppress(DeviceTrouble):  # Pacemaker does not run
+    with suppress(DeviceError):  # Pacemaker does not run
         if pacemaker.fence_setup(config.fencing.timeout).enabled:
             raise Failure('Pacemaker fences this cluster: give sbd to Pacemaker, and set fencing.kind = "pacemaker"')
 

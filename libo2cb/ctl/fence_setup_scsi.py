@@ -16,7 +16,7 @@ from libo2cb.check.cluster import ask_engine
 from libo2cb.check.line import CheckLine
 from libo2cb.config import find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.setup import changes, scsi
 from libo2cb.status.human import clean
 from libo2cb.tools import common
@@ -41,11 +41,11 @@ def run(options: argparse.Namespace) -> int:
     engine = None if isinstance(asked, CheckLine) else asked[0]
     try:
         plan = scsi.plan(config, find_config(options.config), options.devices, engine)
-    except DeviceTrouble as trouble:
+    except DeviceError as trouble:
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
-    common.answer("\n".join(map(clean, plan.notes)) + "\n")
+    common.print_result("\n".join(map(clean, plan.notes)) + "\n")
     if changes.apply(plan.changes, yes=options.yes, dry_run=options.dry_run):
-        common.answer(
+        common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup scsi {shlex.join(plan.disks)}\n"
             f"Then on every node:    {COMMAND} replace; {COMMAND} check\n"
             f"To prove it:           {COMMAND} fence now NODE, and reboot NODE"

@@ -60,11 +60,11 @@ def run(options: argparse.Namespace) -> int:
     if options.svg:
         _draw(Path(options.svg), svg.draw(found))
     if options.json:
-        common.answer(text.document(found))
+        common.print_result(text.document(found))
     else:
         begin = max(since or 0, entries[0].time if entries else 0)
         period = f" since {text.local_time(begin)}" if begin else ""
-        common.answer("\n".join(text.lines(found)) or f"No failures in the logs{period}.")
+        common.print_result("\n".join(text.lines(found)) or f"No failures in the logs{period}.")
     return 0
 
 

@@ -34,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
     # Counting DLM locks walks the kernel's lock tables, which is too costly to do on a timer.
     registry.register(StatusCollector(info.gatherer(options.config, count_locks=False)(), time.time()))
     if options.output is None:
-        common.answer(generate_latest(registry).decode().rstrip("\n"))
+        common.print_result(generate_latest(registry).decode().rstrip("\n"))
     else:
         _replace(Path(options.output), registry)
     return 0

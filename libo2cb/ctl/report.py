@@ -54,7 +54,7 @@ def run(options: argparse.Namespace) -> int:
     name = f"ocfs2-report-{host}-{time.strftime('%Y%m%d-%H%M%S')}"
     path = Path(options.output or DIRECTORY / f"{name}.tar.gz")
     if os.geteuid():
-        common.say(COMMAND, "not running as root, so the logs and the kernel's state may be missing")
+        common.print_stderr(COMMAND, "not running as root, so the logs and the kernel's state may be missing")
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
@@ -65,7 +65,7 @@ def run(options: argparse.Namespace) -> int:
     except BaseException:
         path.unlink()
         raise
-    common.answer(clean(str(path)))
+    common.print_result(clean(str(path)))
     return 0
 
 

@@ -274,7 +274,7 @@ class Logger:
     def write(self, entry: Log) -> None:
         """Log one event without blocking."""
         with self._lock:  # keeps mono, the log buffer and the output in the same order across threads
-            self._tell_dropped()
+            self._log_dropped()
             if entry.event is not Event.VIOLATION or entry.level != "warning" or self._admit_violation():
                 self._emit(entry)
         self._hear(entry)
@@ -286,7 +286,7 @@ class Logger:
     def close(self, seconds: float = FLUSH_SECONDS) -> bool:
         """Write the queued lines, waiting up to `seconds`, and return whether all were written."""
         with self._lock:
-            self._tell_dropped()
+            self._log_dropped()
         return self._writer.close(seconds)
 
     def _admit_violation(self) -> bool:
@@ -301,7 +301,7 @@ class Logger:
             self._emit(log(Event.LOGS_DROPPED, level="warning", count=skipped, cause="too many invalid requests"))
         return admitted
 
-    def _tell_dropped(self) -> None:
+    def _log_dropped(self) -> None:
         lost = self._writer.dropped - self._told
         if lost and self._writer.has_room():
             self._told += lost

@@ -102,7 +102,7 @@ class Table(Generic[S, E, F]):
         for (state, event), move in self._moves.items():
             yield state, event, move
 
-    def drawing(self) -> str:
+    def markdown(self) -> str:
         """Render the table as Markdown: a row per state, a column per event, and "rule -> states" in each cell."""
         head = "| state \\ event | " + " | ".join(e.name for e in self.events) + " |"
         rows = [f"## {self.name}", "", head, "|" + " --- |" * (len(self.events) + 1)]

@@ -28,17 +28,17 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-YOUNG: Final = 200
+YOUNG_THRESHOLD: Final = 200
 """Allocations minus deallocations that trigger a collection of the young generation."""
 SECONDS: Final = 1.0
 """Delay from a young collection to the full one, and therefore the minimum interval between full collections."""
-SLOW: Final = 0.01
+SLOW_COLLECTION: Final = 0.01
 """If a full collection takes more CPU seconds than this, its survivors are frozen."""
 FROZEN_SECONDS: Final = 3600.0
 _FULL: Final = 2
-HOLES: Final = 50_000
+INTERNED_STRINGS: Final = 50_000
 """Strings interned and freed at startup. In a program of this size, the table is rebuilt after at most 44,000."""
-KEPT: Final = 4 << 20
+TRIM_THRESHOLD: Final = 4 << 20
 """Free bytes that may stay at the top of the heap (M_TRIM_THRESHOLD)."""
 _MAPPED: Final = 320 << 10
 """Size from which a block gets its own mapping: larger than asyncio's buffer, smaller than the intern table."""
@@ -56,13 +56,13 @@ def tune() -> None:
     """
     with suppress(OSError, AttributeError):
         mallopt = ctypes.CDLL(None).mallopt
-        for option, value in ((_M_ARENA_MAX, 1), (_M_MMAP_THRESHOLD, _MAPPED), (_M_TRIM_THRESHOLD, KEPT)):
+        for option, value in ((_M_ARENA_MAX, 1), (_M_MMAP_THRESHOLD, _MAPPED), (_M_TRIM_THRESHOLD, TRIM_THRESHOLD)):
             mallopt(option, value)
-    for number in range(HOLES):
+    for number in range(INTERNED_STRINGS):
         sys.intern(f"hole {number}")
 
 
-async def level(work: Coroutine[Any, Any, R]) -> R:
+async def run_with_flat_memory(work: Coroutine[Any, Any, R]) -> R:
     """Run a daemon's main coroutine, and keep memory use flat while it runs.
 
     Args:
@@ -79,7 +79,7 @@ async def level(work: Coroutine[Any, Any, R]) -> R:
         began = time.thread_time()
         gc.collect()
         due = False
-        if time.thread_time() - began > SLOW:
+        if time.thread_time() - began > SLOW_COLLECTION:
             gc.freeze()
             if not thaw_due:
                 thaw_due = True
@@ -108,7 +108,7 @@ async def level(work: Coroutine[Any, Any, R]) -> R:
     gc.collect()
     gc.freeze()
     gc.callbacks.append(looked)
-    gc.set_threshold(YOUNG)
+    gc.set_threshold(YOUNG_THRESHOLD)
     try:
         return await work
     finally:

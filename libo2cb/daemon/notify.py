@@ -7,9 +7,9 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Final
 
-PACE: Final = 1.0
+MIN_INTERVAL: Final = 1.0
 """Minimum seconds between status lines. More updates would slow a busy daemon, and nobody reads faster."""
-LONGEST_PACE: Final = 5.0
+MAX_INTERVAL: Final = 5.0
 """Maximum seconds between attempts while the manager accepts nothing or the daemon stays busy."""
 
 
@@ -62,7 +62,7 @@ class ServiceManager:
         self._owes_ready = False
         self._tried = False
         self._busy = False
-        self._pace = PACE
+        self._pace = MIN_INTERVAL
         self._timer: asyncio.TimerHandle | None = None
 
     def ready(self) -> None:
@@ -71,9 +71,9 @@ class ServiceManager:
             self._ready = True
             self._owes_ready = not notify("READY=1")
             if self._owes_ready:
-                self.stir()
+                self.schedule_update()
 
-    def stir(self) -> None:
+    def schedule_update(self) -> None:
         """Schedule an update of the status line.
 
         Only the first line is built at once. When B fails, building A's status takes as long as A's part of the
@@ -82,17 +82,17 @@ class ServiceManager:
         self._busy = self._timer is not None
         if self._timer is None and self._managed:
             pause = self._pace if self._tried else 0
-            self._timer = asyncio.get_running_loop().call_later(pause, self._tell, pause)
+            self._timer = asyncio.get_running_loop().call_later(pause, self._send_status, pause)
 
     def close(self) -> None:
         """Cancel the pending update."""
         if self._timer is not None:
             self._timer.cancel()
 
-    def _tell(self, waited: float) -> None:
-        if self._busy and 0 < waited < LONGEST_PACE and not self._owes_ready:
+    def _send_status(self, waited: float) -> None:
+        if self._busy and 0 < waited < MAX_INTERVAL and not self._owes_ready:
             self._busy = False
-            self._timer = asyncio.get_running_loop().call_later(PACE, self._tell, waited + PACE)
+            self._timer = asyncio.get_running_loop().call_later(MIN_INTERVAL, self._send_status, waited + MIN_INTERVAL)
             return
         self._timer = None
         line = self._make()
@@ -101,7 +101,7 @@ class ServiceManager:
         self._tried = True
         self._owes_ready = self._owes_ready and not notify("READY=1")
         if not self._owes_ready and (line == self._said or notify(f"STATUS={line}")):
-            self._said, self._pace = line, PACE
+            self._said, self._pace = line, MIN_INTERVAL
         else:
-            self._pace = min(2 * self._pace, LONGEST_PACE)
-            self.stir()
+            self._pace = min(2 * self._pace, MAX_INTERVAL)
+            self.schedule_update()

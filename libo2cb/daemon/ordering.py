@@ -13,7 +13,7 @@ from libo2cb.kernel.processes import connect_to_daemon, peer_credentials, progra
 from libo2cb.wording import shortage
 
 _FIRST_PAUSE: Final = 0.01
-_LONGEST_PAUSE: Final = 1.0
+_MAX_PAUSE: Final = 1.0
 
 
 class RecordClientHandler(Protocol):
@@ -112,14 +112,14 @@ class RecordClient:
         self.server_pid = 0
         if self._closed:
             return
-        if asyncio.get_running_loop().time() - self._since >= _LONGEST_PAUSE:
+        if asyncio.get_running_loop().time() - self._since >= _MAX_PAUSE:
             self._pause = _FIRST_PAUSE
         self._later()
         self.handler.disconnected(cause)
 
     def _later(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(self._pause, self._connect)
-        self._pause = min(2 * self._pause, _LONGEST_PAUSE)
+        self._pause = min(2 * self._pause, _MAX_PAUSE)
 
     def _connect(self) -> None:
         try:

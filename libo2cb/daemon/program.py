@@ -12,11 +12,11 @@ from typing import Final
 from libo2cb.daemon.threads import in_thread
 from libo2cb.wording import shown
 
-LOOK_SECONDS: Final = 1.0
+CHECK_SECONDS: Final = 1.0
 """How long daemon startup waits for the disk."""
 
 
-def trouble(key: str, command: Sequence[str]) -> str:
+def why_not_runnable(key: str, command: Sequence[str]) -> str:
     """Return why a configured command cannot be run, with the remedy; empty if it can. May block on disk I/O.
 
     Args:
@@ -35,10 +35,10 @@ def trouble(key: str, command: Sequence[str]) -> str:
     return f"{key} in controld.toml names {shown(program)}, and there is no such program on this node"
 
 
-async def troubles(key: str, command: Sequence[str]) -> tuple[str, ...]:
-    """Run `trouble` in a thread, and return its message, if any. Return nothing if the disk is too slow."""
+async def check_runnable(key: str, command: Sequence[str]) -> tuple[str, ...]:
+    """Run `why_not_runnable` in a thread, and return its message, if any. Return nothing if the disk is too slow."""
     if not command:
         return ()
-    look = in_thread(partial(trouble, key, command), key)
-    found, _ = await asyncio.wait({look}, timeout=LOOK_SECONDS)
+    look = in_thread(partial(why_not_runnable, key, command), key)
+    found, _ = await asyncio.wait({look}, timeout=CHECK_SECONDS)
     return tuple(each.result() for each in found if each.exception() is None and each.result())

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 
-from libo2cb.daemon import parking
+from libo2cb.daemon import fd_store
 from libo2cb.daemon.stream import Budget, Limits, RecordStream, StreamEnd, Violation
 from libo2cb.daemon.throttle import Throttle
 from libo2cb.kernel.locks import Descriptor
@@ -29,7 +29,7 @@ _ACCEPTS: Final = 16  # per wake-up
 _ACCEPT_PAUSE: Final = 0.1
 _UID_BUDGET: Final = 4  # a uid's output limit, as a multiple of one connection's
 _SPARE_DESCRIPTORS: Final = 256  # for locks, logs, corosync and the mount table
-_NO_ROOM: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_OUT_OF_RESOURCES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 
 class ListenError(Exception):
@@ -183,7 +183,7 @@ class RecordServer:
     def listen(self, park_as: str = "") -> None:
         """Bind the name and start serving.
 
-        With `park_as`, the service manager keeps an abstract name for us between two runs. See parking.py.
+        With `park_as`, the service manager keeps an abstract name for us between two runs. See fd_store.py.
 
         A socket path without a listener was left by a killed daemon, and is taken over. Hold the pid file before
         calling this, so that two daemons cannot both take it over.
@@ -194,10 +194,10 @@ class RecordServer:
         """
         self._room_for_others = _make_room(self.max_per_uid)
         parks = park_as and self.name.startswith("@")
-        inherited = parking.inherited_listener(park_as, self.name) if park_as else None
+        inherited = fd_store.inherited_listener(park_as, self.name) if park_as else None
         self._listener = inherited or self._bind()
         if parks and not inherited:
-            parking.park(park_as, self._listener.fileno())
+            fd_store.store_descriptor(park_as, self._listener.fileno())
         self._reserve = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
         self._listener.listen(_BACKLOG)
         self._accept_or_rest(wanted=True)
@@ -258,7 +258,7 @@ class RecordServer:
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
-            if self.name.startswith("@") or not _left_over(self.name):
+            if self.name.startswith("@") or not _is_stale_socket(self.name):
                 raise NameTaken(self.name, holder_of(self.name)) from error
             Path(self.name).unlink()
             listener.bind(address)
@@ -291,7 +291,7 @@ class RecordServer:
             except (BlockingIOError, InterruptedError):
                 return
             except OSError as error:
-                if error.errno in _NO_ROOM:
+                if error.errno in _OUT_OF_RESOURCES:
                     self._refuse_without_room(self._listener)
                     return
                 continue  # that client has already gone
@@ -352,7 +352,7 @@ class RecordServer:
         self._resume = asyncio.get_running_loop().call_later(_ACCEPT_PAUSE, lambda: self._accept_or_rest(wanted=True))
 
 
-def _left_over(path: str) -> bool:
+def _is_stale_socket(path: str) -> bool:
     """Whether this socket is stale, that is, has no listener.
 
     Raises:

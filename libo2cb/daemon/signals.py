@@ -9,9 +9,9 @@ import signal
 from collections.abc import Callable
 from typing import Final
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 
-ASKED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.Signals[making_way.SIGNAL])
+HANDLED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.Signals[replacement.SIGNAL])
 """The signals that become events."""
 
 
@@ -23,11 +23,11 @@ def watch(callback: Callable[[str], None]) -> Callable[[], None]:
     """
     loop = asyncio.get_running_loop()
     before = signal.signal(signal.SIGPIPE, signal.SIG_IGN)
-    for each in ASKED:
+    for each in HANDLED:
         loop.add_signal_handler(each, callback, each.name)
 
     def unwatch() -> None:
-        for each in ASKED:
+        for each in HANDLED:
             loop.remove_signal_handler(each)
         signal.signal(signal.SIGPIPE, before)
 

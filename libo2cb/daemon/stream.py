@@ -23,9 +23,9 @@ from protocol.frozen import frozen
 
 _CHUNK: Final = 64 * RECORD  # bytes per system call
 _CHUNKS: Final = 32  # system calls per wake-up
-_LATER: Final = 0.1
-_GONE: Final = frozenset({errno.EPIPE, errno.ECONNRESET})
-_SHORT_OF: Final = frozenset({errno.ENOBUFS, errno.ENOMEM})
+_RETRY_SECONDS: Final = 0.1
+_PEER_CLOSED: Final = frozenset({errno.EPIPE, errno.ECONNRESET})
+_OUT_OF_MEMORY: Final = frozenset({errno.ENOBUFS, errno.ENOMEM})
 
 
 class StreamEnd(StrEnum):
@@ -84,7 +84,7 @@ class Budget:
         self.used += size
         return True
 
-    def give(self, size: int) -> None:
+    def release(self, size: int) -> None:
         """Release `size` bytes."""
         self.used -= size
 
@@ -217,7 +217,7 @@ class RecordStream:
             if timer is not None:
                 timer.cancel()
         if self._budget is not None:
-            self._budget.give(self._queued)
+            self._budget.release(self._queued)
         for records, descriptor in self._out:
             self._drop(len(records), descriptor)
         self.undelivered -= self._sent // RECORD
@@ -310,7 +310,7 @@ class RecordStream:
         return data
 
     def _fail(self, error: OSError) -> None:
-        self.close(StreamEnd.ENDED if error.errno in _GONE else StreamEnd.FAILED)
+        self.close(StreamEnd.ENDED if error.errno in _PEER_CLOSED else StreamEnd.FAILED)
 
     def _end(self) -> None:
         if self._decoder.pending:
@@ -336,7 +336,7 @@ class RecordStream:
             except (BlockingIOError, InterruptedError):
                 break
             except OSError as error:
-                if error.errno not in _SHORT_OF:
+                if error.errno not in _OUT_OF_MEMORY:
                     self._fail(error)
                     return
                 size = 0
@@ -345,7 +345,7 @@ class RecordStream:
             elif self._writing and turn == 0:
                 # The socket is writable, but the kernel has run out of something, such as in-flight descriptors.
                 # Waiting for writability would spin.
-                self._retry_timer = self._loop.call_later(_LATER, self._flush)
+                self._retry_timer = self._loop.call_later(_RETRY_SECONDS, self._flush)
                 break
             else:
                 break
@@ -382,7 +382,7 @@ class RecordStream:
             self._sent -= len(records)
             self._queued -= len(records)
             if self._budget is not None:
-                self._budget.give(len(records))
+                self._budget.release(len(records))
             if descriptor is not None:
                 descriptor.close()
 
@@ -396,7 +396,3 @@ class RecordStream:
     def _not_flushed(self) -> None:
         self._owner.violated(Violation.NOT_FLUSHED)
         self.close(StreamEnd.NOT_FLUSHED)
-
-
-# Names of older releases, for programs that import them.
-Cause = StreamEnd

@@ -50,7 +50,7 @@ def _started(thread: threading.Thread, answer: asyncio.Future[R]) -> bool:
     return True
 
 
-MOST_IDLE: Final = 4
+MAX_IDLE: Final = 4
 """Maximum number of idle threads kept for reuse."""
 _idle: Final[list[SimpleQueue[tuple[str, Callable[[], None]]]]] = []
 """The call queues of the idle threads."""
@@ -61,7 +61,7 @@ def _serve(calls: SimpleQueue[tuple[str, Callable[[], None]]]) -> None:
         threading.current_thread().name, run = calls.get()
         run()
         del run  # release whatever the call references
-        if len(_idle) >= MOST_IDLE:
+        if len(_idle) >= MAX_IDLE:
             return
         _idle.append(calls)
 
@@ -116,7 +116,7 @@ class Worker:
         self._unanswered -= 1
 
     @property
-    def under_way(self) -> tuple[str, float] | None:
+    def in_progress(self) -> tuple[str, float] | None:
         """The running call's description and its duration so far in seconds; None if there is none."""
         current = self._current
         return None if current is None else (current[0], time.monotonic() - current[1])

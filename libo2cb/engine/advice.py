@@ -9,7 +9,7 @@ from libo2cb.engine.votes import Votes
 
 TWO: Final = 2
 
-NOT_ALONE: Final = "fencing is manual: the cluster will not recover alone from the loss of a node"
+MANUAL_FENCING: Final = "fencing is manual: the cluster will not recover alone from the loss of a node"
 """Every mount prints this too."""
 UNSAFE: Final = "fencing is none: a lost node that still writes destroys data"
 """Every mount prints this too."""
@@ -20,12 +20,12 @@ BRING_UP: Final = "bring the missing nodes up, or repair the network to them"
 """What to do if nodes are missing for quorum. They may be running, and have quorum themselves."""
 
 _OPERATOR: Final = "its filesystems stay stopped until an operator has switched it off and said `ocfs2_ctl fence ack`"
-_CUT: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
+_PARTITION: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
 
 
-def about_fencing(kind: str) -> str:
+def fencing_warnings(kind: str) -> str:
     """Return the warning that every mount prints for this fencing.kind, or "" if there is none."""
-    return {"manual": NOT_ALONE, "none": UNSAFE}.get(kind, "")
+    return {"manual": MANUAL_FENCING, "none": UNSAFE}.get(kind, "")
 
 
 def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone: str = "") -> tuple[str, ...]:
@@ -47,7 +47,7 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
     """
     said: list[str] = []
     if kind == "manual":
-        said.append(f"{NOT_ALONE}: {_OPERATOR}")
+        said.append(f"{MANUAL_FENCING}: {_OPERATOR}")
     elif kind == "none":
         said.append(f"{UNSAFE}: set fencing.command, or fencing.kind to manual")
     if nodes != TWO or not kind or device:
@@ -63,13 +63,15 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
             " is back"
         )
     elif kind == "manual":
-        said.append(f"{_CUT}: both stop their filesystems, both write on, and both wait for an operator")
+        said.append(f"{_PARTITION}: both stop their filesystems, both write on, and both wait for an operator")
     elif kind == "none":
-        said.append(f"{_CUT}: both go on with the same filesystems, and data is lost: set fencing.command")
+        said.append(f"{_PARTITION}: both go on with the same filesystems, and data is lost: set fencing.command")
     return tuple(said)
 
 
-def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], driver: str = "", engine: str = "") -> str:
+def quorum_advice(
+    votes: Votes, here: Iterable[int], configured: Iterable[int], driver: str = "", engine: str = ""
+) -> str:
     """Return advice for regaining quorum.
 
     Args:
@@ -82,7 +84,7 @@ def for_quorum(votes: Votes, here: Iterable[int], configured: Iterable[int], dri
     umount = "" if traits(driver).stop_freezes else "; umount works without quorum"
     nodes, members = set(configured), set(here)
     frozen = traits(driver).stop_freezes and engine_kind(engine).real_machines
-    if votes.together and nodes - members and votes.suffice(members, nodes):
+    if votes.together and nodes - members and votes.has_quorum(members, nodes):
         return (
             "bring all missing nodes up, or repair the network to them: quorum needs all nodes to have been members"
             f" at once (wait_for_all){umount}{_CANCEL_WAIT if frozen else ''}"
@@ -107,7 +109,7 @@ def critical_nodes(votes: Votes, members: Iterable[int], configured: Iterable[in
     if two_node or len(here) < TWO:
         return set()
     counted = here if votes.shrinking else here.union(configured)
-    return {node for node in here if not votes.suffice(here - {node}, counted, with_device=True)}
+    return {node for node in here if not votes.has_quorum(here - {node}, counted, with_device=True)}
 
 
 def device_without_vote(names: Sequence[str]) -> str:
@@ -115,7 +117,7 @@ def device_without_vote(names: Sequence[str]) -> str:
     return f"the quorum device gives no vote to {', '.join(names)}"
 
 
-def about_cut(name: str, link: int, address: str) -> tuple[str, str, str]:
+def partition_advice(name: str, link: int, address: str) -> tuple[str, str, str]:
     """Return finding, reason and remedy for when the network link that the DLM uses to a member is down."""
     return (
         f"link {link} to {name} is cut: locks and mounts that need {name} wait",

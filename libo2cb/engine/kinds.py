@@ -7,7 +7,7 @@ to ENGINES, and allow its name in libo2cb/config/model.py.
 from typing import Final
 
 from libo2cb.drivers import traits
-from libo2cb.kernel.limits import ANYWHERE, CLUSTER_NAME_BYTES, REMEDIES, Remedies
+from libo2cb.kernel.limits import CLUSTER_NAME_BYTES, DEFAULT_REMEDIES, REMEDIES, Remedies
 from protocol.frozen import frozen
 
 
@@ -40,7 +40,7 @@ class EngineKind:
         "if this lasts longer than corosync's token and consensus timeouts together, and corosync-quorumtool -s"
         " hangs too: systemctl kill -s KILL corosync, then systemctl start corosync (mounts stay)"
     )
-    remedies: Remedies = ANYWHERE
+    remedies: Remedies = DEFAULT_REMEDIES
     takes_config: bool = False
     classic_volumes: bool = False
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from protocol.frozen import frozen
 from protocol.identity import Ring
 
@@ -59,7 +59,7 @@ class EngineUp:
     nodes: tuple[ConfiguredNode, ...]
     two_node: bool = False
     notes: tuple[str, ...] = ()
-    votes: Votes = ONE_EACH
+    votes: Votes = DEFAULT_VOTES
     renumbered: int = 0
     detection: float = 0.0
 
@@ -81,7 +81,7 @@ class Configured:
     nodes: tuple[ConfiguredNode, ...]
     two_node: bool = False
     notes: tuple[str, ...] = ()
-    votes: Votes = ONE_EACH
+    votes: Votes = DEFAULT_VOTES
     renumbered: int = 0
     detection: float = 0.0
 
@@ -139,9 +139,6 @@ class MembershipPort(Protocol):
 
         This never counts as fencing: the node may still write. A Members event shows whether it left.
         """
-
-    def put_out(self, node: int, reason: str) -> None:
-        """The name of `evict` in older releases."""
 
     async def close(self) -> None:
         """Stop; nothing more is delivered."""

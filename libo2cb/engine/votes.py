@@ -33,7 +33,7 @@ class Votes:
         uneven = dict(self.uneven)
         return sum(uneven.get(number, 1) for number in nodes)
 
-    def suffice(self, here: Iterable[int], configured: Iterable[int], *, with_device: bool = False) -> bool:
+    def has_quorum(self, here: Iterable[int], configured: Iterable[int], *, with_device: bool = False) -> bool:
         """Return whether the nodes in `here` have quorum, counting the quorum device's votes if `with_device`."""
         side = set(here)
         if self.single_partition:
@@ -45,5 +45,5 @@ class Votes:
         return 2 * votes > total or (2 * votes == total and self.breaker in side)
 
 
-ONE_EACH: Final = Votes()
+DEFAULT_VOTES: Final = Votes()
 """One vote per node, and no other options."""

@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote, quote_plus
 
-from libo2cb.config.fencing import TALKATIVE, FenceDevice
+from libo2cb.config.fencing import VERBOSE_OPTIONS, FenceDevice
 from libo2cb.config.values import PASSWORD_LIKE
 from libo2cb.fence.metadata import Metadata, parse_metadata
 from libo2cb.fence.outlet import Outlet
-from libo2cb.fence.running import TEXT_CHARACTERS, FenceResult, execute
-from libo2cb.fence.secret_file import DeviceTrouble, read_secrets
+from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
+from libo2cb.fence.secret_file import DeviceError, read_secrets
 from libo2cb.fence.timing import Timing
 from libo2cb.wording import one_line
 
@@ -65,7 +65,7 @@ class FenceAgent:
         options: what it is called with, secrets included. A kind of device may change them.
 
     Raises:
-        DeviceTrouble: here and from each method.
+        DeviceError: here and from each method.
     """
 
     def __init__(self, device: FenceDevice, timeout: float, transcript: list[str] | None = None) -> None:
@@ -77,12 +77,12 @@ class FenceAgent:
         program = shutil.which(device.agent, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
         if program is None:
             do = "apt-get install fence-agents, or correct agent in controld.toml"
-            raise DeviceTrouble(f"there is no program {device.agent} on this node", do)
+            raise DeviceError(f"there is no program {device.agent} on this node", do)
         self._program = program
         self._secrets = read_secrets(device.secrets) if device.secrets else []
         self.metadata = self._ask_metadata()
         # An agent writes an unknown option to syslog with its value, and with a talkative one it logs its secrets.
-        usable = {s.name: s.value for s in self._secrets if self._knows(s.name) and s.name not in TALKATIVE}
+        usable = {s.name: s.value for s in self._secrets if self._knows(s.name) and s.name not in VERBOSE_OPTIONS}
         self.options = dict(device.options) | usable
         # To fence_pve nodename is the host of a guest, so it goes only to agents that have no plug.
         target = next(filter(self._knows, (*_PLUGS, "nodename")), None)
@@ -99,7 +99,7 @@ class FenceAgent:
         crashed = result.code is None or result.code < 0 or result.code in _NOT_EXECUTABLE
         if metadata is None or (not metadata.given and (crashed or _BROKEN_INSTALL.search(result.output))):
             why = "its metadata is not valid XML" if metadata is None else replace(result, output="").text
-            raise DeviceTrouble(f"{self.name} metadata: {why}", f"run `{self._program} -o metadata` to see why")
+            raise DeviceError(f"{self.name} metadata: {why}", f"run `{self._program} -o metadata` to see why")
         if metadata.given:
             _known_metadata[key] = metadata
         return metadata
@@ -121,7 +121,7 @@ class FenceAgent:
         return self._current_options.get(name, self.metadata.defaults.get(name, ""))
 
     @property
-    def aim(self) -> Outlet:
+    def outlet(self) -> Outlet:
         """What the device switches."""
         return Outlet.of(self._program, self._current_options, self.metadata)
 
@@ -129,7 +129,7 @@ class FenceAgent:
     def timing(self) -> Timing:
         """The agent's delay, waits and time-outs."""
         defaults = {k: v for k, v in self.metadata.defaults.items() if k not in self.metadata.renamed}
-        return Timing.of(defaults | self._current_options, len(self.aim.plugs))
+        return Timing.of(defaults | self._current_options, len(self.outlet.plugs))
 
     @property
     def fingerprint(self) -> str:
@@ -149,15 +149,15 @@ class FenceAgent:
             ours = next((text for names, text in _PACEMAKER_OPTIONS.items() if re.fullmatch(names, name)), None)
             if ours and name not in self.metadata.options:
                 why = f"{name} is an option of Pacemaker, not of {self.name}"
-                raise DeviceTrouble(why, f"{ours}; remove {name} from controld.toml")
+                raise DeviceError(why, f"{ours}; remove {name} from controld.toml")
             if not self._knows(name):
                 near = [self.metadata.spellings[n] for n in difflib.get_close_matches(name, self.metadata.options, 1)]
                 do = f"write {near[0]} in controld.toml" if near else f"correct controld.toml by `man {self.name}`"
-                raise DeviceTrouble(f"{self.name} has no option {name}", do)
+                raise DeviceError(f"{self.name} has no option {name}", do)
         for secret in self._secrets:
             if not self._knows(secret.name):
                 why = f"{self.configured.secrets} line {secret.line} is no option of {self.name}"
-                raise DeviceTrouble(why, f"correct it by `man {self.name}`")
+                raise DeviceError(why, f"correct it by `man {self.name}`")
 
     def monitor(self) -> None:
         """Verify that the device answers."""
@@ -180,10 +180,10 @@ class FenceAgent:
         if (found := self.status()) not in {to, ""}:
             raise self.contradicted(to, found)
 
-    def contradicted(self, action: str, status: str) -> DeviceTrouble:
+    def contradicted(self, action: str, status: str) -> DeviceError:
         """The error for a successful call whose effect `status` does not show."""
         why = f"{self.name} {action} has succeeded, but status says that {self.node} is {status}"
-        return DeviceTrouble(why, "look at the device")
+        return DeviceError(why, "look at the device")
 
     def call(self, action: str) -> str:
         """Run one action, which must succeed; returns its output, with secrets masked."""
@@ -203,7 +203,7 @@ class FenceAgent:
             # A plain program may print secrets that we do not know, and every user can read this message.
             last = replace(result, output="".join(lines[-1:])[:TEXT_CHARACTERS], private=not self.metadata.given)
             do = "repair the device, or correct its options in controld.toml"
-            raise DeviceTrouble(f"{self.name} {action}: {last.summary}", do)
+            raise DeviceError(f"{self.name} {action}: {last.summary}", do)
         return replace(result, output="\n".join(lines))
 
     def _run(self, options: Mapping[str, str], timeout: float) -> FenceResult:
@@ -219,7 +219,7 @@ class FenceAgent:
         """Also as a traceback, a command line or a URL spells them."""
         if len(output.encode()) >= OUTPUT_BYTES:
             output = output.partition("\n")[2]  # the cut may have gone through a secret
-        values = [secret.value for secret in self._secrets if secret.name not in TALKATIVE]
+        values = [secret.value for secret in self._secrets if secret.name not in VERBOSE_OPTIONS]
         values += [value for name, value in self.configured.options if value and PASSWORD_LIKE.fullmatch(name)]
         spellings: set[str] = set()
         for value in values:

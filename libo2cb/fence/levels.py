@@ -7,9 +7,9 @@ from libo2cb.config import Fencing
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.running import KEPT_BYTES, FenceResult
-from libo2cb.fence.secret_file import DeviceTrouble
-from libo2cb.fence.trial import check_outlet
+from libo2cb.fence.runner import MAX_OUTPUT_BYTES, FenceResult
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.fence.tester import check_outlet
 
 
 def fence(fencing: Fencing, node: str, context: FenceContext | None = None) -> FenceResult:
@@ -20,7 +20,7 @@ def fence(fencing: Fencing, node: str, context: FenceContext | None = None) -> F
     failures: list[str] = []
 
     def result(proof: Proof, summary: str) -> FenceResult:
-        output, seconds = "\n".join((*transcript, summary))[-KEPT_BYTES:], time.monotonic() - begun
+        output, seconds = "\n".join((*transcript, summary))[-MAX_OUTPUT_BYTES:], time.monotonic() - begun
         if proof in (Proof.OFF, Proof.STORAGE_LOST):
             return FenceResult(0, output, seconds, proof=proof)
         return FenceResult(None, output, seconds, "not fenced", proof=proof)
@@ -35,7 +35,7 @@ def fence(fencing: Fencing, node: str, context: FenceContext | None = None) -> F
                 names.append(device.agent.name)
                 if Proof.SELF_FENCED in proofs:
                     return result(Proof.SELF_FENCED, f"{device.agent.name} shows that this node is fenced itself")
-        except DeviceTrouble as trouble:
+        except DeviceError as trouble:
             failures.append(f"{trouble}: {trouble.do}" if trouble.urgent else str(trouble))
             transcript.append(failures[-1])
         else:

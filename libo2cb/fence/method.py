@@ -10,7 +10,7 @@ from typing import Final, Self
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, Fencing
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.fence.running import FenceResult
+from libo2cb.fence.runner import FenceResult
 from libo2cb.status.schema import FenceTest
 from protocol.frozen import frozen
 
@@ -93,7 +93,7 @@ class FenceMethod:
         """Give this node access to the storage; returns a line for each device that was switched on.
 
         Raises:
-            DeviceTrouble: a device failed.
+            DeviceError: a device failed.
         """
         return []
 
@@ -101,5 +101,5 @@ class FenceMethod:
         """Verify that the other nodes could fence this one, as far as it can tell. Mounts wait until this passes.
 
         Raises:
-            DeviceTrouble: they could not.
+            DeviceError: they could not.
         """

@@ -6,8 +6,8 @@ import shutil
 from typing import Final, NamedTuple
 from xml.etree import ElementTree as ET
 
-from libo2cb.fence.running import execute
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.runner import execute
+from libo2cb.fence.secret_file import DeviceError
 
 MAX_OUTPUT_BYTES: Final = 16 * 1024 * 1024
 _STORAGE_AGENTS: Final = frozenset({"fence_scsi", "fence_mpath"})
@@ -89,7 +89,7 @@ def _stonith_admin(*options: str, timeout: float) -> ET.Element:
 def _xml(name: str, *options: str, timeout: float) -> ET.Element:
     program = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
     if program is None:
-        raise DeviceTrouble(f"there is no program {name} on this node", "apt-get install pacemaker pacemaker-cli-utils")
+        raise DeviceError(f"there is no program {name} on this node", "apt-get install pacemaker pacemaker-cli-utils")
     # The times in the history are compared as text, so they must not depend on the time zone.
     environment = {**os.environ, "TZ": "UTC", "LC_ALL": "C"}
     result = execute(name, (program, *options), timeout, environment=environment, kept=MAX_OUTPUT_BYTES)
@@ -103,4 +103,4 @@ def _xml(name: str, *options: str, timeout: float) -> ET.Element:
     why = result.text
     if root is not None and (status := root.find("status")) is not None:
         why = " ".join(" ".join(status.itertext()).split()) or status.get("message", why)
-    raise DeviceTrouble(f"{name} {options[0]}: {why}", "see that Pacemaker runs and has a fence device: crm_mon -1")
+    raise DeviceError(f"{name} {options[0]}: {why}", "see that Pacemaker runs and has a fence device: crm_mon -1")

@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.fence.running import execute
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.runner import execute
+from libo2cb.fence.secret_file import DeviceError
 
 PROGRAM: Final = "/usr/sbin/sbd"
 PROC = Path("/proc")
@@ -43,7 +43,7 @@ class Sbd(NamedTuple):
         """Read a disk's header."""
         found = dict(re.findall(r"Timeout \((\w+)\) *: *(\d{1,10})\b", self.run([disk], "dump")))
         if not found.keys() >= {"watchdog", "msgwait"}:
-            raise DeviceTrouble(f"{disk} has no sbd header", "run ocfs2_ctl fence setup sbd")
+            raise DeviceError(f"{disk} has no sbd header", "run ocfs2_ctl fence setup sbd")
         return Header(int(found["watchdog"]), int(found["msgwait"]))
 
     def slots(self, disk: str) -> dict[int, str]:
@@ -54,13 +54,13 @@ class Sbd(NamedTuple):
         """The output of a command.
 
         Raises:
-            DeviceTrouble: it has failed.
+            DeviceError: it has failed.
         """
         command = (self.program, *(word for disk in disks for word in ("-d", disk)), *words)
         result = execute("sbd", command, self.timeout + waits, kept=_OUTPUT_BYTES)
         if not result.ok:
             do = "check that sbd is installed, and that this node can read and write the disk"
-            raise DeviceTrouble(f"sbd {' '.join(words)} on {' and '.join(disks)}: {result.text}", do)
+            raise DeviceError(f"sbd {' '.join(words)} on {' and '.join(disks)}: {result.text}", do)
         return result.output
 
 

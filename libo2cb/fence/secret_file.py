@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 from libo2cb.config.fencing import option_name
 from libo2cb.config.text import decode
 
-MOST_BYTES: Final = 16 * 1024
+MAX_BYTES: Final = 16 * 1024
 
 
-class DeviceTrouble(Exception):
+class DeviceError(Exception):
     """A fence device cannot be used. The text says why.
 
     Attributes:
@@ -39,7 +39,7 @@ def lines_with_comment(path: Path) -> list[int]:
     """The lines whose value seems to end in a comment. It is part of the value, for a password may hold a #.
 
     Raises:
-        DeviceTrouble: the file cannot be used.
+        DeviceError: the file cannot be used.
     """
     lines = enumerate(re.split(r"\r\n?|\n", _text(path)), 1)
     values = ((number, line.partition("=")[2].strip()) for number, line in lines if not line.lstrip().startswith("#"))
@@ -50,7 +50,7 @@ def read_secrets(path: Path) -> list[Secret]:
     """The options in the file.
 
     Raises:
-        DeviceTrouble: it cannot be read, others can read or change it, or a line is no option.
+        DeviceError: it cannot be read, others can read or change it, or a line is no option.
     """
     found = []
     for number, line in enumerate(re.split(r"\r\n?|\n", _text(path)), 1):
@@ -59,7 +59,7 @@ def read_secrets(path: Path) -> list[Secret]:
         typed, _, value = line.partition("=")
         name, value = option_name(typed), re.sub(r"""^(["'])(.*)\1$""", r"\2", value.strip())
         if not value or not re.fullmatch(r"\w+", name) or name == "action":
-            raise DeviceTrouble(f"{path} line {number} is no option", "write it as  password=VALUE")
+            raise DeviceError(f"{path} line {number} is no option", "write it as  password=VALUE")
         found.append(Secret(name, value, number))
     return found
 
@@ -69,17 +69,17 @@ def _text(path: Path) -> str:
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
             status = os.fstat(file.fileno())
-            if not stat.S_ISREG(status.st_mode) or status.st_size > MOST_BYTES:
-                raise DeviceTrouble(f"{path} is no file of up to {MOST_BYTES} bytes", "name the right one in secrets")
+            if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_BYTES:
+                raise DeviceError(f"{path} is no file of up to {MAX_BYTES} bytes", "name the right one in secrets")
             if status.st_uid not in {0, os.geteuid()}:
-                raise DeviceTrouble(f"{path} belongs to user {status.st_uid}", f"chown root {quoted}")
+                raise DeviceError(f"{path} belongs to user {status.st_uid}", f"chown root {quoted}")
             if status.st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-                raise DeviceTrouble(f"{path} is open to other users", f"chmod 600 {quoted}")
+                raise DeviceError(f"{path} is open to other users", f"chmod 600 {quoted}")
             return decode(file.read())
     except PermissionError as error:
-        raise DeviceTrouble(f"{path} cannot be read: {error.strerror}", "do it as root") from None
+        raise DeviceError(f"{path} cannot be read: {error.strerror}", "do it as root") from None
     except OSError as error:
         do = "write it on every node, with a line password=VALUE and mode 600"
-        raise DeviceTrouble(f"{path} cannot be read: {error.strerror}", do) from None
+        raise DeviceError(f"{path} cannot be read: {error.strerror}", do) from None
     except UnicodeDecodeError:
-        raise DeviceTrouble(f"{path} is UTF-16, and breaks off", "save it as UTF-8") from None
+        raise DeviceError(f"{path} is UTF-16, and breaks off", "save it as UTF-8") from None

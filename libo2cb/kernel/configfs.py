@@ -4,7 +4,7 @@ import errno
 import os
 from pathlib import Path
 
-from libo2cb.kernel.tree import Listed, What
+from libo2cb.kernel.tree import DirectoryEntry, EntryType
 
 CLUSTER_ROOT = "/sys/kernel/config/cluster"
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
@@ -60,11 +60,14 @@ class RealFs:
         finally:
             os.close(fd)
 
-    def listdir(self, path: str) -> list[Listed]:
+    def listdir(self, path: str) -> list[DirectoryEntry]:
         """List a directory."""
         with os.scandir(self._full(path)) as found:
             return [
-                Listed(e.name, What.LINK if e.is_symlink() else What.DIRECTORY if e.is_dir() else What.ATTRIBUTE)
+                DirectoryEntry(
+                    e.name,
+                    EntryType.LINK if e.is_symlink() else EntryType.DIRECTORY if e.is_dir() else EntryType.ATTRIBUTE,
+                )
                 for e in found
             ]
 

@@ -8,7 +8,7 @@ import errno as errnos
 import os
 from collections.abc import Iterator
 
-from libo2cb.wording import errno_words, one_line, shown
+from libo2cb.wording import errno_text, one_line, shown
 
 BASE = -1485349888
 """Code of the first entry of the table "o2cb"."""
@@ -101,7 +101,7 @@ def _foreign(error: BaseException, told: str) -> str:
     """Describe a non-o2cb exception, without Python's decoration or any file name that is already in `told`."""
     if isinstance(error, OSError) and error.errno is not None:
         names = [shown(n) for n in map(_name_text, (error.filename, error.filename2)) if n and shown(n) not in told]
-        said = errno_words(error.errno)
+        said = errno_text(error.errno)
         return f"{' -> '.join(names)}: {said}" if names else said
     return str(error) or type(error).__name__
 
@@ -220,4 +220,4 @@ def describe_code(code: int) -> str:
         return _TABLE[code].text.rstrip(".")
     if O2DLM_BASE <= code < O2DLM_BASE + COM_ERR_TABLE:
         return f"o2dlm error {code - O2DLM_BASE}"
-    return errno_words(code) if code in errnos.errorcode else f"error {code}"
+    return errno_text(code) if code in errnos.errorcode else f"error {code}"

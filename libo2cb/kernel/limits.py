@@ -7,12 +7,12 @@ from typing import Final, NamedTuple
 
 from libo2cb.drivers import traits
 from libo2cb.errors import ConfigurationError, InvalidClusterName, InvalidNodeNum
-from libo2cb.wording import shown, unseen
+from libo2cb.wording import describe_invisible, shown
 from protocol.identity import NodeIdentity
 
-FIRST_NODE = 1
-LAST_NODE = 254
-LAST_PORT = 65534
+MIN_NODE = 1
+MAX_NODE = 254
+MAX_PORT = 65534
 NODE_NAME_BYTES = 64
 CLUSTER_NAME_BYTES = 16
 
@@ -33,7 +33,7 @@ class Remedies(NamedTuple):
     address: str
 
 
-ANYWHERE: Final = Remedies(
+DEFAULT_REMEDIES: Final = Remedies(
     cluster_key="the engine's",
     cluster="give the cluster a name of 1 to 16 bytes without blanks and slashes",
     number="give it a number from 1 to 254 in the engine's configuration",
@@ -51,7 +51,7 @@ REMEDIES: Final[Mapping[str, Remedies]] = {
         address="set ring0_addr in its node section of corosync.conf to an IPv4 address such as 10.0.0.3, or add one as"
         " ring1_addr, on all nodes, and restart corosync there",
     ),
-    "sandbox": ANYWHERE._replace(
+    "sandbox": DEFAULT_REMEDIES._replace(
         cluster="give `o2cb_sandbox up` a --cluster of 1 to 16 bytes without blanks and slashes",
         address="give it a dotted IPv4 address: o2cb_sandbox readdress NODE ADDRESS",
     ),
@@ -87,7 +87,7 @@ def bad_cluster_name(name: str) -> str:
     return why or ("its name holds a blank, which would shift the words of MOUNT" if " " in name else "")
 
 
-def check_cluster_name(name: str, remedies: Remedies = ANYWHERE) -> None:
+def check_cluster_name(name: str, remedies: Remedies = DEFAULT_REMEDIES) -> None:
     """Check that a cluster name can be used in a superblock and a MOUNT request.
 
     Raises:
@@ -97,7 +97,7 @@ def check_cluster_name(name: str, remedies: Remedies = ANYWHERE) -> None:
         raise InvalidClusterName(f'cluster "{shown(name)}"', says="cannot be used", why=why, do=remedies.cluster)
 
 
-def about_names(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str]:
+def name_warnings(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str]:
     """Yield warnings, one sentence each, about names that the kernel accepts but that may cause trouble.
 
     Args:
@@ -106,7 +106,7 @@ def about_names(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str
         nodes: the node names.
     """
     for what, name in (("cluster", cluster), *(("node", node) for node in nodes)):
-        if found := unseen(name):
+        if found := describe_invisible(name):
             yield f"the name of {what} {shown(name)} holds a character that cannot be seen, {found}: type it anew"
     if traits(driver).disk_heartbeat and not re.fullmatch("[A-Za-z0-9]*", cluster):
         yield (
@@ -118,7 +118,7 @@ def about_names(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[str
         yield f"o2cluster --update cannot name {shown(cluster)}, for the comma: relabel volumes with tunefs.ocfs2"
 
 
-def check_identity(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> None:
+def check_identity(identity: NodeIdentity, remedies: Remedies = DEFAULT_REMEDIES) -> None:
     """Check that the node tree can hold a node. The error names the node.
 
     Raises:
@@ -127,17 +127,17 @@ def check_identity(identity: NodeIdentity, remedies: Remedies = ANYWHERE) -> Non
     """
     subject = f'node "{shown(identity.name)}" (number {identity.number})'
     says = "cannot be held by o2cb"
-    if not FIRST_NODE <= identity.number <= LAST_NODE:
+    if not MIN_NODE <= identity.number <= MAX_NODE:
         zero = "number 0 cannot be told from one that is not set"
-        beyond = f"{identity.number} is outside {FIRST_NODE} to {LAST_NODE}"
+        beyond = f"{identity.number} is outside {MIN_NODE} to {MAX_NODE}"
         raise InvalidNodeNum(subject, says=says, why=zero if identity.number == 0 else beyond, do=remedies.number)
     if why := _bad_name(identity.name, NODE_NAME_BYTES):
         raise ConfigurationError(subject, says=says, why=why, do=remedies.name)
     if why := _bad_address(identity.address):
         raise ConfigurationError(subject, says=says, why=why, do=remedies.address)
-    if not 1 <= identity.port <= LAST_PORT:
+    if not 1 <= identity.port <= MAX_PORT:
         raise ConfigurationError(
-            subject, says=says, why=f"port {identity.port} is outside 1 to {LAST_PORT}", do="set cluster.port"
+            subject, says=says, why=f"port {identity.port} is outside 1 to {MAX_PORT}", do="set cluster.port"
         )
 
 

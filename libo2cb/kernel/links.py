@@ -15,17 +15,17 @@ from libo2cb.kernel.port import KernelPort
 
 PROBE: Final = "controld_links_probe"
 """Name of the temporary probe region. It cannot clash with a UUID."""
-NOBODY: Final = "n" * 65
+IMPOSSIBLE_NAME: Final = "n" * 65
 """No node can have this name: 64 bytes is the kernel's limit."""
 
-WHY_NOT: Final = (
+LINKS_REFUSED: Final = (
     "this kernel refuses heartbeat links (EPERM), and kernel.driver is links: use a kernel whose regions take them, or"
     ' say kernel.driver = "dlm" on all nodes, which works on stock kernels (docs/other-drivers.md)'
 )
 """The error message for a kernel without heartbeat links."""
 
 
-def takes_links(kernel: KernelPort, cluster: str) -> bool:
+def supports_links(kernel: KernelPort, cluster: str) -> bool:
     """Return whether this kernel allows heartbeat links. Probes must not run concurrently, even across processes.
 
     Raises:
@@ -35,13 +35,13 @@ def takes_links(kernel: KernelPort, cluster: str) -> bool:
     with contextlib.suppress(AlreadyThere):
         kernel.create_region(cluster, PROBE)
     try:
-        kernel.link(cluster, PROBE, NOBODY)
+        kernel.link(cluster, PROBE, IMPOSSIBLE_NAME)
     except KernelRefusal as refusal:
         if refusal.errno not in {errno.EPERM, errno.ENOENT}:
             raise
         return refusal.errno == errno.ENOENT
     else:
-        kernel.unlink(cluster, PROBE, NOBODY)  # the tree is not configfs
+        kernel.unlink(cluster, PROBE, IMPOSSIBLE_NAME)  # the tree is not configfs
         return True
     finally:
         kernel.remove_region(cluster, PROBE)
@@ -62,7 +62,7 @@ class LinksProbe:
         """Return errno and message if this kernel refuses links; None if it allows them or the probe fails."""
         try:
             with self._one:
-                refused = any(not takes_links(self._kernel, cluster) for cluster in self._kernel.clusters())
+                refused = any(not supports_links(self._kernel, cluster) for cluster in self._kernel.clusters())
         except KernelRefusal:
             return None
-        return (errno.EPERM, WHY_NOT) if refused else None
+        return (errno.EPERM, LINKS_REFUSED) if refused else None

@@ -25,14 +25,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE
+from libo2cb.kernel.limits import MAX_NODE, MIN_NODE
 from protocol.frozen import frozen
 
 RECORD: Final = 256
 """Size in bytes of a record on the ordering socket."""
 
 _INT = array.array("i").itemsize
-_ROOM = socket.CMSG_SPACE(4 * _INT)
+_ANCILLARY_BYTES = socket.CMSG_SPACE(4 * _INT)
 """A record carries at most one descriptor. Room for more lets us detect a peer that sends two."""
 _FULL = {errno.EAGAIN, errno.ETOOMANYREFS}
 """The socket is full, or this user has too many descriptors in flight (root is exempt)."""
@@ -143,8 +143,8 @@ class LockDirectory:
 
 
 def _node_file(number: int) -> str:
-    if not FIRST_NODE <= number <= LAST_NODE:
-        raise ValueError(f"node number {number} is outside {FIRST_NODE} to {LAST_NODE}")
+    if not MIN_NODE <= number <= MAX_NODE:
+        raise ValueError(f"node number {number} is outside {MIN_NODE} to {MAX_NODE}")
     return f"node-{number}.lock"
 
 
@@ -183,7 +183,7 @@ def receive(sock: socket.socket, bufsize: int) -> tuple[bytes, list[Descriptor],
         BlockingIOError: there is nothing to read.
         OSError: the connection is broken.
     """
-    data, ancillary, flags, _ = sock.recvmsg(bufsize, _ROOM, socket.MSG_CMSG_CLOEXEC)
+    data, ancillary, flags, _ = sock.recvmsg(bufsize, _ANCILLARY_BYTES, socket.MSG_CMSG_CLOEXEC)
     fds = array.array("i")
     for level, kind, payload in ancillary:
         if (level, kind) == (socket.SOL_SOCKET, socket.SCM_RIGHTS):

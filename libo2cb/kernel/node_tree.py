@@ -7,14 +7,14 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
 from libo2cb.errors import NotThere
-from libo2cb.kernel.alive import DiskHeartbeat
+from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster, o2cb_remove_cluster, o2cb_remove_node
-from libo2cb.kernel.port import KernelPort, StandingNode
+from libo2cb.kernel.port import KernelPort, NodeEntry
 from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 
 
-class StandingTree(NamedTuple):
+class ExistingTree(NamedTuple):
     """What currently exists in the kernel.
 
     Attributes:
@@ -23,7 +23,7 @@ class StandingTree(NamedTuple):
     """
 
     clusters: tuple[str, ...]
-    nodes: tuple[StandingNode, ...]
+    nodes: tuple[NodeEntry, ...]
 
 
 class Pins(NamedTuple):
@@ -41,7 +41,7 @@ class Pins(NamedTuple):
 class NodeTree(Protocol):
     """The operations that o2cb_controld needs. Each raises KernelRefusal on failure."""
 
-    def read(self, cluster: str) -> StandingTree:
+    def read(self, cluster: str) -> ExistingTree:
         """Return the current clusters and nodes."""
 
     def create_cluster(self, cluster: str) -> None:
@@ -88,13 +88,13 @@ class O2cbTree:
         self._kernel = kernel
         self._heartbeat = heartbeat
 
-    def read(self, cluster: str) -> StandingTree:
+    def read(self, cluster: str) -> ExistingTree:
         """Return the current clusters and nodes."""
         clusters = tuple(self._kernel.clusters())
         if cluster not in clusters:
-            return StandingTree(clusters, ())
+            return ExistingTree(clusters, ())
         self._tune(cluster)
-        return StandingTree(clusters, tuple(self._kernel.nodes(cluster)))
+        return ExistingTree(clusters, tuple(self._kernel.nodes(cluster)))
 
     def create_cluster(self, cluster: str) -> None:
         """Create the cluster."""

@@ -9,7 +9,7 @@ import errno
 
 from libo2cb.errors import KernelRefusal, Kind, NotThere, Pinned
 from libo2cb.kernel.limits import check_cluster_name, check_identity
-from libo2cb.kernel.port import KernelPort, StandingNode
+from libo2cb.kernel.port import KernelPort, NodeEntry
 from protocol.identity import NodeIdentity
 
 
@@ -39,7 +39,7 @@ def o2cb_remove_cluster(kernel: KernelPort, cluster: str) -> None:
         return
 
 
-def is_incomplete(standing: StandingNode, *, local: bool = False) -> bool:
+def is_incomplete(standing: NodeEntry, *, local: bool = False) -> bool:
     """Return whether the creation of a node entry was interrupted.
 
     Args:
@@ -49,7 +49,7 @@ def is_incomplete(standing: StandingNode, *, local: bool = False) -> bool:
     return not standing.complete or (local and not standing.local)
 
 
-def incomplete_nodes(kernel: KernelPort, cluster: str) -> list[StandingNode]:
+def incomplete_nodes(kernel: KernelPort, cluster: str) -> list[NodeEntry]:
     """Return the node entries without a full identity. They must not be linked; they are removed and recreated."""
     return [standing for standing in kernel.nodes(cluster) if is_incomplete(standing)]
 
@@ -88,7 +88,7 @@ def _fill(kernel: KernelPort, cluster: str, identity: NodeIdentity, local: bool)
         ("local", str(int(local))),
     ):
         kernel.set_node(cluster, identity.name, attribute, value)
-    wanted = StandingNode(identity.name, identity.number, identity.address, identity.port, local)
+    wanted = NodeEntry(identity.name, identity.number, identity.address, identity.port, local)
     standing = next((s for s in kernel.nodes(cluster) if s.name == identity.name), None)
     if standing != wanted:
         reads = f"{standing.identity}, local {int(standing.local)}" if standing else "nothing"

@@ -15,7 +15,7 @@ from protocol.identity import NodeIdentity
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class StandingNode:
+class NodeEntry:
     """A node directory as the kernel shows it.
 
     Attributes:
@@ -58,7 +58,7 @@ class KernelPort(Protocol):
     def remove_cluster(self, cluster: str) -> None:
         """Remove the cluster. ENOTEMPTY while it has nodes or regions."""
 
-    def nodes(self, cluster: str) -> list[StandingNode]:
+    def nodes(self, cluster: str) -> list[NodeEntry]:
         """Return all node entries of the cluster, complete or not, sorted by name."""
 
     def number(self, cluster: str, name: str) -> int:

@@ -27,7 +27,7 @@ from libo2cb.kernel.verbose import Scope, verbosef
 
 MUTEX_SECONDS: Final = 5.0
 """How long to wait for the mutex of a set. ocfs2-tools holds it while removing a region."""
-LARGEST: Final = 32767
+MAX_VALUE: Final = 32767
 """The kernel's maximum semaphore value."""
 
 _IPC_CREAT: Final = 0o1000
@@ -156,8 +156,8 @@ class RegionSemaphores:
             BadSem: a system call failed, or the count is outside 0 to LARGEST.
             NoSem: another process removed the set without taking its mutex.
         """
-        if not 0 <= count <= LARGEST:
-            says, why = f"cannot become {count}", f"a semaphore holds 0 to {LARGEST}"
+        if not 0 <= count <= MAX_VALUE:
+            says, why = f"cannot become {count}", f"a semaphore holds 0 to {MAX_VALUE}"
             raise BadSem(f"the reference count of filesystem {region}", says=says, why=why)
         if not count and self._find(region, create=False) is None:
             return
@@ -175,7 +175,7 @@ class RegionSemaphores:
         key = ctypes.c_int(key_of(region) - (1 << 32) if key_of(region) >> 31 else key_of(region))
         found = self._libc.semget(key, _SIZE, _IPC_CREAT if create else 0)
         code = ctypes.get_errno()
-        self._tell("semget", f"{key_of(region):#010x}", result=found if found >= 0 else OSError(code, ""))
+        self._trace("semget", f"{key_of(region):#010x}", result=found if found >= 0 else OSError(code, ""))
         if found >= 0:
             return int(found)
         if code == errnos.ENOENT:
@@ -226,7 +226,7 @@ class RegionSemaphores:
         if self._libc.semctl(found, 0, _IPC_RMID) < 0:
             with contextlib.suppress(_GoneError):
                 self._failed(region, "cannot be removed")
-        self._tell("semctl", found, "IPC_RMID")
+        self._trace("semctl", found, "IPC_RMID")
 
     def _operate(
         self, region: str, found: int, operations: list[tuple[int, int, int]], seconds: float | None = None
@@ -254,7 +254,7 @@ class RegionSemaphores:
         do = "do it as root" if code in (errnos.EACCES, errnos.EPERM) else "see ipcs -s, and the limits in ipcs -ls"
         return BadSem(f"the reference count of filesystem {region}", says=says, why=os.strerror(code), do=do)
 
-    def _tell(self, call: str, *arguments: object, result: int | OSError = 0) -> None:
+    def _trace(self, call: str, *arguments: object, result: int | OSError = 0) -> None:
         verbosef(Scope.O2CB, call, *arguments, result=result)
 
 

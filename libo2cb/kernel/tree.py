@@ -7,14 +7,14 @@ from ipaddress import IPv4Address
 from typing import Protocol, TypeVar
 
 from libo2cb.errors import KernelRefusal, Kind
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.kernel.verbose import Scope, verbosef
 from protocol.frozen import frozen
 
 R = TypeVar("R")
 
 
-class What(Enum):
+class EntryType(Enum):
     """The type of a directory entry."""
 
     DIRECTORY = "directory"
@@ -23,11 +23,11 @@ class What(Enum):
 
 
 @frozen
-class Listed:
+class DirectoryEntry:
     """A directory entry: its name and type."""
 
     name: str
-    what: What
+    what: EntryType
 
 
 class TreeFs(Protocol):
@@ -51,7 +51,7 @@ class TreeFs(Protocol):
     def write(self, path: str, value: bytes) -> None:
         """Write an attribute in one write."""
 
-    def listdir(self, path: str) -> list[Listed]:
+    def listdir(self, path: str) -> list[DirectoryEntry]:
         """List a directory, in arbitrary order."""
 
     def readlink(self, path: str) -> str:
@@ -83,7 +83,7 @@ class TreeKernel:
 
     def clusters(self) -> list[str]:
         """Return the names of the clusters (at most one on a real kernel)."""
-        return self._list(What.DIRECTORY)
+        return self._list(EntryType.DIRECTORY)
 
     def create_cluster(self, cluster: str) -> None:
         """Create the cluster. EEXIST if it exists; ENOSPC if another one does."""
@@ -103,7 +103,7 @@ class TreeKernel:
         path = path_to("write", cluster, *names)
         run("write", Kind.ATTRIBUTE, path, lambda: self._fs.write(path, value.encode()), value)
 
-    def nodes(self, cluster: str) -> list[StandingNode]:
+    def nodes(self, cluster: str) -> list[NodeEntry]:
         """Return all node entries, complete or not, sorted by name. One that disappears meanwhile is skipped.
 
         Raises:
@@ -111,11 +111,11 @@ class TreeKernel:
                 unset would get the node removed.
         """
         found = []
-        for name in self._list(What.DIRECTORY, cluster, "node"):
+        for name in self._list(EntryType.DIRECTORY, cluster, "node"):
             try:
                 found.append(self._node(cluster, name))
             except KernelRefusal as refusal:
-                if refusal.errno != errno.ENOENT or name in self._list(What.DIRECTORY, cluster, "node"):
+                if refusal.errno != errno.ENOENT or name in self._list(EntryType.DIRECTORY, cluster, "node"):
                     raise
         return found
 
@@ -143,7 +143,7 @@ class TreeKernel:
 
     def regions(self, cluster: str) -> list[str]:
         """Return the names (UUIDs) of the heartbeat regions."""
-        return self._list(What.DIRECTORY, cluster, "heartbeat")
+        return self._list(EntryType.DIRECTORY, cluster, "heartbeat")
 
     def region_device(self, cluster: str, region: str) -> str:
         """Return the name of the block device on which the region heartbeats; empty if it has no disk heartbeat."""
@@ -159,7 +159,7 @@ class TreeKernel:
 
     def links(self, cluster: str, region: str) -> list[str]:
         """Return the names of the region's links; each is named after its node."""
-        return self._list(What.LINK, cluster, "heartbeat", region)
+        return self._list(EntryType.LINK, cluster, "heartbeat", region)
 
     def link(self, cluster: str, region: str, name: str) -> None:
         """Link the node into the region, marking it as alive there.
@@ -193,7 +193,7 @@ class TreeKernel:
         path = path_to("rmdir", *names)
         run("rmdir", kind, path, lambda: self._fs.rmdir(path))
 
-    def _list(self, what: What, *names: str) -> list[str]:
+    def _list(self, what: EntryType, *names: str) -> list[str]:
         path = path_to("listdir", *names)
         entries = run("listdir", Kind.OTHER, path, lambda: self._fs.listdir(path))
         return sorted(entry.name for entry in entries if entry.what is what)
@@ -206,7 +206,7 @@ class TreeKernel:
             if refusal.errno != errno.ENOENT:
                 raise
             return False
-        return any(e.what is What.LINK and self._target(f"{region}/{e.name}") == node for e in entries)
+        return any(e.what is EntryType.LINK and self._target(f"{region}/{e.name}") == node for e in entries)
 
     def _target(self, path: str) -> str | None:
         """Return the link's target, or None if the link has been removed since it was listed."""
@@ -217,9 +217,9 @@ class TreeKernel:
                 raise
             return None
 
-    def _node(self, cluster: str, name: str) -> StandingNode:
+    def _node(self, cluster: str, name: str) -> NodeEntry:
         # Read the number first: it is written after address and port, so if it is set, they are too.
-        return StandingNode(
+        return NodeEntry(
             name=name,
             number=self._attribute(cluster, name, "num", int),
             address=self._attribute(cluster, name, "ipv4_address", lambda text: str(IPv4Address(text))),

@@ -8,7 +8,7 @@ becomes one line:
     o2cb: rmdir("cluster/c/node/n3") = -1 EBUSY (Device or resource busy)
     ocfs2: pread(3, 512, 8192) = 512
 
-`verbosef` and `told` trace calls; `sent` and `received` trace messages.
+`verbosef` and `traced_call` trace calls; `sent` and `received` trace messages.
 
 While a scope is off, tracing costs one test and no formatting, so pass values rather than formatted strings. Write
 errors (a closed, full or broken stream) are ignored: tracing must never break the traced operation.
@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from enum import Enum
 from typing import TextIO
 
-from libo2cb.wording import errno_words, one_line, shown
+from libo2cb.wording import errno_text, one_line, shown
 
 ARGUMENT_LIMIT = 256
 """Maximum number of characters traced for a string argument or message."""
@@ -55,7 +55,7 @@ def o2dlm_set_verbose(stream: TextIO | None) -> None:
 
 
 @contextmanager
-def everything_told(stream: TextIO | None) -> Iterator[None]:
+def trace_everything(stream: TextIO | None) -> Iterator[None]:
     """Trace all scopes to this stream for the duration of the block; None traces nothing."""
     setters = (o2cb_set_verbose, ocfs2_set_verbose, o2dlm_set_verbose)
     try:
@@ -91,7 +91,7 @@ def verbosef(scope: Scope, call: str, *arguments: object, result: Result = None)
     """
     if scope not in _streams:
         return
-    _tell(scope, f"{call}({', '.join(map(_argument, arguments))}) = {_result(result)}")
+    _trace(scope, f"{call}({', '.join(map(_argument, arguments))}) = {_result(result)}")
 
 
 def sent(scope: Scope, peer: str, size: int, text: str) -> None:
@@ -104,17 +104,17 @@ def sent(scope: Scope, peer: str, size: int, text: str) -> None:
         text: the message as text.
     """
     if scope in _streams:
-        _tell(scope, _message("->", peer, size, text))
+        _trace(scope, _message("->", peer, size, text))
 
 
 def received(scope: Scope, peer: str, size: int, text: str) -> None:
     """Trace an incoming message; the arguments are as for `sent`."""
     if scope in _streams:
-        _tell(scope, _message("<-", peer, size, text))
+        _trace(scope, _message("<-", peer, size, text))
 
 
 @contextmanager
-def told(scope: Scope, call: str, *arguments: object) -> Iterator[None]:
+def traced_call(scope: Scope, call: str, *arguments: object) -> Iterator[None]:
     """Trace the single call in the block, with its exception if it raises one."""
     try:
         yield
@@ -144,12 +144,12 @@ def _result(result: Result) -> str:
     if isinstance(result, BaseException):
         errno = getattr(result, "errno", None)
         if isinstance(errno, int):
-            return f"-1 {errno_words(errno)}"
+            return f"-1 {errno_text(errno)}"
         return f"{type(result).__name__}: {result}" if str(result) else type(result).__name__
     return str(result)
 
 
-def _tell(scope: Scope, line: str) -> None:
+def _trace(scope: Scope, line: str) -> None:
     # One write per line, so that lines from two threads do not interleave. ValueError comes from a closed stream, or
     # from one with a strict encoding that rejects a name.
     with suppress(OSError, ValueError):

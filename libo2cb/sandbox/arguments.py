@@ -22,7 +22,7 @@ _OPTIONS: Final = {
 }
 
 
-def of_up(up: argparse.ArgumentParser) -> None:
+def add_up_arguments(up: argparse.ArgumentParser) -> None:
     """Add the arguments of `up`."""
     up.add_argument("directory", nargs="?", help="the sandbox's directory, as with --home")
     up.add_argument("--nodes", type=int, default=3, help="how many (default 3)")

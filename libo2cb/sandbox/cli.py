@@ -18,11 +18,10 @@ from libo2cb.errors import O2cbError
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox import arguments, first_steps, power
 from libo2cb.sandbox.arguments import DAEMONS, HOME
-from libo2cb.sandbox.ask import HubAway, HubError, ask
 from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import (
-    PATIENCE,
-    STEP,
+    POLL_SECONDS,
+    TIMEOUT,
     NodeSettings,
     Sandbox,
     SandboxError,
@@ -31,6 +30,7 @@ from libo2cb.sandbox.homes import (
     register_process,
     write_config,
 )
+from libo2cb.sandbox.hub_client import HubError, HubUnreachable, ask
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.plan import Plan
 
@@ -88,7 +88,7 @@ def _parser() -> argparse.ArgumentParser:
         return made
 
     up = word("up", _up, "create and start a cluster")
-    arguments.of_up(up)
+    arguments.add_up_arguments(up)
     word("down", _down, "power off all nodes and stop the simulated corosync")
     word("status", _status, "show the membership and each node's status").add_argument("--json", action="store_true")
     for name, run, text in (
@@ -160,7 +160,7 @@ def _up(sandbox: Sandbox, options: argparse.Namespace) -> int:
     sandbox.check_room(names)
     try:
         ask(sandbox.hub, "status", patience=2.0)
-    except HubAway:
+    except HubUnreachable:
         pass
     else:
         raise SandboxError(f"{sandbox.root} is up already; end it first with: o2cb_sandbox --home {sandbox.root} down")
@@ -186,18 +186,18 @@ def _start_hub(sandbox: Sandbox) -> None:
     log = sandbox.root / "hub.log"
     command = (sys.executable, "-m", "libo2cb.sandbox.hub", "--home", str(sandbox.root))
     hub = power.spawn(command, log, sandbox.hub_record)
-    deadline = time.monotonic() + 2 * PATIENCE
+    deadline = time.monotonic() + 2 * TIMEOUT
     while True:
         try:
-            ask(sandbox.hub, "status", patience=PATIENCE)
-        except HubAway as error:
+            ask(sandbox.hub, "status", patience=TIMEOUT)
+        except HubUnreachable as error:
             if not hub.alive():
                 last = log.read_text(errors="replace").strip().rpartition("\n")[2]
                 raise SandboxError(f"the hub did not start: {last or f'see {log}'}") from error
             if time.monotonic() > deadline:
                 power.end([hub])
-                raise SandboxError(f"the hub did not answer within {2 * PATIENCE:.0f} s; see {log}") from error
-            time.sleep(STEP)
+                raise SandboxError(f"the hub did not answer within {2 * TIMEOUT:.0f} s; see {log}") from error
+            time.sleep(POLL_SECONDS)
         else:
             return
 
@@ -210,8 +210,8 @@ def _down(sandbox: Sandbox, _: argparse.Namespace) -> int:
         power.power_off(sandbox, config.parent.parent.name)
     hub = read_record(sandbox.hub_record)
     try:
-        ask(sandbox.hub, "quit", patience=PATIENCE)
-    except HubAway:
+        ask(sandbox.hub, "quit", patience=TIMEOUT)
+    except HubUnreachable:
         pass
     else:
         _await_end(hub)
@@ -223,9 +223,9 @@ def _down(sandbox: Sandbox, _: argparse.Namespace) -> int:
 
 
 def _await_end(hub: Process | None) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while hub is not None and hub.alive() and time.monotonic() < deadline:
-        time.sleep(STEP)
+        time.sleep(POLL_SECONDS)
 
 
 def _status(sandbox: Sandbox, options: argparse.Namespace) -> int:
@@ -233,7 +233,7 @@ def _status(sandbox: Sandbox, options: argparse.Namespace) -> int:
     for node in answer["nodes"]:
         home = sandbox.node(node["name"])
         node["power"] = "on" if home.mark.exists() else "off"
-        node["processes"] = [(program, p.pid) for program, p in power.living(home)]
+        node["processes"] = [(program, p.pid) for program, p in power.live_processes(home)]
     if options.json:
         _print(json.dumps({"home": str(sandbox.root), **answer}, indent=1))
         return 0
@@ -292,22 +292,22 @@ def _wait_for_daemons(sandbox: Sandbox, names: Iterable[str], options: argparse.
     """Wait until these nodes' daemons accept connections, so that a mount right after `up` works."""
     if options.daemon is not None:
         return
-    deadline = time.monotonic() + 4 * PATIENCE
+    deadline = time.monotonic() + 4 * TIMEOUT
     sockets = {"o2cb_controld": "ordering.sock", "ocfs2_controld": "clients.sock"}
     for name in names:
         node = sandbox.node(name)
         for daemon, path in ((d, node.root / "run" / s) for d, s in sockets.items()):
             while not _answers(path):
-                if daemon not in {program for program, _ in power.living(node)}:
+                if daemon not in {program for program, _ in power.live_processes(node)}:
                     raise SandboxError(f"{daemon} on {name} has ended; see {node.log / daemon}.jsonl")
                 if time.monotonic() > deadline:
                     raise SandboxError(f"{daemon} on {name} does not answer yet; see {node.log / daemon}.jsonl")
-                time.sleep(STEP)
+                time.sleep(POLL_SECONDS)
 
 
 def _answers(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
-        sock.settimeout(PATIENCE)
+        sock.settimeout(TIMEOUT)
         try:
             sock.connect(str(path))
         except OSError:
@@ -353,7 +353,7 @@ def _engine(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 
 def _ask_shutdown(sandbox: Sandbox, options: argparse.Namespace) -> int:
-    patience = options.timeout + PATIENCE
+    patience = options.timeout + TIMEOUT
     answer = ask(sandbox.hub, "ask_shutdown", patience=patience, node=options.node, timeout=options.timeout)
     if answer["allowed"]:
         _print(f"allowed: the engine of {options.node} has stopped")

@@ -42,7 +42,7 @@ class Connection(asyncio.Protocol):
         """Bytes still buffered for the client."""
         return len(self._unsent)
 
-    def say(self, message: Json) -> None:
+    def send(self, message: Json) -> None:
         """Send a message, or do nothing if the client is gone. Never blocks."""
         if self._out is not None:
             self._unsent += encode(message)
@@ -50,7 +50,7 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the connection, discarding output that could not be sent without blocking."""
-        self._hush()
+        self._stop_sending()
         if self._transport is not None:
             self._transport.close()
 
@@ -73,13 +73,13 @@ class Connection(asyncio.Protocol):
                 raise ValueError(f"a line has {MAX_LINE} bytes at most")
         except (ValueError, KeyError, TypeError) as error:
             what = f"it has no {error}" if isinstance(error, KeyError) else str(error)
-            self.say({"error": f"the hub does not understand this: {what}"})
+            self.send({"error": f"the hub does not understand this: {what}"})
             self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Report the end of the connection. Everything that the client sent has been read."""
         del exc
-        self._hush()
+        self._stop_sending()
         self._lost(self)
 
     def _flush(self) -> None:
@@ -93,11 +93,11 @@ class Connection(asyncio.Protocol):
         except BlockingIOError:
             loop.add_writer(out, self._flush)
         except OSError:
-            self._hush()  # the client no longer reads, but its input must still be read
+            self._stop_sending()  # the client no longer reads, but its input must still be read
         else:
             loop.remove_writer(out)
 
-    def _hush(self) -> None:
+    def _stop_sending(self) -> None:
         if self._out is not None:
             with contextlib.suppress(RuntimeError):  # the event loop has stopped
                 asyncio.get_running_loop().remove_writer(self._out)

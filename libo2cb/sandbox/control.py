@@ -1,4 +1,4 @@
-"""The hub's control requests, as sent by libo2cb.sandbox.ask.
+"""The hub's control requests, as sent by libo2cb.sandbox.hub_client.
 
     {"op": "status"}                                            the whole state, as a JSON object
     {"op": "boot", "node", "boot"}                              the node has booted
@@ -22,7 +22,7 @@ from typing import Final
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.sandbox.engine.model import Activity, ModelError, ShutdownVerdict
 from libo2cb.sandbox.engine.wire import Json
-from libo2cb.sandbox.exchange import Exchange, Word
+from libo2cb.sandbox.exchange import Exchange, RequestHandler
 
 SHUTDOWN_TIMEOUT: Final = 5.0
 """Seconds after which a missing answer counts as a veto, as in corosync."""
@@ -37,7 +37,7 @@ class Control:
 
     def __init__(self, hub: Exchange) -> None:
         self._hub = hub
-        self._words: dict[str, Word] = {
+        self._words: dict[str, RequestHandler] = {
             "status": self._status,
             "boot": self._boot,
             "power_off": self._power_off,

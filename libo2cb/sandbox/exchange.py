@@ -28,7 +28,7 @@ MAX_WORDS: Final = 1000
 """Limit on the unanswered control requests of one connection."""
 MAX_NAME: Final = 128
 
-Word: TypeAlias = Callable[[Json], Awaitable[Json]]
+RequestHandler: TypeAlias = Callable[[Json], Awaitable[Json]]
 """Handler for a control request."""
 
 
@@ -136,7 +136,7 @@ class Exchange:
             self._detach(listener, "power_off")
             listener.connection.close()
 
-    def hear(self, connection: Connection, message: Json, control: Word) -> None:
+    def handle_message(self, connection: Connection, message: Json, control: RequestHandler) -> None:
         """Handle one message. Messages on a connection that is not a listener's go to `control`.
 
         Raises:
@@ -144,9 +144,9 @@ class Exchange:
         """
         listener = self._connected.get(connection)
         if listener is not None:
-            self._hear(listener, message)
+            self._handle_listener(listener, message)
         elif connection.uid not in (0, os.geteuid()):
-            connection.say({"error": f"this sandbox belongs to uid {os.geteuid()}, and you are uid {connection.uid}"})
+            connection.send({"error": f"this sandbox belongs to uid {os.geteuid()}, and you are uid {connection.uid}"})
             connection.close()
         elif message.get("op") in ("listen", "join"):
             self._listen(connection, message)
@@ -178,15 +178,15 @@ class Exchange:
         self.history.write("hub_down")
 
     async def _answer(
-        self, connection: Connection, message: Json, control: Word, before: asyncio.Task[None] | None
+        self, connection: Connection, message: Json, control: RequestHandler, before: asyncio.Task[None] | None
     ) -> None:
         if before is not None:
             await before
         try:
-            connection.say(await control(message))
+            connection.send(await control(message))
         except (ValueError, KeyError, TypeError) as error:
             what = f"it has no {error}" if isinstance(error, KeyError) else str(error)
-            connection.say({"error": f"the hub does not understand this: {what}"})
+            connection.send({"error": f"the hub does not understand this: {what}"})
         finally:
             if connection in self._waiting:
                 self._waiting[connection] -= 1
@@ -198,7 +198,7 @@ class Exchange:
         try:
             key = self._attach(hello["op"], self.node(hello["node"]), name, connection.pid)
         except ModelError as error:
-            connection.say({"error": str(error)})
+            connection.send({"error": str(error)})
             connection.close()
             return
         listener = Listener(key, connection.pid, connection)
@@ -213,7 +213,7 @@ class Exchange:
         self.model.join(node, name, pid, ring_first=self.skew.ring_first())
         return Key(node, name, Stream.CHANNEL)
 
-    def _hear(self, listener: Listener, message: Json) -> None:
+    def _handle_listener(self, listener: Listener, message: Json) -> None:
         key = listener.key
         match message["op"], key.stream:
             case "leave", Stream.CHANNEL:
@@ -276,7 +276,7 @@ class Exchange:
             event = self.model.deliver(*key)
             self.history.write("deliver", node=key.node, listener=key.listener, stream=key.stream, **delivery(event))
             listener.sent += 1
-            listener.connection.say(event_to_json(event))
+            listener.connection.send(event_to_json(event))
             if listener.connection.unsent > MAX_UNREAD:
                 self._drop(listener, f"it has not read {MAX_UNREAD} bytes of what it was sent")
                 return

@@ -27,9 +27,9 @@ from libo2cb.kernel.processes import Process
 from protocol.frozen import frozen
 
 SUN_PATH: Final = 108
-PATIENCE: Final = 10.0
+TIMEOUT: Final = 10.0
 """Seconds to wait for killed processes to exit, for a lock, or for the hub to answer."""
-STEP: Final = 0.005
+POLL_SECONDS: Final = 0.005
 
 
 class SandboxError(Exception):
@@ -282,7 +282,7 @@ def power_lock(node: NodeHome, how: int) -> Iterator[None]:
     Raises:
         SandboxError: timed out waiting for the lock.
     """
-    deadline = time.monotonic() + 2 * PATIENCE
+    deadline = time.monotonic() + 2 * TIMEOUT
     with (node.root / "power.lock").open("a") as lock:
         while True:
             try:
@@ -291,12 +291,8 @@ def power_lock(node: NodeHome, how: int) -> Iterator[None]:
             except BlockingIOError:
                 if time.monotonic() > deadline:
                     raise SandboxError(
-                        f"the power of node {node.name} has been changing for {2 * PATIENCE:.0f} s; see who does that "
+                        f"the power of node {node.name} has been changing for {2 * TIMEOUT:.0f} s; see who does that "
                         f"with: fuser {node.root / 'power.lock'}"
                     ) from None
-                time.sleep(STEP)
+                time.sleep(POLL_SECONDS)
         yield
-
-
-# Names of older releases, for programs that import them.
-Settings = NodeSettings

@@ -34,7 +34,7 @@ async def run(home: Path) -> None:
         loop = asyncio.get_running_loop()
 
         def connected() -> Connection:
-            return Connection(lambda who, message: hub.hear(who, message, control.answer), hub.lost)
+            return Connection(lambda who, message: hub.handle_message(who, message, control.answer), hub.lost)
 
         server = await loop.create_unix_server(connected, path)
         path.chmod(0o600)

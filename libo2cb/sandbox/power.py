@@ -20,9 +20,18 @@ import psutil
 
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox import store
-from libo2cb.sandbox.ask import HubAway, HubError, ask
 from libo2cb.sandbox.engine.wire import Json
-from libo2cb.sandbox.homes import PATIENCE, STEP, NodeHome, Sandbox, SandboxError, power_lock, read_record, write_record
+from libo2cb.sandbox.homes import (
+    POLL_SECONDS,
+    TIMEOUT,
+    NodeHome,
+    Sandbox,
+    SandboxError,
+    power_lock,
+    read_record,
+    write_record,
+)
+from libo2cb.sandbox.hub_client import HubError, HubUnreachable, ask
 from libo2cb.sandbox.kernel import tree as kernel
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
@@ -79,7 +88,7 @@ def start_again(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequen
     with power_lock(node, fcntl.LOCK_EX):
         if not node.mark.exists():
             return []
-        running = {program for program, _ in living(node)}
+        running = {program for program, _ in live_processes(node)}
         ended = [(daemon, command) for daemon, command in daemons if daemon not in running]
         for daemon, command in ended:
             start_daemon(node, daemon, command)
@@ -124,11 +133,11 @@ def resume(sandbox: Sandbox, name: str) -> None:
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
         ask(sandbox.hub, "engine", node=name, do="resume")
-        for process in _family(node):
+        for process in _node_processes(node):
             process.kill(signal.SIGCONT)
 
 
-def living(node: NodeHome) -> list[tuple[str, Process]]:
+def live_processes(node: NodeHome) -> list[tuple[str, Process]]:
     """Return (program, process) for each recorded process of a node that is alive."""
     return [(r["program"], p) for r, p in _records(node) if p.alive()]
 
@@ -142,7 +151,7 @@ def start_daemon(node: NodeHome, daemon: str, command: Sequence[str], *, parks: 
     log, record = node.log / f"{daemon}.jsonl", node.processes / f"{daemon}.json"
     if not (parks and daemon == "ocfs2_controld" and node.has_dlm()):
         return spawn(command, log, record, config=node.config)
-    parked = _parked(node)
+    parked = _stored_descriptors(node)
     try:
         names = ":".join(name for name, _ in parked)
         told = (f"NOTIFY_SOCKET={node.store}", f"LISTEN_FDS={len(parked)}", f"LISTEN_FDNAMES={names}")
@@ -153,12 +162,12 @@ def start_daemon(node: NodeHome, daemon: str, command: Sequence[str], *, parks: 
             os.close(descriptor)
 
 
-def _parked(node: NodeHome) -> list[tuple[str, int]]:
+def _stored_descriptors(node: NodeHome) -> list[tuple[str, int]]:
     """Return the descriptors in the node's store, starting the store if it is not running."""
     record = node.processes / "store.json"
     try:
         if (running := read_record(record)) is not None and running.alive():
-            return store.fetch(str(node.store), PATIENCE)
+            return store.fetch(str(node.store), TIMEOUT)
         node.store.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
             sock.bind(str(node.store))
@@ -194,13 +203,13 @@ def spawn(
     copies: list[int] = []
     try:
         # Duplicate them above the target numbers, so that dup2 overwrites none that is still needed.
-        copies.extend(fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, store.FIRST + len(handed)) for each in handed)
+        copies.extend(fcntl.fcntl(each, fcntl.F_DUPFD_CLOEXEC, store.FIRST_DESCRIPTOR + len(handed)) for each in handed)
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
         actions = (
             (os.POSIX_SPAWN_DUP2, read, 0),
             (os.POSIX_SPAWN_OPEN, 1, str(log), flags, 0o600),
             (os.POSIX_SPAWN_DUP2, 1, 2),
-            *((os.POSIX_SPAWN_DUP2, copy, number) for number, copy in enumerate(copies, store.FIRST)),
+            *((os.POSIX_SPAWN_DUP2, copy, number) for number, copy in enumerate(copies, store.FIRST_DESCRIPTOR)),
         )
         shell = ("/bin/sh", "-c", _WHEN_RECORDED, "sh", *command)
         ignored = (signal.SIGPIPE, signal.SIGXFSZ)  # Python ignores them, and the child would inherit that
@@ -227,24 +236,24 @@ def end(processes: Iterable[Process]) -> None:
     left = list(processes)
     for process in left:
         process.kill()
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while left := [p for p in left if p.alive()]:
         if time.monotonic() > deadline:
             raise SandboxError(
-                f"{', '.join(str(p) for p in left)} did not die within {PATIENCE:.0f} s of SIGKILL: the node must be "
+                f"{', '.join(str(p) for p in left)} did not die within {TIMEOUT:.0f} s of SIGKILL: the node must be "
                 "taken for alive. Look why (ps -o pid,stat,wchan), and try again"
             )
-        time.sleep(STEP)
+        time.sleep(POLL_SECONDS)
 
 
 def _end(sandbox: Sandbox, node: NodeHome, unreceived: Iterable[str] = ()) -> str:
     """Power off a node and return the remark for `power_off`. The caller holds the power lock."""
     family = _freeze(node)  # from here on, no process of the node runs
     lived = node.mark.exists() or bool(family)
-    remark = _tell(sandbox, "power_off", node=node.name, unreceived=list(unreceived)) if lived else ""
+    remark = _ask_hub(sandbox, "power_off", node=node.name, unreceived=list(unreceived)) if lived else ""
     while family:
         end(family)
-        family = _family(node)  # children forked while the node was being stopped
+        family = _node_processes(node)  # children forked while the node was being stopped
     if (node.root / "kernel" / "boot_id").exists():
         kernel.clear(node.root)
     if (node.root / "kernel" / "dlm").exists():
@@ -252,7 +261,7 @@ def _end(sandbox: Sandbox, node: NodeHome, unreceived: Iterable[str] = ()) -> st
     SandboxMounts(node.mounts).clear()
     SandboxRefs(node.root).clear()
     if lived:
-        remark = _tell(sandbox, "dead", node=node.name) or remark
+        remark = _ask_hub(sandbox, "dead", node=node.name) or remark
     node.mark.unlink(missing_ok=True)
     for path in node.processes.glob("*.json"):
         if read_record(path) != Process.current():
@@ -260,10 +269,10 @@ def _end(sandbox: Sandbox, node: NodeHome, unreceived: Iterable[str] = ()) -> st
     return remark
 
 
-def _tell(sandbox: Sandbox, op: str, **fields: object) -> str:
+def _ask_hub(sandbox: Sandbox, op: str, **fields: object) -> str:
     try:
         ask(sandbox.hub, op, patience=2.0, **fields)
-    except HubAway as error:
+    except HubUnreachable as error:
         return f"but {error}"
     except HubError as error:
         return f"but the hub refused to take it in: {error}"
@@ -273,14 +282,14 @@ def _tell(sandbox: Sandbox, op: str, **fields: object) -> str:
 def _freeze(node: NodeHome) -> set[Process]:
     """Send SIGSTOP to all processes of a node, including any forked meanwhile, and return them."""
     frozen: set[Process] = set()
-    while new := _family(node) - frozen:
+    while new := _node_processes(node) - frozen:
         for process in new:
             process.kill(signal.SIGSTOP)
         frozen |= new
     return frozen
 
 
-def _family(node: NodeHome) -> set[Process]:
+def _node_processes(node: NodeHome) -> set[Process]:
     """Return a node's live processes except the caller: recorded ones, their children, and its daemons' sessions."""
     found: set[Process] = set()
     sessions: set[int] = set()

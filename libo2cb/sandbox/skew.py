@@ -1,6 +1,6 @@
 """Decides when each stream may deliver: a seeded skew between a node's streams, or what `order` and `hold` force.
 
-By default, a stream with new events waits a random time of up to LONGEST_SKEW and then delivers them all, so every
+By default, a stream with new events waits a random time of up to MAX_SKEW and then delivers them all, so every
 order between two streams occurs, as with corosync. With `order n1 A,B`, no stream of B on n1 delivers while a stream of
 A there has undelivered or unacknowledged events. A held stream delivers nothing until it is released, and also blocks
 the listeners ordered after it.
@@ -12,9 +12,9 @@ from typing import Final
 
 from libo2cb.sandbox.engine.model import Key, ModelError, Stream
 
-LONGEST_SKEW: Final = 0.0023  # seconds, as measured during a failure
-SHORTEST_STOP: Final = 0.003
-LONGEST_STOP: Final = 0.055  # between PROCDOWN and the membership change, on a clean stop
+MAX_SKEW: Final = 0.0023  # seconds, as measured during a failure
+MIN_STOP: Final = 0.003
+MAX_STOP: Final = 0.055  # between PROCDOWN and the membership change, on a clean stop
 
 
 class Skew:
@@ -35,11 +35,11 @@ class Skew:
 
     def delay(self) -> float:
         """Return the seconds that a stream waits before it delivers."""
-        return self._random.uniform(0, LONGEST_SKEW)
+        return self._random.uniform(0, MAX_SKEW)
 
     def stop_time(self) -> float:
         """Return the seconds between a clean stop's phases; 0 if an order is forced, so that both queue together."""
-        return 0.0 if self.orders else self._random.uniform(SHORTEST_STOP, LONGEST_STOP)
+        return 0.0 if self.orders else self._random.uniform(MIN_STOP, MAX_STOP)
 
     def singleton_time(self) -> float:
         """Return the seconds that a newly started corosync spends in its singleton ring."""

@@ -9,9 +9,9 @@ import socket
 import time
 from typing import Final
 
-FIRST: Final = 3
+FIRST_DESCRIPTOR: Final = 3
 """Number of the first descriptor passed to a process."""
-MOST: Final = 64
+MAX_DESCRIPTORS: Final = 64
 _FETCH: Final = b"FETCH=1"
 _BYTES: Final = 1 << 16
 
@@ -20,10 +20,10 @@ def serve(sock: socket.socket) -> None:
     """Keep the descriptors sent with FDSTORE=1, and close all others that arrive. Never returns."""
     kept: list[tuple[bytes, int]] = []
     while True:
-        text, descriptors, _, _ = socket.recv_fds(sock, _BYTES, MOST)
+        text, descriptors, _, _ = socket.recv_fds(sock, _BYTES, MAX_DESCRIPTORS)
         lines = text.splitlines()
         name = next((line.removeprefix(b"FDNAME=") for line in lines if line.startswith(b"FDNAME=")), b"stored")
-        if b"FDSTORE=1" in lines and len(kept) + len(descriptors) <= MOST:
+        if b"FDSTORE=1" in lines and len(kept) + len(descriptors) <= MAX_DESCRIPTORS:
             kept += [(name, descriptor) for descriptor in descriptors]
             continue
         if b"FDSTOREREMOVE=1" in lines:
@@ -55,7 +55,7 @@ def fetch(path: str, patience: float) -> list[tuple[str, int]]:
             each.settimeout(patience)
         sock.connect(path)
         socket.send_fds(sock, [_FETCH], [theirs.fileno()])
-        names, descriptors, _, _ = socket.recv_fds(ours, _BYTES, MOST)
+        names, descriptors, _, _ = socket.recv_fds(ours, _BYTES, MAX_DESCRIPTORS)
     for descriptor in descriptors:
         os.set_inheritable(descriptor, False)
     return list(zip(names.decode().split(":"), descriptors, strict=False))
@@ -63,4 +63,4 @@ def fetch(path: str, patience: float) -> list[tuple[str, int]]:
 
 if __name__ == "__main__":
     os.write(1, b'{"mono":%d,"call":"begin"}\n' % time.monotonic_ns())
-    serve(socket.socket(fileno=FIRST))
+    serve(socket.socket(fileno=FIRST_DESCRIPTOR))

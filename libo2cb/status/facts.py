@@ -8,12 +8,12 @@ from dataclasses import field
 from libo2cb.drivers import traits
 from libo2cb.status.lockspaces import LockspaceUse, is_volume, owner
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, PeerDaemon, TreeNode
-from libo2cb.status.setup import PLAIN, Setup
+from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from protocol.frozen import frozen
 
 
 @frozen
-class Silent:
+class NoAnswer:
     """A daemon that gave no report.
 
     Attributes:
@@ -73,10 +73,10 @@ class Facts:
 
     o2cb: O2cbReport | None = None
     ocfs2: Ocfs2Report | None = None
-    silent: tuple[Silent, ...] = ()
+    silent: tuple[NoAnswer, ...] = ()
     kernel: KernelView | None = field(default=None)
     mistakes: tuple[str, ...] = ()
-    setup: Setup = PLAIN
+    setup: Setup = DEFAULT_SETUP
     lockspaces: tuple[LockspaceUse, ...] = ()
 
     @property

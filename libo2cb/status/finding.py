@@ -53,6 +53,6 @@ class Finding:
         """Whether it is about this filesystem or lockspace."""
         return fs == self.group or fs in self.other_groups
 
-    def tells(self, text: str) -> bool:
+    def mentions(self, text: str) -> bool:
         """Whether any of its lines contains this text."""
         return text in self.head or any(text in line for _, line in self.lines)

@@ -6,7 +6,7 @@ from libo2cb.status.schema import utc_text
 from protocol.frozen import frozen
 
 
-class Named(TypedDict):
+class RunFields(TypedDict):
     """Fields of a report, by name."""
 
     version: str
@@ -36,7 +36,7 @@ class DaemonRun:
     boot: str
     started: float
 
-    def named(self, made: float) -> Named:
+    def named(self, made: float) -> RunFields:
         """Its fields in a report.
 
         Args:

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from libo2cb.status import of_heartbeat, screens_dlm
 from libo2cb.status.facts import Facts, KernelView
+from libo2cb.status.findings_kernel import replayed
+from libo2cb.status.findings_nodes import IN_USE, RELEASED
 from libo2cb.status.human import clean, columns, counted, names, short, since, took, until
 from libo2cb.status.lockspaces import is_volume
-from libo2cb.status.of_kernel import replayed
-from libo2cb.status.of_nodes import IN_USE, RELEASED
 from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings

@@ -72,7 +72,7 @@ class Setup:
         return switch_off(name, unseen=unseen, by=self.sandbox("kill", name), start=self.sandbox("start", name))
 
     @property
-    def begin_anew(self) -> str:
+    def restart_all(self) -> str:
         """How to restart the daemons so that they remove the old cluster from the kernel, after its name has changed.
 
         `ocfs2_ctl replace` would keep it, and the kernel holds only one. With the driver dlm the
@@ -113,5 +113,5 @@ class Setup:
         return f"systemctl start {daemon}; until then mounts are kept, but no new one is possible"
 
 
-PLAIN: Final = Setup()
+DEFAULT_SETUP: Final = Setup()
 """For a node whose membership layer is not known."""

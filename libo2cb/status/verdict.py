@@ -10,10 +10,10 @@ from collections.abc import Iterator
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict
-from libo2cb.status.of_groups import of_group, of_unseen
+from libo2cb.status.findings_groups import group_finding, unseen_findings
+from libo2cb.status.findings_kernel import kernel_findings
+from libo2cb.status.findings_nodes import engine_findings, node_findings, readiness_findings, unreachable_findings
 from libo2cb.status.of_heartbeat import of_timeouts
-from libo2cb.status.of_kernel import of_kernel
-from libo2cb.status.of_nodes import of_engine, of_nodes, of_readiness, of_unreached
 from libo2cb.status.schema import Wait
 from libo2cb.status.setup import START_ENGINE
 
@@ -22,21 +22,21 @@ __all__ = ["EXITS", "SEVERITY", "START_ENGINE", "Finding", "Verdict", "exit_code
 
 def findings(facts: Facts) -> tuple[Finding, ...]:
     """All findings, worst first; empty if the cluster is healthy."""
-    queued = tuple(of_nodes(facts))
+    queued = tuple(node_findings(facts))
     found = [
         *_mistakes(facts),
-        *_silent(facts),
-        *of_unreached(facts),
-        *of_engine(facts),
-        *of_readiness(facts, queued),
+        *_unanswered(facts),
+        *unreachable_findings(facts),
+        *engine_findings(facts),
+        *readiness_findings(facts, queued),
         *queued,
     ]
     explained = {fs for node in facts.nodes if node.queue for fs in node.links}
     for group in facts.groups:
-        finding = of_group(facts, group)
+        finding = group_finding(facts, group)
         if finding and not (finding.verdict is Verdict.CHANGING and group.fs in explained):
             found.append(finding)
-    found += of_unseen(facts)
+    found += unseen_findings(facts)
     found += _failed_tests(facts)
     found += _failed_plugins(facts)
     found += of_timeouts(facts)
@@ -46,10 +46,10 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     for report in (facts.o2cb, facts.ocfs2):
         away = None if report is None or report.engine.up else report.engine.reason
         for wait in report.waits if report else ():
-            reported = any(finding.tells(wait.why) for finding in found if not finding.group)
+            reported = any(finding.mentions(wait.why) for finding in found if not finding.group)
             if wait.fs not in groups and wait.node not in nodes and not reported and not (away and away in wait.why):
                 found.append(_wait(wait))
-    found += of_kernel(facts)
+    found += kernel_findings(facts)
     return tuple(sorted(found, key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
 
 
@@ -65,7 +65,7 @@ def _mistakes(facts: Facts) -> Iterator[Finding]:
         yield Finding(Verdict.ACTION, "no daemon can start with this configuration", lines=lines)
 
 
-def _silent(facts: Facts) -> Iterator[Finding]:
+def _unanswered(facts: Facts) -> Iterator[Finding]:
     first = "correct the configuration, then " if facts.mistakes else ""
     for silent in facts.silent:
         lines = (("why", silent.why), ("do", f"{first}{silent.do}"))

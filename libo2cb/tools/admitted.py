@@ -46,7 +46,7 @@ def _run(options: argparse.Namespace) -> int:
     reported = ""
     while why := _refusal(config):
         if why != reported:
-            common.say(COMMAND, f"still waiting: {why}")
+            common.print_stderr(COMMAND, f"still waiting: {why}")
             reported = why
         time.sleep(PAUSE)
     return 0

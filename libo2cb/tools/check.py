@@ -8,10 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from libo2cb.check import cluster, fencing, fstab, volumes
-from libo2cb.check.kernel import of_kernel
-from libo2cb.check.line import CheckLine, Grade, fine, skipped, wrong
-from libo2cb.check.peers import of_peers
-from libo2cb.check.stacks import in_the_way
+from libo2cb.check.kernel import check_kernel
+from libo2cb.check.line import CheckLine, Grade, failed, passed, skipped
+from libo2cb.check.peers import check_peers
+from libo2cb.check.stacks import check_other_stacks
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, ConfigError, find_config
 from libo2cb.daemon import running_stack
@@ -41,27 +41,29 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
     try:
         config = common.configuration(option)
     except ConfigError as error:
-        yield from (wrong("config", mistake, f"edit {error.path}") for mistake in str(error).splitlines())
+        yield from (failed("config", mistake, f"edit {error.path}") for mistake in str(error).splitlines())
         left = without_mistakes(error)
         if left is None or any(problem.key.startswith("fencing") for problem in error.problems):
             yield skipped("config", "the other checks need a valid configuration")
             return
         config = left
     else:
-        yield fine("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
+        yield passed("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
     if conflict := running_stack.conflict(config):
-        yield wrong("stacks", f"{conflict.head()}: {conflict.why}", conflict.do)
+        yield failed("stacks", f"{conflict.head()}: {conflict.why}", conflict.do)
     if in_sandbox(config):
         yield skipped("kernel", f"the directory {config.kernel.root} simulates it in a sandbox")
     elif os.geteuid() != 0:
         raise common.Failure("only root can ask corosync and read the disks: run the check as root")
     else:
-        yield from of_kernel(config.kernel)
-        yield from in_the_way(config.kernel.driver) or [fine("stacks", "no other cluster stack is in the way")]
-    yield from _of_cluster(config)
+        yield from check_kernel(config.kernel)
+        yield from check_other_stacks(config.kernel.driver) or [
+            passed("stacks", "no other cluster stack is in the way")
+        ]
+    yield from _check_cluster(config)
 
 
-def _of_cluster(config: Config) -> Iterator[CheckLine]:
+def _check_cluster(config: Config) -> Iterator[CheckLine]:
     asked, device_votes = asyncio.run(cluster.ask_engine(config)), False
     if isinstance(asked, CheckLine):
         engine, known = None, None
@@ -69,22 +71,22 @@ def _of_cluster(config: Config) -> Iterator[CheckLine]:
         yield skipped("peers", "names, quorum and ports cannot be checked without corosync")
     else:
         engine, members = known = asked
-        yield from cluster.of_nodelist(config, engine)
-        yield cluster.of_quorum(config, engine, members)
+        yield from cluster.check_nodelist(config, engine)
+        yield cluster.check_quorum(config, engine, members)
         if engine_kind(config.engine.kind).real_machines:
             if engine.votes.device:
-                yield (device := cluster.of_quorum_device(engine, members, nodes_with_vote()))
+                yield (device := cluster.check_quorum_device(engine, members, nodes_with_vote()))
                 device_votes = device.grade is Grade.FINE
-            yield from asyncio.run(of_peers(config, engine, members.members))
-    yield from cluster.of_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
+            yield from asyncio.run(check_peers(config, engine, members.members))
+    yield from cluster.check_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
     if traits(config.kernel.driver).disk_heartbeat:
-        yield fine("fencing", "with disk heartbeat a node that is cut off resets itself")
+        yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
     else:
-        yield from fencing.of_kind(config.fencing)
+        yield from fencing.check_kind(config.fencing)
         yield from fence_devices.device_lines(config, known) if config.fencing.testable else ()
         yield from scsi_advice.check(config.fencing)
-        yield from fencing.of_cut(config.fencing, engine, device_votes=device_votes) if engine else ()
-    yield from _of_volumes(config, engine)
+        yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
+    yield from _check_volumes(config, engine)
 
 
 def _facts(config: Config) -> Facts:
@@ -96,7 +98,7 @@ def _facts(config: Config) -> Facts:
     return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"fencing": untested}))
 
 
-def _of_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
+def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
     try:
         mounted = [device for device, _ in common.mounted(config)]
     except (O2cbError, OSError, common.Failure) as error:
@@ -115,7 +117,7 @@ def _of_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
         return
     name, count = (engine.cluster, len(engine.nodes)) if engine else (config.cluster.name or "", 0)
     seen = asyncio.run(volumes.read_all(paths))
-    yield from volumes.of_volumes(
+    yield from volumes.check_volumes(
         seen,
         entries,
         mounted,

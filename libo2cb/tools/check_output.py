@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict
 
-from libo2cb.check.line import EXIT_WRONG, CheckLine, Grade
+from libo2cb.check.line import EXIT_FAILED, CheckLine, Grade
 from libo2cb.tools import common
 
 
@@ -14,8 +14,8 @@ def print_lines(found: Iterable[CheckLine], *, as_json: bool) -> int:
     for line in found:
         lines.append(line)
         if not as_json:
-            common.answer(str(line))
-    code = EXIT_WRONG if any(line.grade is Grade.WRONG for line in lines) else 0
+            common.print_result(str(line))
+    code = EXIT_FAILED if any(line.grade is Grade.WRONG for line in lines) else 0
     if as_json:
-        common.answer(json.dumps({"schema": 1, "exit": code, "lines": [asdict(line) for line in lines]}))
+        common.print_result(json.dumps({"schema": 1, "exit": code, "lines": [asdict(line) for line in lines]}))
     return code

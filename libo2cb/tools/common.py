@@ -21,18 +21,18 @@ from libo2cb.kernel.mounts import MountTable
 from libo2cb.kernel.superblock import Superblock, relabel_command, relabel_offline_command
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.homes import SandboxError, register_process
-from libo2cb.status.facts import Facts, KernelNode, KernelView, Silent
+from libo2cb.status.facts import Facts, KernelNode, KernelView, NoAnswer
 from libo2cb.status.human import clean
 from libo2cb.status.schema import O2cbReport, Ocfs2Report
-from libo2cb.tools.silence import explain
-from libo2cb.wording import errno_words
+from libo2cb.tools.no_answer import explain
+from libo2cb.wording import errno_text
 
 O2CB: Final = "o2cb_controld"
 OCFS2: Final = "ocfs2_controld"
 UUID_DIGITS: Final = 32
 REPORT_TIMEOUT: Final = 5.0
 """Seconds to wait for a report that the user asked for."""
-SOON: Final = 1.0
+SHORT_TIMEOUT: Final = 1.0
 """Seconds to wait for a report that only explains another wait."""
 STACK: Final = "cman"
 
@@ -69,14 +69,14 @@ class Failure(Exception):
         self.code = code
 
 
-def say(command: str, sentence: str) -> None:
+def print_stderr(command: str, sentence: str) -> None:
     """Print one line on stderr. A closed stderr is ignored."""
     with suppress(OSError, ValueError):
         sys.stderr.write(f"{command}: {clean(sentence)}\n")
         sys.stderr.flush()
 
 
-def answer(text: str) -> None:
+def print_result(text: str) -> None:
     """Print the command's result on stdout, followed by a newline.
 
     Raises:
@@ -89,10 +89,10 @@ def answer(text: str) -> None:
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise Failure(f"cannot write to stdout: {errno_words(error.errno or errno.EIO)}") from error
+        raise Failure(f"cannot write to stdout: {errno_text(error.errno or errno.EIO)}") from error
 
 
-def given(text: str, what: str) -> str:
+def require_nonempty(text: str, what: str) -> str:
     """Return the argument, or raise UsageError if it is empty, as a script's unset variable is."""
     if not text:
         raise UsageError(f"the {what} is empty")
@@ -108,10 +108,10 @@ def own_namespace(namespace: str | None) -> None:
         )
 
 
-def complain(command: str, error: Exception) -> None:
+def print_error(command: str, error: Exception) -> None:
     """Print each line of an error on stderr."""
     for line in str(error).splitlines():
-        say(command, line)
+        print_stderr(command, line)
 
 
 def configuration(option: str | None, environ: Mapping[str, str] = os.environ) -> Config:
@@ -122,7 +122,7 @@ def configuration(option: str | None, environ: Mapping[str, str] = os.environ) -
         UsageError: --config is empty.
     """
     if option is not None:
-        given(option, "FILE of --config")
+        require_nonempty(option, "FILE of --config")
     return load(find_config(option, environ))
 
 
@@ -160,12 +160,12 @@ def enter_home(config: Config, program: str) -> Path | None:
         except SandboxError as error:
             raise Failure(str(error)) from error
         except OSError as error:
-            why = errno_words(error.errno or errno.EIO)
+            why = errno_text(error.errno or errno.EIO)
             raise Failure(f"cannot enter the sandbox {home}: {why}; run this as the user who created it") from error
     return home
 
 
-def ask_for(kind: type[R], config: Config, timeout: float = TIMEOUT) -> R | Silent:
+def ask_for(kind: type[R], config: Config, timeout: float = TIMEOUT) -> R | NoAnswer:
     """A daemon's report, or why there is none."""
     is_o2cb = issubclass(kind, O2cbReport)
     name = config.sockets.ordering if is_o2cb else config.sockets.clients
@@ -180,21 +180,21 @@ def facts(config: Config, timeout: float = TIMEOUT) -> Facts:
     # The classic driver does not need ocfs2_controld.
     o2cb = ask_for(O2cbReport, config, timeout)
     ocfs2 = ask_for(Ocfs2Report, config, timeout) if traits(config.kernel.driver).mount_groups else None
-    silent = tuple(answer for answer in (o2cb, ocfs2) if isinstance(answer, Silent))
+    silent = tuple(answer for answer in (o2cb, ocfs2) if isinstance(answer, NoAnswer))
     return Facts(
-        None if isinstance(o2cb, Silent) else o2cb,
-        None if isinstance(ocfs2, Silent) else ocfs2,
+        None if isinstance(o2cb, NoAnswer) else o2cb,
+        None if isinstance(ocfs2, NoAnswer) else ocfs2,
         silent,
         kernel_view(config) if silent else None,
         setup=choose.choose_setup(config),
     )
 
 
-def group_facts(config: Config, timeout: float = SOON) -> Facts:
+def group_facts(config: Config, timeout: float = SHORT_TIMEOUT) -> Facts:
     """Ask only ocfs2_controld, with a short timeout, to show what a wait is waiting for."""
     report = ask_for(Ocfs2Report, config, timeout)
     setup = choose.choose_setup(config)
-    return Facts(silent=(report,), setup=setup) if isinstance(report, Silent) else Facts(ocfs2=report, setup=setup)
+    return Facts(silent=(report,), setup=setup) if isinstance(report, NoAnswer) else Facts(ocfs2=report, setup=setup)
 
 
 def kernel(config: Config) -> TreeKernel:

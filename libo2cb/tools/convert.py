@@ -9,13 +9,13 @@ from statistics import mode
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.line import CheckLine
 from libo2cb.check.volumes import FSTAB_OPTIONS
-from libo2cb.cluster_conf import MOST_BYTES, OldCluster, parse_cluster_conf
+from libo2cb.cluster_conf import MAX_BYTES, OldCluster, parse_cluster_conf
 from libo2cb.config import Config, Engine, Kernel
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
 from libo2cb.dlm_conf import is_dlm_conf, parse_dlm_conf
 from libo2cb.engine.advice import TWO
-from libo2cb.engine.corosync.nodelist import SEATS
+from libo2cb.engine.corosync.nodelist import MAX_RING_MEMBERS
 from libo2cb.kernel.superblock import relabel_offline_command
 from libo2cb.tools import common
 from libo2cb.tools.convert_dlm import translate
@@ -23,20 +23,22 @@ from libo2cb.tools.convert_dlm import translate
 
 def convert(path: Path) -> int:
     """Print what replaces the file: for a cluster.conf, the files and steps for each of its clusters. The exit code."""
-    text = plain(read_text(path, MOST_BYTES))
+    text = plain(read_text(path, MAX_BYTES))
     if is_dlm_conf(path, text):
         conf = parse_dlm_conf(text, path)
-        common.answer(translate(conf, _node_names() if any(d.nodes for d in conf.devices.values()) else {}))
+        common.print_result(translate(conf, _node_names() if any(d.nodes for d in conf.devices.values()) else {}))
         return 0
     clusters = parse_cluster_conf(text, path)
     for cluster in clusters:
-        if len(cluster.nodes) > SEATS:
+        if len(cluster.nodes) > MAX_RING_MEMBERS:
             raise common.Failure(
-                f"cluster {cluster.name} has {len(cluster.nodes)} nodes, and corosync supports {SEATS}"
+                f"cluster {cluster.name} has {len(cluster.nodes)} nodes, and corosync supports {MAX_RING_MEMBERS}"
             )
     if len(clusters) > 1:
-        common.answer(f"# A machine is in one cluster: take the part for {' or '.join(c.name for c in clusters)}.\n")
-    common.answer("\n\n".join(map(_plan, clusters)))
+        common.print_result(
+            f"# A machine is in one cluster: take the part for {' or '.join(c.name for c in clusters)}.\n"
+        )
+    common.print_result("\n\n".join(map(_plan, clusters)))
     return 0
 
 

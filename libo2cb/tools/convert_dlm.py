@@ -7,7 +7,7 @@ from pathlib import PurePath
 from typing import Final
 
 from libo2cb.config import ConfigError, parse
-from libo2cb.config.fencing import TALKATIVE, option_name
+from libo2cb.config.fencing import VERBOSE_OPTIONS, option_name
 from libo2cb.config.values import PASSWORD_LIKE
 from libo2cb.dlm_conf import Arguments, DlmConf, OldDevice, Setting
 from libo2cb.wording import shown
@@ -156,7 +156,7 @@ def _options(sources: list[Arguments], node: int | None, remarks: list[str]) -> 
             name = _RENAMED.get(option_name(typed), option_name(typed))
             if PASSWORD_LIKE.fullmatch(name):
                 secrets.append((name, source))
-            elif name == "action" or name in TALKATIVE:
+            elif name == "action" or name in VERBOSE_OPTIONS:
                 remarks.append(f"line {source.line}: {name}: left out: a fence is always a silent power-off")
             else:
                 options[name] = value

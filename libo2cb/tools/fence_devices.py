@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.fencing import of_test
+from libo2cb.check.fencing import check_device_test
 from libo2cb.check.line import CheckLine, note
 from libo2cb.config import Config, Fencing
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi.request import ask_to_register
-from libo2cb.fence.secret_file import DeviceTrouble, lines_with_comment
-from libo2cb.fence.trial import SOCKET
+from libo2cb.fence.secret_file import DeviceError, lines_with_comment
+from libo2cb.fence.tester import SOCKET
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
 from libo2cb.tools.check_output import print_lines
@@ -49,7 +49,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
     for name in [only] if only else dict.fromkeys(names):
         found = method.test(name)
         tests += found
-        yield from map(of_test, found)
+        yield from map(check_device_test, found)
     yield from comment_notes(config.fencing)
     if not tests:
         yield note("fencing", "there is no other node to fence" if cluster else "the nodes' names need corosync")
@@ -66,7 +66,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
 def comment_notes(fencing: Fencing) -> Iterator[CheckLine]:
     """A note for each password that seems to be followed by a comment."""
     for path in dict.fromkeys(device.secrets for device in fencing.device if device.secrets):
-        with suppress(DeviceTrouble):  # the device's test tells of that
+        with suppress(DeviceError):  # the device's test tells of that
             for line in lines_with_comment(path):
                 what = f"{path} line {line}: the # and what follows it are part of the value"
                 yield note("fencing", what, "give a comment a line of its own; if it is meant, put the value in quotes")
@@ -94,7 +94,7 @@ def unfence(config: Config) -> int:
         raise Failure(f"cannot determine whether a filesystem is in use here: {view.trouble[0]}")
     if view.mounts or view.regions:
         if _registered_by_daemon(config):
-            common.answer("this node is registered with the shared disks")
+            common.print_result("this node is registered with the shared disks")
             return 0
         raise Failure("a filesystem is in use on this node, so it is not unfenced: if the node was fenced, reboot it")
     asked = asyncio.run(ask_engine(config))
@@ -104,10 +104,10 @@ def unfence(config: Config) -> int:
     context = FenceContext.of(config, engine.local, engine.nodes, members.members)
     try:
         done = method_for(config.fencing, context).unfence()
-    except DeviceTrouble as trouble:
+    except DeviceError as trouble:
         raise Failure(f"{trouble}; {trouble.do}") from trouble
     for line in done or [f"no device of {context.local or 'this node'} needs to be switched on"]:
-        common.answer(line)
+        common.print_result(line)
     return 0
 
 
@@ -115,7 +115,7 @@ def _registered_by_daemon(config: Config) -> bool:
     """Under a mount only ocfs2_controld can tell that a SCSI key was lost with the target and not by a fence."""
     try:
         return ask_to_register(config.sockets.run, config.fencing.timeout)
-    except DeviceTrouble as trouble:
+    except DeviceError as trouble:
         raise Failure(f"{trouble}; {trouble.do}") from trouble
 
 

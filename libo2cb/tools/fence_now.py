@@ -6,7 +6,7 @@ from typing import Final
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
-from libo2cb.status.facts import Silent
+from libo2cb.status.facts import NoAnswer
 from libo2cb.status.human import clean, names
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools import common
@@ -32,7 +32,7 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
     if config.kernel.driver == "classic":
         raise Failure("kernel.driver is classic, which has no fence devices: a node fences itself by disk heartbeat")
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
-    if isinstance(report, Silent):
+    if isinstance(report, NoAnswer):
         raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
     _check(report, node)
     if not sure:
@@ -42,7 +42,7 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
         raise Failure("the running ocfs2_controld is too old for this command; update it with ocfs2_ctl replace")
     if answer.code:
         raise Failure(f"{clean(node)} was not fenced: {answer.text}")
-    common.answer(f"{clean(node)} is fenced. It has to be rebooted before it can mount again.")
+    common.print_result(f"{clean(node)} is fenced. It has to be rebooted before it can mount again.")
     return 0
 
 

@@ -6,7 +6,7 @@ from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.drivers import traits
-from libo2cb.status.facts import Silent
+from libo2cb.status.facts import NoAnswer
 from libo2cb.status.human import clean, names
 from libo2cb.status.schema import Lost, Ocfs2Report
 from libo2cb.tools import common
@@ -32,7 +32,7 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
             "kernel.driver is classic, which needs no acknowledgement: the disk heartbeat detects failed nodes"
         )
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
-    if isinstance(report, Silent):
+    if isinstance(report, NoAnswer):
         raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
     boots = _unfenced_boots(report, node)
     if not boots:
@@ -46,7 +46,7 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
         answer = ask(OCFS2, config.sockets.clients, server_uids(config), message)
         if answer.code and _awaits_fence(config, node, boot):
             raise Failure(f"ocfs2_controld refuses the acknowledgement for {node}: {answer.text}")
-    common.answer(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {COMMAND} status")
+    common.print_result(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {COMMAND} status")
     return 0
 
 
@@ -57,7 +57,7 @@ def _awaits_fence(config: Config, node: str, boot: str) -> bool:
     daemon then refuses the second acknowledgement, which is not an error.
     """
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
-    return isinstance(report, Silent) or boot in _unfenced_boots(report, node)
+    return isinstance(report, NoAnswer) or boot in _unfenced_boots(report, node)
 
 
 def _unfenced(report: Ocfs2Report) -> list[Lost]:

@@ -85,9 +85,9 @@ def run(options: argparse.Namespace) -> int:
             _call(lvm, "lvextend", f"--size={options.size}" if options.size else f"--extents={options.extents}", name)
             state = f"the logical volume is extended, the filesystem is not and can be used as before; {_FINISH}"
             size = _describe(lvm, device)[2]
-            common.answer(f"{name}: extended from {_mib(request.size)} to {_mib(size)}")
+            common.print_result(f"{name}: extended from {_mib(request.size)} to {_mib(size)}")
             nodes = _refresh(config, replace(request, size=size))
-        common.answer(f"{name}: up to date on {clean(nodes)}")
+        common.print_result(f"{name}: up to date on {clean(nodes)}")
         state = f"every node has the logical volume at {_mib(size)}; {_FINISH}"
         if mount.fstype == "ocfs2":
             # Use the size that all nodes have confirmed: somebody may have extended the volume again.
@@ -97,7 +97,7 @@ def run(options: argparse.Namespace) -> int:
     except (Failure, O2cbError) as error:
         raise Failure(f"{name}: {error}\n{state}") from error
     now = os.statvfs(mount.mount_point)
-    common.answer(f"{clean(mount.mount_point)}: the filesystem has {_mib(now.f_blocks * now.f_frsize)}")
+    common.print_result(f"{clean(mount.mount_point)}: the filesystem has {_mib(now.f_blocks * now.f_frsize)}")
     return 0
 
 
@@ -170,7 +170,7 @@ def _refresh(config: Config, request: grow.Refresh) -> str:
     """Make all nodes refresh the logical volume, and return their names."""
 
     def waiting(seconds: float) -> None:
-        common.say(COMMAND, f"waiting for lvchange --refresh on all nodes, {seconds:.0f} of {grow.SECONDS} s")
+        common.print_stderr(COMMAND, f"waiting for lvchange --refresh on all nodes, {seconds:.0f} of {grow.SECONDS} s")
 
     with Connection(str(config.sockets.run / grow.SOCKET)) as connection:
         connection.send(framing.encode(grow.text(request)))

@@ -28,7 +28,7 @@ from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools import common, fenced, helper, info, watch
 from libo2cb.tools.common import O2CB, OCFS2, Failure, UsageError
 from libo2cb.tools.info import document
-from libo2cb.tools.silence import explain
+from libo2cb.tools.no_answer import explain
 from libo2cb.tools.waiting import WaitDisplay
 from protocol import client
 
@@ -105,7 +105,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
         (options.node_down, "NODE"),
     ):
         if text is not None:
-            common.given(text, what)
+            common.require_nonempty(text, what)
     _check_operands(options)
     _check_options(options)
     return options
@@ -241,7 +241,7 @@ def _manage(config: Config, options: argparse.Namespace) -> int:
         result = node_up(config, fs, options.node_up, lambda: options.device or _find_device(config, fs))
     else:
         result = node_down(config, fs, options.node_down)
-    common.answer(clean(result))
+    common.print_result(clean(result))
     return 0
 
 
@@ -280,7 +280,7 @@ def replace(config: Config, named: str) -> int:
         if answer.code:
             failed.append(f"{daemon} will not be replaced: {answer.text}")
         else:
-            common.answer(f"{daemon} is exiting; mounts are kept. {successor}")
+            common.print_result(f"{daemon} is exiting; mounts are kept. {successor}")
     if failed:
         raise Failure("; ".join(failed))
     return 0

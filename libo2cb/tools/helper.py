@@ -10,9 +10,9 @@ from typing import Final
 from libo2cb.client.report import Unanswered
 from libo2cb.config.problems import ConfigError
 from libo2cb.errors import O2cbError
-from libo2cb.kernel.verbose import everything_told
+from libo2cb.kernel.verbose import trace_everything
 from libo2cb.tools import common
-from libo2cb.wording import errno_words
+from libo2cb.wording import errno_text
 from protocol.framing import BadMessage
 
 EXIT_USAGE: Final = 1
@@ -51,7 +51,7 @@ def main(
 
     def action() -> int:
         if arguments in (["-h"], ["--help"]):
-            common.answer(usage.rstrip("\n"))
+            common.print_result(usage.rstrip("\n"))
             return 0
         return traced(run, parse(arguments))
 
@@ -60,7 +60,7 @@ def main(
 
 def traced(run: Callable[[argparse.Namespace], int], options: argparse.Namespace) -> int:
     """Call `run`; with -v, the library traces what it does on stderr."""
-    with everything_told(sys.stderr if options.verbose else None):
+    with trace_everything(sys.stderr if options.verbose else None):
         return run(options)
 
 
@@ -70,25 +70,25 @@ def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int,
     try:
         return action()
     except common.UsageError as error:
-        common.say(command, str(error))
+        common.print_stderr(command, str(error))
         with suppress(OSError, ValueError):
             sys.stderr.write(usage)
         return EXIT_USAGE
     except (Interrupted, KeyboardInterrupt):
         message, code = interrupted
-        common.say(command, message)
+        common.print_stderr(command, message)
         return code
     except BrokenPipeError:  # `ocfs2_ctl status | head`: the reader has seen enough
         return failed
     except common.Failure as error:
-        common.complain(command, error)
+        common.print_error(command, error)
         return failed if error.code is None else error.code
     except (ConfigError, O2cbError, Unanswered, BadMessage) as error:
-        common.complain(command, error)
+        common.print_error(command, error)
         return failed
     except OSError as error:
         what = f"{os.fsdecode(error.filename)}: " if isinstance(error.filename, str | bytes) else ""
-        common.say(command, what + (errno_words(error.errno) if error.errno else str(error)))
+        common.print_stderr(command, what + (errno_text(error.errno) if error.errno else str(error)))
         return failed
     finally:
         _flush_stdout()

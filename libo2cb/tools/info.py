@@ -15,7 +15,7 @@ from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status import screens
-from libo2cb.status.facts import Facts, Silent
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.redundancy import degraded, node_states, strict_exit_code
 from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
@@ -46,7 +46,7 @@ def show(command: str, options: argparse.Namespace) -> int:
         ask = gatherer(options.config)
         if options.json:
             facts = ask()
-            common.answer(document(facts, strict=options.strict))
+            common.print_result(document(facts, strict=options.strict))
             return _exit_code(facts, strict=options.strict)
         picture = partial(_everything, ask, strict=options.strict)
     if options.watch is not None:
@@ -54,7 +54,7 @@ def show(command: str, options: argparse.Namespace) -> int:
     lines, code = picture()
     if screens.wants_colour(os.environ, terminal=sys.stdout.isatty()):
         lines = screens.paint(lines)
-    common.answer("\n".join(lines))
+    common.print_result("\n".join(lines))
     return code
 
 
@@ -87,12 +87,12 @@ def _exit_code(facts: Facts, *, strict: bool) -> int:
     return strict_exit_code(facts) if strict else exit_code(findings(facts))
 
 
-def _everything(ask: Callable[[], Facts], *, strict: bool) -> watch.Picture:
+def _everything(ask: Callable[[], Facts], *, strict: bool) -> watch.Screen:
     facts = ask()
     return screens.status(facts), _exit_code(facts, strict=strict)
 
 
-def _filesystem(config: Config, fs: str) -> watch.Picture:
+def _filesystem(config: Config, fs: str) -> watch.Screen:
     facts = _ask(config)
     ours = tuple(f for f in findings(facts) if f.concerns(fs) or f.verdict is Verdict.SILENT)
     return screens.filesystem(facts, fs, _references(config, fs)), exit_code(ours)
@@ -133,13 +133,13 @@ def _count(command: str, config: Config) -> int:
     classic = traits(config.kernel.driver).disk_heartbeat
     report = None if classic else common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, Ocfs2Report):
-        common.answer(str(report.live_regions))
+        common.print_result(str(report.live_regions))
         return 0
-    silence = f"{report.daemon} does not answer: {report.why}" if isinstance(report, Silent) else ""
+    silence = f"{report.daemon} does not answer: {report.why}" if isinstance(report, NoAnswer) else ""
     view = common.kernel_view(config)
     if view.trouble:
         raise Failure("; ".join(filter(None, (silence, *view.trouble))), EXITS[Verdict.SILENT])
     if silence:
-        common.say(command, f"{silence}; counted in the kernel's tree")
-    common.answer(str(len(view.regions)))
+        common.print_stderr(command, f"{silence}; counted in the kernel's tree")
+    common.print_result(str(len(view.regions)))
     return EXITS[Verdict.SILENT] if silence else 0

@@ -19,7 +19,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.lockspaces import LockCount, LockspaceUse, counted_on, owner
 from libo2cb.status.schema import Group
 
-COUNTING: Final = 0.5
+COUNT_SECONDS: Final = 0.5
 """The time limit for counting the locks of all lockspaces together, in seconds."""
 _CHUNK: Final = 1 << 16
 
@@ -28,17 +28,17 @@ def with_uses(config: Config, facts: Facts) -> Facts:
     """Add the kernel's view of the lockspaces to the facts. What cannot be read is left out."""
     if not facts.dlm:
         return facts
-    return replace(facts, lockspaces=tuple(_of_sandbox(facts.groups) if in_sandbox(config) else uses(facts.groups)))
+    return replace(facts, lockspaces=tuple(_sandbox_uses(facts.groups) if in_sandbox(config) else uses(facts.groups)))
 
 
-def _of_sandbox(groups: Sequence[Group]) -> Iterator[LockspaceUse]:
+def _sandbox_uses(groups: Sequence[Group]) -> Iterator[LockspaceUse]:
     """The sandbox's kernel has no locks and no hidden mounts."""
     for group in groups:
         program = group.here and not group.mount_points and group.state not in {"joining", "leaving"}
         yield LockspaceUse(group.fs, owner(group.fs, program=program), group.mount_points)
 
 
-def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNTING) -> Iterator[LockspaceUse]:
+def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNT_SECONDS) -> Iterator[LockspaceUse]:
     """Read the lockspaces of a real kernel, whose /sys and /proc are below `root`."""
     gfs2 = dict(_gfs2(root))
     counts: dict[str, LockCount] = {}

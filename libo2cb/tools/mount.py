@@ -37,16 +37,16 @@ from libo2cb.drivers import traits
 from libo2cb.errors import KernelRefusal, O2cbError
 from libo2cb.kernel.mounts import NoDevice, SandboxMounts, identify
 from libo2cb.kernel.superblock import Superblock, read_superblock
-from libo2cb.kernel.verbose import Scope, told
+from libo2cb.kernel.verbose import Scope, traced_call
 from libo2cb.status.human import clean
 from libo2cb.status.schema import Admission, Wait
 from libo2cb.tools import common, helper, mount_dlm, mount_options
 from libo2cb.tools.common import Failure
 from libo2cb.tools.helper import Interrupted
 from libo2cb.tools.mount_options import MountOptions
-from libo2cb.tools.silence import unserved
+from libo2cb.tools.no_answer import describe_failure
 from libo2cb.tools.waiting import WaitDisplay
-from libo2cb.wording import errno_words
+from libo2cb.wording import errno_text
 from protocol.client import MOUNT_SERVICE
 
 COMMAND: Final = "mount.ocfs2"
@@ -76,7 +76,7 @@ class Signals:
         for number in self.CAUGHT:
             signal.signal(number, self._caught)
 
-    def came(self) -> str | None:
+    def received(self) -> str | None:
         """The name of the last signal received; None if there was none."""
         return self._received
 
@@ -114,8 +114,8 @@ def _parser() -> common.Arguments:
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = _parser().parse_args(arguments)
-    common.given(options.device, "DEVICE")
-    common.given(options.directory, "DIRECTORY")
+    common.require_nonempty(options.device, "DEVICE")
+    common.require_nonempty(options.directory, "DIRECTORY")
     return options
 
 
@@ -172,7 +172,7 @@ def _run(options: argparse.Namespace, signals: Signals) -> int:
     else:
         _mount(config, volume, (device, directory), attach, signals)
     if options.verbose:
-        common.say(COMMAND, f"{device} ({volume.label or volume.uuid}) is mounted on {directory}")
+        common.print_stderr(COMMAND, f"{device} ({volume.label or volume.uuid}) is mounted on {directory}")
     return 0
 
 
@@ -223,28 +223,30 @@ def _mount(
             message = f"{message}; {common.relabel(volume, device, config)}"
         raise Failure(message) from refusal
     except O2cbError as error:
-        raise Failure(f"{name} was not mounted: {unserved(config, common.OCFS2, error)}") from error
+        raise Failure(f"{name} was not mounted: {describe_failure(config, common.OCFS2, error)}") from error
     finally:
         waiting.done()
     with join:
         if in_sandbox(config) and os.environ.get(PAUSE) == "after-status":
             os.kill(os.getpid(), signal.SIGSTOP)
-        if signals.came():
+        if signals.received():
             _report_result(join, errno.EINTR)
             raise Interrupted
         if warning := join.said.partition("; ")[2]:  # "OK; fencing is manual: ..."
-            common.say(COMMAND, warning)
+            common.print_stderr(COMMAND, warning)
         try:
             attach()
         except O2cbError as error:
             _report_result(join, error.errno if isinstance(error, KernelRefusal) else errno.EIO)
             raise
         if trouble := _report_result(join, 0):
-            common.say(
+            common.print_stderr(
                 COMMAND, f"{name} is mounted on {directory}, and the daemon will notice that by itself: {trouble}"
             )
-    if signals.came():
-        common.say(COMMAND, f"{signals.came()} came too late: {name} is mounted on {directory}; umount undoes it")
+    if signals.received():
+        common.print_stderr(
+            COMMAND, f"{signals.received()} came too late: {name} is mounted on {directory}; umount undoes it"
+        )
 
 
 def _report_result(join: GroupJoin, code: int) -> str:
@@ -258,7 +260,7 @@ def _report_result(join: GroupJoin, code: int) -> str:
 
 def _refusal(name: str, directory: str, refusal: DaemonRefused, waiting: WaitDisplay, fs: str) -> str:
     """The message for a refused mount: the daemon's reason, and the remedy if status had one."""
-    sentence = f"{name} was not mounted on {directory}: {refusal.said} ({errno_words(refusal.status)})"
+    sentence = f"{name} was not mounted on {directory}: {refusal.said} ({errno_text(refusal.status)})"
     report = waiting.last.ocfs2 if waiting.last else None
     waits: tuple[Wait | Admission, ...] = (*report.waits, *report.admissions) if report else ()
     do = next((wait.do for wait in waits if wait.fs == fs and wait.do), None)
@@ -274,7 +276,7 @@ def kernel_mount(device: str, directory: str, how: MountOptions) -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     # NULL is "no options"; an empty string is a list without a heartbeat mode, which the kernel refuses with EINVAL.
     data = os.fsencode(",".join(how.data)) or None
-    with told(Scope.OCFS2, "mount", device, directory, "ocfs2", how.flags, ",".join(how.data)):
+    with traced_call(Scope.OCFS2, "mount", device, directory, "ocfs2", how.flags, ",".join(how.data)):
         if libc.mount(os.fsencode(device), os.fsencode(directory), b"ocfs2", ctypes.c_ulong(how.flags), data) == 0:
             return
         code = ctypes.get_errno()

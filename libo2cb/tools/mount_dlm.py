@@ -16,7 +16,7 @@ from libo2cb.config import Config
 from libo2cb.errors import KernelRefusal, NotThere
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.superblock import Superblock, relabel_offline_command
-from libo2cb.status.facts import Facts, Silent
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import counted
 from libo2cb.status.schema import O2cbReport
 from libo2cb.tools import common
@@ -79,7 +79,7 @@ def attach(config: Config, device: str, volume: Superblock, mount: Callable[[], 
     _await_local_node(config)
     set_label(config, device, volume)  # another mount may have changed it while this one waited for admission
     began = time.monotonic()
-    with _complaints(config) as complaints:
+    with _kernel_errors(config) as complaints:
         try:
             mount()
         except KernelRefusal as refusal:
@@ -96,7 +96,7 @@ def _await_local_node(config: Config) -> None:
     nodes, until = DlmNodes(common.dlm_fs(config)), time.monotonic() + config.timeouts.join
     while not any(node.local for node in nodes.nodes()) and time.monotonic() < until:
         report = common.ask_for(O2cbReport, config)
-        if isinstance(report, Silent) or any(node.local and node.queue for node in report.nodes):
+        if isinstance(report, NoAnswer) or any(node.local and node.queue for node in report.nodes):
             return
         time.sleep(0.05)
 
@@ -151,14 +151,14 @@ def _no_slot(failed: FailedMount, facts: Facts) -> tuple[str, str] | None:
     )
 
 
-def complaints_of(pid: int, log: Sequence[str]) -> list[str]:
+def kernel_errors_of(pid: int, log: Sequence[str]) -> list[str]:
     """OCFS2's error messages for one process, without those that only pass an errno up the stack."""
     line = re.compile(rf"\(.*,{pid},\d+\):\w+:\d+ ERROR: (?!status = )(.*)")
     return [found[1].strip() for text in log if (found := line.match(text))]
 
 
 @contextmanager
-def _complaints(config: Config) -> Iterator[Callable[[], list[str]]]:
+def _kernel_errors(config: Config) -> Iterator[Callable[[], list[str]]]:
     """Yield a function that returns OCFS2's errors for this process from now on; none if the log is unreadable."""
     log = None
     with suppress(OSError):
@@ -168,4 +168,4 @@ def _complaints(config: Config) -> Iterator[Callable[[], list[str]]]:
         yield list
         return
     with closing(log) as opened:
-        yield lambda: complaints_of(os.getpid(), opened.read()[0])
+        yield lambda: kernel_errors_of(os.getpid(), opened.read()[0])

@@ -58,7 +58,7 @@ def _parser() -> common.Arguments:
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = _parser().parse_args(arguments)
-    common.given(options.place, "DIRECTORY|DEVICE")
+    common.require_nonempty(options.place, "DIRECTORY|DEVICE")
     return options
 
 
@@ -78,7 +78,7 @@ def _run(options: argparse.Namespace) -> int:
     else:
         _kernel_umount(config, mount, options)
     if options.verbose and mount not in common.mount_table(config).mounts():
-        common.say(COMMAND, f"{mount.source} is no longer mounted on {mount.mount_point}")
+        common.print_stderr(COMMAND, f"{mount.source} is no longer mounted on {mount.mount_point}")
     return 0
 
 
@@ -130,7 +130,7 @@ def _kernel_umount(config: Config, mount: Mount, options: argparse.Namespace) ->
     if code:
         if code == errno.EBUSY and options.read_only:
             kernel_mount(mount.source, mount.mount_point, MountOptions(MS_REMOUNT | MS_RDONLY))
-            common.say(COMMAND, f"{mount.mount_point} is busy: it stays mounted, read-only")
+            common.print_stderr(COMMAND, f"{mount.mount_point} is busy: it stays mounted, read-only")
             return
         raise KernelRefusal("umount", clean(mount.mount_point), code, do=_HINTS.get(code, "see dmesg"))
     if uuid is not None and all(other.device != mount.device for other in common.mount_table(config).mounts()):
@@ -145,9 +145,9 @@ def _notify_daemon(config: Config, uuid: str) -> None:
         group_leave(uuid, MOUNT_SERVICE, socket_name=config.sockets.clients, trusted_uids=server_uids(config))
     except DaemonRefused as refusal:
         if refusal.status != errno.ENOENT:
-            common.say(COMMAND, f"it is unmounted, but ocfs2_controld says: {refusal.said}")
+            common.print_stderr(COMMAND, f"it is unmounted, but ocfs2_controld says: {refusal.said}")
     except O2cbError as error:
-        common.say(COMMAND, f"it is unmounted, and ocfs2_controld will notice that by itself: {error}")
+        common.print_stderr(COMMAND, f"it is unmounted, and ocfs2_controld will notice that by itself: {error}")
 
 
 if __name__ == "__main__":

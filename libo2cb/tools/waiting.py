@@ -83,7 +83,3 @@ class WaitDisplay:
         with suppress(OSError, ValueError):
             self._stream.write(text)
             self._stream.flush()
-
-
-# Names of older releases, for programs that import them.
-Waiting = WaitDisplay

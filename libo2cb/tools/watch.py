@@ -19,7 +19,7 @@ SECONDS: Final = 2.0
 MIN_SECONDS: Final = 0.1
 MAX_SECONDS: Final = 3600.0
 
-Picture = tuple[list[str], int]
+Screen = tuple[list[str], int]
 """The lines of one screen, and the exit code that goes with them."""
 
 
@@ -34,7 +34,7 @@ def seconds(text: str) -> float:
     return value
 
 
-def watch(command: str, picture: Callable[[], Picture], every: float, stream: TextIO | None = None) -> int:
+def watch(command: str, picture: Callable[[], Screen], every: float, stream: TextIO | None = None) -> int:
     """Show the status repeatedly until SIGINT, and return the last one's exit code.
 
     On a capable terminal, with the package rich, each screen replaces the previous one. Otherwise, and with -v, the
@@ -52,7 +52,7 @@ def watch(command: str, picture: Callable[[], Picture], every: float, stream: Te
     if terminal and importlib.util.find_spec("rich") is not None:
         return _in_place(picture, every, stream, colour=colour)
     if terminal:
-        common.say(
+        common.print_stderr(
             command,
             "--watch draws in place with the Python package rich (pip install 'ocfs2-controld[watch]', or Debian's"
             " python3-rich); without it the output scrolls",
@@ -60,7 +60,7 @@ def watch(command: str, picture: Callable[[], Picture], every: float, stream: Te
     return _scrolling(picture, every, stream, colour=colour)
 
 
-def _scrolling(picture: Callable[[], Picture], every: float, stream: TextIO, *, colour: bool) -> int:
+def _scrolling(picture: Callable[[], Screen], every: float, stream: TextIO, *, colour: bool) -> int:
     code = 0
     try:
         while True:
@@ -73,7 +73,7 @@ def _scrolling(picture: Callable[[], Picture], every: float, stream: TextIO, *, 
         return code
 
 
-def _in_place(picture: Callable[[], Picture], every: float, stream: TextIO, *, colour: bool) -> int:
+def _in_place(picture: Callable[[], Screen], every: float, stream: TextIO, *, colour: bool) -> int:
     """Draw on the alternate screen with rich. The last status stays on the normal screen."""
     from rich.console import Console  # noqa: PLC0415 (only here: rich is an extra)
     from rich.live import Live  # noqa: PLC0415 (the same)

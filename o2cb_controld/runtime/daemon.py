@@ -26,10 +26,10 @@ from typing import Final
 
 from libo2cb.choose import choose_setup
 from libo2cb.config import Config
+from libo2cb.daemon.event_loop import EventLoop
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import ServiceManager
-from libo2cb.daemon.program import troubles
-from libo2cb.daemon.shell import Shell
+from libo2cb.daemon.program import check_runnable
 from libo2cb.daemon.threads import Worker
 from libo2cb.drivers import traits
 from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, MembershipEvent, MembershipPort
@@ -69,7 +69,7 @@ class Ports:
     heartbeat: HeartbeatWatch | None = None
 
 
-class Daemon(Shell[ev.ControllerEvent, do.Action]):
+class Daemon(EventLoop[ev.ControllerEvent, do.Action]):
     """One run of o2cb_controld.
 
     Args:
@@ -86,7 +86,7 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
             config.cluster.port,
             expected=config.cluster.name or "",
             report_after=config.status.waiting,
-            fencing=config.fencing.way if traits(config.kernel.driver).mount_groups else "",
+            fencing=config.fencing.mode if traits(config.kernel.driver).mount_groups else "",
             setup=choose_setup(config),
             entry_boots=DRIVERS[config.kernel.driver].initial_entry_boots(),
         )
@@ -108,7 +108,7 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
 
     async def begin(self) -> None:
         """Start serving queries and receiving membership events."""
-        self._fencing_notes = await troubles("fencing.command", self._fencing)
+        self._fencing_notes = await check_runnable("fencing.command", self._fencing)
         self._serving = asyncio.create_task(self._queries.serve(), name="documents")
         if traits(self._state.driver).lockspaces and isinstance(self._ports.membership, CutsPort):
             self._ports.membership.watch_cuts(self._on_link_failures)
@@ -137,29 +137,29 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
         return ev.Signal(name)
 
     def _on_engine_event(self, event: MembershipEvent) -> None:
-        self.of_engine(event)
+        self.note_node_name(event)
         if isinstance(event, EngineUp | Configured):
             event = replace(event, notes=(*event.notes, *self._fencing_notes))
-        self.tell(event)
+        self.post(event)
 
     def _on_link_failures(self, cuts: frozenset[Cut]) -> None:
         if self._queries.note_cuts(cuts):
-            self._manager.stir()
+            self._manager.schedule_update()
 
     def _on_heartbeat(self, entry: Log) -> None:
         self.logger.write(entry)
-        self._manager.stir()
+        self._manager.schedule_update()
 
     async def take(self) -> list[ev.ControllerEvent]:
         """Return the next event; a step handles one at a time."""
         if len(self.inbox) > 1:
-            self.stir()
+            self.wake()
         return [self.inbox.popleft()] if self.inbox else []
 
     def think(self, events: list[ev.ControllerEvent], now: float) -> Iterable[do.Action]:
         """Run one step of the state machine."""
         self._state, actions = step(self._state, now, events[0])
-        self._manager.stir()
+        self._manager.schedule_update()
         return actions
 
     # Actions.
@@ -199,4 +199,4 @@ class Daemon(Shell[ev.ControllerEvent, do.Action]):
 
     def _post_result(self, event: ev.ControllerEvent | None) -> None:
         if event is not None:
-            self.tell(event)
+            self.post(event)

@@ -18,7 +18,7 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, ChannelPort, Delivered
 from libo2cb.errors import KernelRefusal, NotThere
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.alive import DiskHeartbeat
+from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.timeouts import read_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.status.of_heartbeat import describe

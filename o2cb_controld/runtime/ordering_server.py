@@ -29,7 +29,7 @@ class EventSink(Protocol):
     def inbox(self) -> Sized:
         """The events queued for the state machine."""
 
-    def tell(self, event: ev.ControllerEvent) -> None:
+    def post(self, event: ev.ControllerEvent) -> None:
         """Queue an event."""
 
 
@@ -65,12 +65,12 @@ class OrderingServer:
         try:
             lock = take()
         except OSError as error:
-            self._sink.tell(ev.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
+            self._sink.post(ev.GrantUndeliverable(grant.connection, grant.request, error.errno or errno.EIO))
             return
         if lock is None:
-            self._sink.tell(ev.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
+            self._sink.post(ev.GrantUndeliverable(grant.connection, grant.request, errno.EAGAIN))
         elif self.send(grant.connection, ordering.encode(ordering.Locked(grant.request)), lock):
-            self._sink.tell(ev.GrantSent(grant.connection, grant.request))
+            self._sink.post(ev.GrantSent(grant.connection, grant.request))
 
     def drop(self, connection: int, why: str) -> None:
         """Send the reason, and close the connection."""
@@ -83,7 +83,7 @@ class OrderingServer:
 
     def closed(self, connection: Connection) -> None:
         """Post Closed, which discards the connection's requests."""
-        self._sink.tell(ev.ConnectionClosed(connection.id))
+        self._sink.post(ev.ConnectionClosed(connection.id))
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
         """Handle one record. Every record is either answered or acted on."""
@@ -115,18 +115,18 @@ class OrderingServer:
     def _handle_message(self, connection: Connection, message: ordering.OrderingMessage) -> None:
         match message:
             case ordering.Lock(request, identity):
-                self._sink.tell(ev.LockRequested(connection.id, request, identity))
+                self._sink.post(ev.LockRequested(connection.id, request, identity))
             case ordering.LockIn(request, identity, ring):
-                self._sink.tell(ev.LockRequested(connection.id, request, identity, ring))
+                self._sink.post(ev.LockRequested(connection.id, request, identity, ring))
             case ordering.Forget(life, lockspace):
-                self._sink.tell(ev.ForgetRequested(connection.id, life, lockspace))
+                self._sink.post(ev.ForgetRequested(connection.id, life, lockspace))
             case ordering.Cancel(request):
-                self._sink.tell(ev.LockCancelled(connection.id, request))
+                self._sink.post(ev.LockCancelled(connection.id, request))
             case ordering.Unlocked(number):
-                self._sink.tell(ev.HintUnlocked(connection.id, number))
+                self._sink.post(ev.HintUnlocked(connection.id, number))
             case client.Replace():
                 connection.send(client.status(0, "o2cb_controld exits now, and leaves everything standing"))
-                self._sink.tell(ev.Replace())
+                self._sink.post(ev.Replace())
             case _:
                 self._reject(connection, errno.EINVAL, f"{message.word} is for o2cb_controld to say")
 

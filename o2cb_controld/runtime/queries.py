@@ -19,7 +19,7 @@ from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.threads import Worker
-from libo2cb.engine.advice import about_cut
+from libo2cb.engine.advice import partition_advice
 from libo2cb.engine.port import Cut
 from libo2cb.events import Event, log
 from libo2cb.status import schema
@@ -115,14 +115,14 @@ class QueryHandler:
         """Record failed links, for status and log only. Return whether the set has changed."""
         known = self.cuts
         for cut in sorted(cuts - known.keys()):
-            what, why, remedy = about_cut(self._state().name_of(cut.node), cut.link, cut.address)
+            what, why, remedy = partition_advice(self._state().name_of(cut.node), cut.link, cut.address)
             self._logger.write(log(Event.NOTE, "error", cause=f"{what}: {why}; do: {remedy}"))
         self.cuts = {cut: known.get(cut, self._now()) for cut in cuts}
         return cuts != known.keys()
 
     def report(self) -> schema.O2cbReport:
         """Return the reply to REPORT, as a model."""
-        call = self._worker.under_way
+        call = self._worker.in_progress
         facts = Facts(
             process=self._process,
             made=time.time(),

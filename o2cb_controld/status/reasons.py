@@ -2,7 +2,7 @@
 
 from errno import EADDRINUSE, EADDRNOTAVAIL, EBUSY
 
-from libo2cb.wording import errno_words, shown
+from libo2cb.wording import errno_text, shown
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Cause, Phase, Pin, Request, State, Tree
 from o2cb_controld.topology import ORPHANS, Conflict, Make, Need, Nothing, Remove, identity_of, why_invalid
@@ -20,7 +20,7 @@ def why_suspended(state: State) -> str:
     if state.tree is not Tree.EXISTS:
         if problem := DRIVERS[state.driver].tree_problem(state):
             return problem
-        because = f": {state.error_text or errno_words(state.errno)}" if state.errno else ""
+        because = f": {state.error_text or errno_text(state.errno)}" if state.errno else ""
         return f"cluster {shown(state.engine.cluster)} in the kernel is {state.tree.value}{because}"
     return "the cluster engine has not told its members yet"
 
@@ -42,7 +42,7 @@ def describe_cause(cause: Cause) -> str:
         return f"whether it beats on the disk of {names} cannot be seen: {DEBUGFS} does not tell"
     if cause.errno == EBUSY:
         return "the kernel says EBUSY though no filesystem links it: perhaps its connection is still open"
-    said = f"the kernel says {errno_words(cause.errno)}"
+    said = f"the kernel says {errno_text(cause.errno)}"
     meaning = {
         EADDRNOTAVAIL: "no interface of this machine has its address",
         EADDRINUSE: "another program listens on its port",

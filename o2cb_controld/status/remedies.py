@@ -60,7 +60,7 @@ def for_change(state: State, number: int, need: Need) -> str:
     if slot is None or slot.cause is None:
         return ""
     if DRIVERS[state.driver].keeps_local(state, number):
-        return state.setup.begin_anew
+        return state.setup.restart_all
     name = shown(state.display_name(slot.directory) if slot.directory else state.name_of(number))
     if number in state.readdressed and slot.cause.pin in {Pin.LOCK, Pin.LINK}:
         return f"unmount on {name} what is mounted here as well: then its new address is taken"

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from libo2cb.drivers import traits
-from libo2cb.engine.advice import for_quorum
+from libo2cb.engine.advice import quorum_advice
 from libo2cb.engine.port import Cut
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import CutLink, EngineState, Identity, ListedNode, LockRequest, O2cbReport, TreeNode, Wait
 from libo2cb.status.schema_heartbeat import Heartbeat
@@ -121,7 +121,7 @@ def _for_engine(state: State) -> str:
         return engine.do or state.setup.start_engine
     if engine.quorate or engine.ring is None or traits(state.driver).disk_heartbeat:
         return ""
-    return for_quorum(
+    return quorum_advice(
         engine.votes, engine.members or (), (c.number for c in engine.configured), state.driver, state.setup.engine
     )
 
@@ -199,11 +199,11 @@ def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tu
     return tuple(sorted(nodes, key=lambda n: (n.number, n.name)))
 
 
-def _orphan(s: StandingNode) -> TreeNode:
+def _orphan(s: NodeEntry) -> TreeNode:
     return TreeNode(name=s.name, number=0, address=s.address, port=s.port, member=False, tree="incomplete")
 
 
-def _tree(entries: StandingNode | None, wanted: NodeIdentity | None, difference: Difference) -> Tree:
+def _tree(entries: NodeEntry | None, wanted: NodeIdentity | None, difference: Difference) -> Tree:
     if entries is None:
         return "missing"
     if wanted is None:

@@ -5,7 +5,7 @@ from enum import Enum, auto
 from typing import TypeAlias
 
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import Statement, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring
@@ -54,7 +54,7 @@ class Engine:
     appeared: FrozenMap[int, float] = EMPTY
     gone_at: FrozenMap[int, float] = EMPTY
     quorate_since: float | None = None
-    votes: Votes = ONE_EACH
+    votes: Votes = DEFAULT_VOTES
     detection: float = 0.0
     do: str = ""
 

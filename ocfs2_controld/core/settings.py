@@ -2,7 +2,7 @@
 
 from enum import Enum, auto
 
-from libo2cb.status.setup import PLAIN, Setup
+from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from ocfs2_controld.core.driver import Driver
 from protocol.frozen import frozen
 
@@ -55,7 +55,7 @@ class Settings:
     fence_retry_seconds: float = 5.0
     max_fence_retry: float = 60.0
     join_delay_seconds: float = 30.0
-    setup: Setup = PLAIN
+    setup: Setup = DEFAULT_SETUP
     join_seconds: float = 10.0
     survivor: str = ""
     fence_delay_seconds: float = 0.0

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.state import State
 from protocol.group import (
@@ -13,7 +13,7 @@ from protocol.identity import Life
 
 def is_majority(engine: Engine, nodes: Iterable[int], *, with_device: bool = True) -> bool:
     """Whether these nodes have quorum by the configured votes, if a quorum device votes for them."""
-    return engine.two_node or engine.votes.suffice(nodes, (n.number for n in engine.nodes), with_device=with_device)
+    return engine.two_node or engine.votes.has_quorum(nodes, (n.number for n in engine.nodes), with_device=with_device)
 
 
 def votes_lowered(state: State) -> bool:
@@ -58,14 +58,14 @@ def due_evictions(state: State, now: float) -> tuple[tuple[int, ...], tuple[int,
     left = engine.members - {n for n in state.evictions if n not in waiting}
     go: list[int] = []
     for node in waiting:
-        if len(left) > 1 and (engine.two_node or engine.votes.suffice(left - {node}, counted)):
+        if len(left) > 1 and (engine.two_node or engine.votes.has_quorum(left - {node}, counted)):
             left -= {node}
             go.append(node)
     return tuple(go), tuple(n for n in waiting if n not in go)
 
 
 def in_doubt(
-    here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = ONE_EACH
+    here: Iterable[int], configured: Iterable[int], *, two_node: bool = False, votes: Votes = DEFAULT_VOTES
 ) -> bool:
     """Whether the absent configured nodes could have quorum among themselves.
 
@@ -79,7 +79,7 @@ def in_doubt(
     absent = every - set(here)
     if two_node:
         return bool(absent)
-    return 2 * len(absent) > len(every) or votes.suffice(absent, every, with_device=True)
+    return 2 * len(absent) > len(every) or votes.has_quorum(absent, every, with_device=True)
 
 
 def never_acknowledge(state: State) -> frozenset[int]:

@@ -12,7 +12,7 @@ from libo2cb.daemon.threads import in_thread
 from libo2cb.events import Event, log
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.trial import SOCKET
+from libo2cb.fence.tester import SOCKET
 from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
 from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext

@@ -6,7 +6,7 @@ from typing import Final
 from libo2cb.daemon.threads import in_thread
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.plugin import Plugin, PluginContext
@@ -43,7 +43,7 @@ class ReadinessWatch(Plugin):
             method = method_for(config.fencing, FenceContext.of(config, engine.local, engine.nodes, engine.members))
             try:
                 await in_thread(method.check_ready, "fence readiness")
-            except DeviceTrouble as trouble:
+            except DeviceError as trouble:
                 self._report(str(trouble), trouble.do)
             except OSError as error:
                 self._report(f"it is not known whether the other nodes could fence this one: {error}")

@@ -13,7 +13,7 @@ from libo2cb.engine.port import (
 )
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
-from libo2cb.kernel.limits import LAST_NODE
+from libo2cb.kernel.limits import MAX_NODE
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.filesystem import Details, MountEvent, Usage
@@ -79,7 +79,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
     if s.state.locals and engine.cluster not in ("", event.cluster):
         # The mounts here belong to the previous cluster, and one table must not mix groups of two clusters.
         why = f"it came back as cluster {event.cluster}; this daemon serves {engine.cluster} until it is restarted"
-        s.state.engine = replace(engine, up=False, why=why, do=s.state.settings.setup.begin_anew)
+        s.state.engine = replace(engine, up=False, why=why, do=s.state.settings.setup.restart_all)
         return
     s.state.engine = Engine(
         up=True,
@@ -107,7 +107,7 @@ def _removed_nodes(engine: Engine, nodes: Sequence[ConfiguredNode]) -> FrozenMap
     """Return the known nodes that are not in the new nodelist."""
     stays = {n.number for n in nodes}
     known = (*engine.former.values(), *engine.nodes)
-    return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= LAST_NODE})
+    return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= MAX_NODE})
 
 
 def _handle_members(s: Step, event: Members) -> None:
@@ -151,7 +151,7 @@ def _note_forced_quorum(s: Step, before: Engine) -> None:
     """Note whether a minority has gained quorum without any change of its members."""
     engine, fencing = s.state.engine, s.state.fencing
     forced = engine.quorate and (fencing.forced_quorum or (engine.ring == before.ring and not before.quorate))
-    forced = forced and not engine.votes.suffice(engine.members, (n.number for n in engine.nodes), with_device=True)
+    forced = forced and not engine.votes.has_quorum(engine.members, (n.number for n in engine.nodes), with_device=True)
     if forced != fencing.forced_quorum:
         s.state.fencing = replace(fencing, forced_quorum=forced)
 

@@ -9,7 +9,7 @@ from errno import EINVAL
 
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import FIRST_NODE, LAST_NODE, check_identity
+from libo2cb.kernel.limits import MAX_NODE, MIN_NODE, check_identity
 from ocfs2_controld.core.actions import CloseLock, DropLock, KeepLock, SendOrdering
 from ocfs2_controld.core.cluster import LockKey, Locks
 from ocfs2_controld.core.events import OrderingReceived
@@ -74,7 +74,7 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
             )
             refused = locks.refused.put(identity.key, (message.errno, message.reason))
             _set_locks(s, replace(_answered(locks, message.request, identity), refused=refused))
-        case Waiting() if FIRST_NODE <= message.number <= LAST_NODE:
+        case Waiting() if MIN_NODE <= message.number <= MAX_NODE:
             _set_locks(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
         case Queued() | Refused():
             pass  # an answer to a cancelled request

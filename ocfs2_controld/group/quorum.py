@@ -24,7 +24,7 @@ def excused_by(state: State) -> list[int]:
         return []
     configured = {n.number for n in engine.nodes}
     gone = (state.clean & configured) - engine.members
-    return sorted(gone) if engine.votes.suffice(engine.members | gone, configured) else []
+    return sorted(gone) if engine.votes.has_quorum(engine.members | gone, configured) else []
 
 
 def may_run(state: State, g: Group) -> bool:

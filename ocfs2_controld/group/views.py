@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from libo2cb.engine.port import ChannelMember, ChannelMembers, ChannelRing, Reason
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import LAST_NODE
+from libo2cb.kernel.limits import MAX_NODE
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import Eviction, Present
 from ocfs2_controld.core.filesystem import Usage
@@ -178,7 +178,7 @@ def send_statement(s: Step) -> None:
         identity=identity,
         blocks=state.settings.blocks,
         # A nodeid such as 300 cannot be an OCFS2 node. It has never written, so a first mount does not fence it.
-        configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= LAST_NODE),
+        configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= MAX_NODE),
         table=storage.table_for_statement(state),
         claims=_claims(state),
         away=tuple(sorted(state.away)),
@@ -230,7 +230,7 @@ def _incompatible(s: Step, statements: Iterable[Statement]) -> FrozenMap[int, st
     reference, judge = order[0], standard(s.state.settings.port)
     found: dict[int, str] = {}
     for x in order[1:]:
-        refusal = judge.judge(reference.blocks, x.blocks, reference.identity.name, x.identity.name)
+        refusal = judge.compare_nodes(reference.blocks, x.blocks, reference.identity.name, x.identity.name)
         if refusal is not None:
             found[x.life.node] = str(refusal)
     return FrozenMap(found)

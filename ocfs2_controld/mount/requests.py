@@ -1,6 +1,6 @@
 """What clients and the kernel report about a filesystem, and how clients are answered. Both drivers use this."""
 
-from libo2cb.engine.advice import about_fencing
+from libo2cb.engine.advice import fencing_warnings
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import Answer
 from ocfs2_controld.core.filesystem import Details, Local, Role, Usage
@@ -50,5 +50,5 @@ def answer_unmount(s: Step, fs: str, d: Details, code: int, text: str) -> None:
 
 def with_warning(s: Step, text: str) -> str:
     """Append the fencing warning, if any, that every mounter should see."""
-    warning = about_fencing(s.state.settings.fencing.name.lower())
+    warning = fencing_warnings(s.state.settings.fencing.name.lower())
     return f"{text}; {warning}" if warning else text

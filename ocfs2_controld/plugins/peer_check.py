@@ -8,7 +8,7 @@ from libo2cb.check import messages
 from libo2cb.check.messages import CheckMessage
 from libo2cb.check.syn_probe import SynProbe
 from libo2cb.engine.port import ChannelEvent, Delivered
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
@@ -65,10 +65,10 @@ class PeerCheck(Plugin):
                         probe = SynProbe(local.address, peer.address, self._config.cluster.port)
                         stack.enter_context(closing(probe))
                     except OSError as error:
-                        problem = os_words(error)
+                        problem = os_error_text(error)
                 answered = probe is not None and await probe.send()
                 settings = messages.settings(self._config, engine.nodes, two_node=engine.two_node)
                 view = CheckMessage("look!", asker, answered, problem, messages.nodelist(engine.nodes), settings)
                 self._channel.send(view.encode())
                 await peer_probed.wait()
-                self._channel.send(CheckMessage("heard!", asker, probe is not None and probe.heard).encode())
+                self._channel.send(CheckMessage("heard!", asker, probe is not None and probe.answered).encode())

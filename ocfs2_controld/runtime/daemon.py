@@ -9,10 +9,10 @@ from collections.abc import Awaitable, Iterable
 from functools import partial
 
 from libo2cb.config import Config
+from libo2cb.daemon.event_loop import EventLoop
 from libo2cb.daemon.logs import Logger
-from libo2cb.daemon.making_way import MADE_WAY
 from libo2cb.daemon.notify import ServiceManager
-from libo2cb.daemon.shell import Shell
+from libo2cb.daemon.replacement import EXIT_REPLACED
 from libo2cb.daemon.threads import Worker
 from libo2cb.engine.port import MembershipEvent
 from libo2cb.events import Event as Logged
@@ -35,7 +35,7 @@ from ocfs2_controld.runtime.transport import Transport
 from ocfs2_controld.timers import next_wake
 
 
-class Daemon(Shell[ev.Event, BatchedAction]):
+class Daemon(EventLoop[ev.Event, BatchedAction]):
     """One run of ocfs2_controld.
 
     Args:
@@ -62,11 +62,11 @@ class Daemon(Shell[ev.Event, BatchedAction]):
             write_log=logger.write,
             refusal=self._refusal,
         )
-        self._ordering = OrderingClient(config.sockets.ordering, ports.trusted, self.tell, logger.write)
+        self._ordering = OrderingClient(config.sockets.ordering, ports.trusted, self.post, logger.write)
         self._queries.sockets = (self._clients.server, self._ordering.client)
-        self._tasks = BackgroundTasks(ports.volumes, config, logger, self.tell)
+        self._tasks = BackgroundTasks(ports.volumes, config, logger, self.post)
         abandon = partial(self._tasks.leave, ports.channel)
-        self._transport = Transport(ports.channel, self.tell, lambda: len(self.inbox), abandon)
+        self._transport = Transport(ports.channel, self.post, lambda: len(self.inbox), abandon)
         self._manager = ServiceManager(lambda: headline(Shown(ocfs2=self._queries.report())))
         parts = Components(
             self._worker,
@@ -78,7 +78,7 @@ class Daemon(Shell[ev.Event, BatchedAction]):
             self._manager,
         )
         self._executor = Executor(ports, parts, logger, self._result, self.end)
-        self._plugins = PluginHost(plugins, config, logger, self.tell, ports.membership.evict)
+        self._plugins = PluginHost(plugins, config, logger, self.post, ports.membership.evict)
         self._queries.extend_report = self._plugins.extend_report
 
     # Startup and shutdown.
@@ -91,7 +91,7 @@ class Daemon(Shell[ev.Event, BatchedAction]):
         mounts = await self._mounts.read()
         # Probe before listing the regions, because a probe that was killed leaves one behind.
         refused = await self._worker.do(self._refusal)
-        await self._ports.driver.open(self.tell, self.stir)
+        await self._ports.driver.open(self.post, self.wake)
         kernel_state = await read_kernel(self._worker, self._ports.driver, self._ports.volumes)
         # Bind before connecting to corosync, so that a second daemon on this node never joins the CPG group.
         self._clients.server.listen(park_as="client-socket")
@@ -114,7 +114,9 @@ class Daemon(Shell[ev.Event, BatchedAction]):
         self._tasks.close()
         await self._clients.finish()
         await self._plugins.close()
-        await self._ports.driver.close(for_good=self._code not in (None, MADE_WAY) and self._state.shutdown != REPLACED)
+        await self._ports.driver.close(
+            for_good=self._code not in (None, EXIT_REPLACED) and self._state.shutdown != REPLACED
+        )
         await self._transport.leave()
         await self._ports.membership.close()
         self._ports.volumes.close()
@@ -137,19 +139,19 @@ class Daemon(Shell[ev.Event, BatchedAction]):
         if isinstance(event, ev.ClientOpened):
             self.inbox.append(event)  # needs no step until the client sends a request
         else:
-            self.tell(event)
+            self.post(event)
 
     def _on_engine_event(self, event: MembershipEvent) -> None:
-        self.of_engine(event)
-        self.tell(event)
+        self.note_node_name(event)
+        self.post(event)
 
     def _on_mounts_changed(self) -> None:
         self._mounts.changed = True
-        self.stir()
+        self.wake()
 
     def _result(self, event: ev.Event) -> None:
         self._results.append(event)
-        self.stir()
+        self.wake()
 
     # Steps of the state machine.
 
@@ -164,7 +166,7 @@ class Daemon(Shell[ev.Event, BatchedAction]):
             events.append(self.inbox.popleft())
             if isinstance(events[-1], ev.OrderingReceived) and events[-1].descriptor:
                 self._ordering.next_descriptor()
-                self.stir()
+                self.wake()
                 break
         waits = self._ports.driver.poll()
         return [*results, *await self._mounts.changes_before(events), *events, *waits]
@@ -176,7 +178,7 @@ class Daemon(Shell[ev.Event, BatchedAction]):
         self._plugins.update(self._state)
         yield from batch_kernel_calls(actions)
         self._clients.resume_after(events)
-        self._manager.stir()
+        self._manager.schedule_update()
         self._ordering.drop()
         # Use the step's own time, so that timers that expire while its actions run still fire.
         self.wake_at(next_wake(self._state, now))

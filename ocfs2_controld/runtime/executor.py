@@ -5,8 +5,8 @@ from errno import EAGAIN
 from typing import TypeAlias
 
 from libo2cb.daemon.logs import Logger
-from libo2cb.daemon.making_way import MADE_WAY
 from libo2cb.daemon.notify import ServiceManager
+from libo2cb.daemon.replacement import EXIT_REPLACED
 from libo2cb.daemon.threads import Worker
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
@@ -133,7 +133,7 @@ class Executor:
                 if ready:
                     parts.manager.ready()
             case do.Exit(code, why):
-                self._logger.write(log(Logged.EXITING, "info" if code in (0, MADE_WAY) else "error", cause=why))
+                self._logger.write(log(Logged.EXITING, "info" if code in (0, EXIT_REPLACED) else "error", cause=why))
                 self._exit_with(code)
             case do.CallKernel():
                 raise AssertionError(action)  # batched into KernelCalls by `tasks`

@@ -47,7 +47,7 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         driver=driver,
         port=config.cluster.port,
         blocks=standard(config.cluster.port, VERSION, lock_protocol(config), round(time.time())).blocks(),
-        fencing=FencingKind[config.fencing.way.upper()],
+        fencing=FencingKind[config.fencing.mode.upper()],
         mount_seconds=config.timeouts.mount,
         grace_seconds=config.timeouts.grace,
         cluster=config.cluster.name or "",
@@ -59,5 +59,5 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         setup=choose_setup(config),
         join_seconds=config.timeouts.join,
         survivor=config.fencing.survivor or "",
-        fence_delay_seconds=config.fencing.head_start,
+        fence_delay_seconds=config.fencing.survivor_delay,
     )

@@ -16,7 +16,7 @@ from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.running import FenceResult
+from libo2cb.fence.runner import FenceResult
 from libo2cb.kernel.port import KernelPort
 from ocfs2_controld.core.actions import RunFence
 from ocfs2_controld.core.cluster import Engine

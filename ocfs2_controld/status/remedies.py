@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from libo2cb.engine.advice import for_quorum
+from libo2cb.engine.advice import quorum_advice
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.settings import FencingKind
@@ -22,7 +22,7 @@ def for_engine(state: State) -> str:
     if engine.quorate or engine.ring is None:
         return ""
     setup = state.settings.setup
-    return for_quorum(engine.votes, engine.members, (n.number for n in engine.nodes), setup.driver, setup.engine)
+    return quorum_advice(engine.votes, engine.members, (n.number for n in engine.nodes), setup.driver, setup.engine)
 
 
 def for_channel(state: State, now: float) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from libo2cb.engine.port import ChannelEvent, MembershipEvent
 from libo2cb.errors import KernelRefusal, NotThere
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.sandbox.engine.model import Cluster, Stream
 from protocol.identity import NodeIdentity
 from tests.cluster.kernel import KernelModel, Refusal
@@ -131,7 +131,7 @@ class Kernel:
         """Remove it."""
         self._do("rmdir", lambda k: k.remove_cluster(cluster))
 
-    def nodes(self, cluster: str) -> list[StandingNode]:  # noqa: ARG002 (the port's, as below)
+    def nodes(self, cluster: str) -> list[NodeEntry]:  # noqa: ARG002 (the port's, as below)
         """All nodes."""
         return list(self._model.nodes)
 

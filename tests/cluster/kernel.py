@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from errno import EBUSY, EEXIST, EINVAL, ENOENT, ENOSPC, ENOTEMPTY
 from errno import errorcode as names
 
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from protocol.identity import NodeIdentity
 
 UNSET = "0.0.0.0"  # noqa: S104 (the kernel's "not set")
@@ -52,7 +52,7 @@ class KernelModel:
     """
 
     cluster: str = ""
-    nodes: tuple[StandingNode, ...] = ()
+    nodes: tuple[NodeEntry, ...] = ()
     regions: frozenset[str] = frozenset()
     links: frozenset[tuple[str, str]] = frozenset()
     pinned: frozenset[str] = frozenset()
@@ -77,7 +77,7 @@ class KernelModel:
             raise Refusal(ENOTEMPTY)
         return replace(self, cluster="")
 
-    def node(self, name: str) -> StandingNode | None:
+    def node(self, name: str) -> NodeEntry | None:
         """The directory of this name."""
         return next((n for n in self.nodes if n.name == name), None)
 
@@ -89,7 +89,7 @@ class KernelModel:
         """Mkdir alone: what a daemon leaves that is killed right after it."""
         if self.node(name):
             raise Refusal(EEXIST)
-        return replace(self, nodes=tuple(sorted((*self.nodes, StandingNode(name, 0, UNSET, 0, False)))))
+        return replace(self, nodes=tuple(sorted((*self.nodes, NodeEntry(name, 0, UNSET, 0, False)))))
 
     def complete_node(self, identity: NodeIdentity, local: bool) -> "KernelModel":
         """All attributes of a bare node. EEXIST: number or ip:port is another's. EBUSY: another node is local."""
@@ -103,7 +103,7 @@ class KernelModel:
             raise Refusal(EEXIST)
         if local and any(n.local for n in others):
             raise Refusal(EBUSY)
-        full = StandingNode(identity.name, identity.number, identity.address, identity.port, local)
+        full = NodeEntry(identity.name, identity.number, identity.address, identity.port, local)
         return replace(self, nodes=tuple(sorted((*others, full))))
 
     def make_node(self, identity: NodeIdentity, local: bool) -> "KernelModel":

@@ -11,9 +11,9 @@ from functools import lru_cache
 
 from libo2cb.engine.port import ConfiguredNode, Members
 from libo2cb.events import Log
-from libo2cb.kernel.port import StandingNode
-from libo2cb.sandbox.engine.model import Activity, Cluster, Stream, Underway
-from libo2cb.status.setup import PLAIN, Setup
+from libo2cb.kernel.port import NodeEntry
+from libo2cb.sandbox.engine.model import Activity, Cluster, QueuedEvent, Stream
+from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from o2cb_controld import actions as o2do
 from o2cb_controld import controller as o2mind
 from o2cb_controld import events as o2ev
@@ -124,7 +124,7 @@ class SimNode:
         names = {name for region, name in self.kernel.links if region == fs}
         return {n.number: n.address for n in self.kernel.nodes if n.name in names}
 
-    def standing(self, number: int) -> StandingNode | None:
+    def standing(self, number: int) -> NodeEntry | None:
         """The directory that has this number in its kernel."""
         return next((n for n in self.kernel.nodes if n.number == number), None)
 
@@ -156,7 +156,7 @@ class Machines:
         tell: Callable[[str], None] = lambda _: None,
         careful: bool = False,
         two_node: bool = False,
-        setup: Setup = PLAIN,
+        setup: Setup = DEFAULT_SETUP,
     ) -> None:
         self.configuration = [ConfiguredNode(i, f"n{i}", f"10.0.0.{10 + i}") for i in range(1, size + 1)]
         self.engine = Cluster(self.configuration, name=CLUSTER, two_node=two_node)
@@ -218,7 +218,7 @@ class Machines:
         for n in engine.members:
             self.engine.engines[n] = replace(self.engine.engines[n], quorate=True)
             for key in self.engine._ports(n, Stream.MEMBERSHIP):
-                self.engine._queue(key, Underway(Members(engine.ring, True, engine.members, (), ())))
+                self.engine._queue(key, QueuedEvent(Members(engine.ring, True, engine.members, (), ())))
         return True
 
     def fence_now(self, number: int, target: int) -> None:

@@ -5,7 +5,7 @@ seeded scheduler and a search can all drive the same world.
 """
 
 from libo2cb.engine.port import ChannelDown, ChannelMembers, ChannelRing, Delivered, Members
-from libo2cb.sandbox.engine.model import Key, State, Stream
+from libo2cb.sandbox.engine.model import Activity, Key, Stream
 from o2cb_controld import events as o2ev
 from ocfs2_controld import timers
 from ocfs2_controld.core import events as ocev
@@ -50,7 +50,7 @@ class World(Shells):
                     found.append(("connect", n))
         for key in self.engine.pending():
             node = self.nodes[key.node]
-            if not node.power or self.engine.engines[key.node].state is State.HUNG:
+            if not node.power or self.engine.engines[key.node].state is Activity.HUNG:
                 continue
             todo = node.o2cb_todo if key.listener == O2CB else node.ocfs2_todo
             if not todo and key.listener not in node.paused:

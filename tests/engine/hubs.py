@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from libo2cb.sandbox.ask import HubAway, ask
 from libo2cb.sandbox.engine.wire import Json
+from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.sandbox.plan import Plan
 
 PATIENCE = 30.0
@@ -51,7 +51,7 @@ async def start_hub(home: Path) -> RunningHub:
         while True:
             try:
                 await hub.ask("status")
-            except HubAway:
+            except HubUnreachable:
                 assert hub.process.returncode is None, "the hub ended"
                 await asyncio.sleep(0.01)
             else:

@@ -154,7 +154,7 @@ def test_a_corosync_that_takes_nothing_loses_the_channel_and_gets_it_back(monkey
 def test_a_corosync_that_admits_nobody_is_said_to_be_silent_and_is_not_waited_for_when_killed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(session_module, "SILENCE", 0.05)
+    monkeypatch.setattr(session_module, "CONNECT_SECONDS", 0.05)
 
     async def run() -> None:
         async with running_corosync(1) as engine:
@@ -302,7 +302,7 @@ def test_a_node_that_is_one_too_many_does_not_join_until_there_is_a_seat(monkeyp
     async def run() -> None:
         async with running_corosync(1) as engine:
             with monkeypatch.context() as few:
-                few.setattr(nodelist, "SEATS", 0)
+                few.setattr(nodelist, "MAX_RING_MEMBERS", 0)
                 port, ear = engine.channel(1, "ocfs2"), Ear[ChannelEvent]()
                 await port.start(ear)
                 (down,) = await ear.until(bool)
@@ -392,7 +392,7 @@ def test_what_cannot_be_dealt_with_is_reported_and_the_port_connects_again(monke
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reports.put_nowait(context))
         async with running_corosync(2) as engine, membership(engine) as (_, ear):
             with monkeypatch.context() as patch:
-                patch.setattr("libo2cb.engine.corosync.assembler.QuorumNews.hear", _fails)
+                patch.setattr("libo2cb.engine.corosync.assembler.QuorumTracker.hear", _fails)
                 await engine.do(2, "kill")
                 report = await asyncio.wait_for(reports.get(), PATIENCE)
                 assert isinstance(report["exception"], ZeroDivisionError)

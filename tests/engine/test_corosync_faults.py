@@ -52,7 +52,7 @@ def test_a_value_that_grows_while_it_is_read_is_no_loss_of_corosync(monkeypatch:
 
 def meanwhile(monkeypatch: pytest.MonkeyPatch, key: str, do: Callable[[], None]) -> None:
     """Do something once, when a reading of cmap has come to a key, and before it asks for the value."""
-    ask = libraries.outcome
+    ask = libraries.retry_for_code
     done: list[str] = []
 
     def asked(library: Any, function: str, *arguments: Any) -> int:
@@ -70,7 +70,7 @@ def test_a_configuration_that_is_not_told_is_asked_for_again_and_nobody_stops(
     monkeypatch: pytest.MonkeyPatch, error: int
 ) -> None:
     """Corosync is busy for longer than a call is made again, or has no memory for the answer."""
-    monkeypatch.setattr(membership_module, "ASK_AGAIN", 0.05)
+    monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):

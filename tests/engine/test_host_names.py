@@ -42,7 +42,7 @@ async def first(ear: Ear[MembershipEvent], kind: type[E]) -> E:
 
 
 def test_a_host_name_that_nobody_knew_is_asked_for_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership_module, "ASK_AGAIN", 0.05)
+    monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 
     async def run() -> None:
         six = f"{LOCALHOST}fd00::1 db1\nfd00::2 db2\n10.99.0.1 db1\n"
@@ -78,7 +78,7 @@ def test_a_node_stands_at_the_address_at_which_corosync_meets_the_others(monkeyp
 
 def test_the_own_name_at_a_loopback_address_is_passed_over_or_named(monkeypatch: pytest.MonkeyPatch) -> None:
     """As Debian's installer writes it."""
-    monkeypatch.setattr(membership_module, "ASK_AGAIN", 0.05)
+    monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 
     async def run() -> None:
         debian = f"{LOCALHOST}127.0.1.1 db1\nfd00::1 db1\nfd00::2 db2\n10.99.0.2 db2\n"

@@ -8,10 +8,10 @@ import sys
 import pytest
 
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, Delivered, EngineDown, EngineUp, Members, MembershipEvent
-from libo2cb.sandbox.ask import HubError
 from libo2cb.sandbox.connection import Connection
 from libo2cb.sandbox.engine.ports import SandboxChannel, SandboxMembership
 from libo2cb.sandbox.engine.wire import MAX_LINE, Json, decode, encode
+from libo2cb.sandbox.hub_client import HubError
 from tests.engine.ears import Ear
 from tests.engine.hubs import RunningHub, running_hub, start_hub
 

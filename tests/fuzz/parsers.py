@@ -26,7 +26,7 @@ from libo2cb.check.messages import CheckMessage
 from libo2cb.cluster_conf import read_cluster_conf
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
-from libo2cb.daemon import last_end, pidfile
+from libo2cb.daemon import last_exit, pidfile
 from libo2cb.dlm_conf import parse_dlm_conf
 from libo2cb.engine.corosync import nodelist, quorum_device, votes
 from libo2cb.fence import secret_file
@@ -37,7 +37,7 @@ from libo2cb.history import logs, svg
 from libo2cb.history import text as history_text
 from libo2cb.history.incidents import incidents
 from libo2cb.kernel import superblock
-from libo2cb.kernel.dlm.told import Told
+from libo2cb.kernel.dlm.tracker import LockspaceTracker
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.mounts import parse_mountinfo
 from libo2cb.sandbox.engine import wire
@@ -177,7 +177,7 @@ def parsers() -> dict[str, Parser]:
         "secrets": Parser(
             in_file(lambda path: (secret_file.lines_with_comment(path), secret_file.read_secrets(path))),
             [b"# ipmi\npassword = 'a b' # old\nkey=1\n"],
-            (secret_file.DeviceTrouble,),
+            (secret_file.DeviceError,),
         ),
         "fstab": Parser(as_text(fstab.parse), [b'LABEL="v\\040m" /srv ocfs2 _netdev,nofail 0 0\n']),
         "mount options": Parser(as_text(lambda text: mount_options.parse([text])), [b'ro,x-a=1,context="a,b",acl']),
@@ -188,7 +188,7 @@ def parsers() -> dict[str, Parser]:
             (superblock.SuperblockError,),
         ),
         "kernel log": Parser(
-            as_text(lambda text: [*map(Told().logged, (line[:1024] for line in text.split("\n")))]),
+            as_text(lambda text: [*map(LockspaceTracker().logged, (line[:1024] for line in text.split("\n")))]),
             [b"dlm: F: joining the lockspace group...\ndlm: F: dlm_recover 1\ndlm: F: group event done 0"],
         ),
         "cmap": Parser(
@@ -234,7 +234,7 @@ def parsers() -> dict[str, Parser]:
         ),
         "pid file": Parser(in_file(pidfile.content), [b"4711 123456\n"]),
         "last end": Parser(
-            in_file(lambda path: last_end.read(path.parent, "d"), "d.ended"), [b'{"cause":"x","at":"y","pid":1}']
+            in_file(lambda path: last_exit.read(path.parent, "d"), "d.ended"), [b'{"cause":"x","at":"y","pid":1}']
         ),
         "report": Parser(
             as_text(lambda text: schema.parse(text, schema.Ocfs2Report if "groups" in text else schema.O2cbReport)),
@@ -245,7 +245,8 @@ def parsers() -> dict[str, Parser]:
         "clients": Parser(client.parse, [text for text, _ in test_client.GRAMMAR], bad_message),
         "ordering": Parser(ordering.parse, [text for text, _ in test_ordering.GRAMMAR], bad_message),
         "handshake": Parser(
-            lambda data: (str(ours.judge(ours.blocks(), data, "A", "B")), handshake.program_of(data)), [ours.blocks()]
+            lambda data: (str(ours.compare_nodes(ours.blocks(), data, "A", "B")), handshake.program_of(data)),
+            [ours.blocks()],
         ),
         "group": Parser(lambda data: group.Assembler().feed(data), _envelopes(), (group.BadEnvelope,)),
         "plocks": Parser(plocks.decode, [test_plocks.BYTES], (plocks.BadLockMessage,)),

@@ -11,13 +11,13 @@ from libo2cb.config import Fencing
 from libo2cb.fence import pacemaker, sbd
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods.pacemaker import BASELINES, PacemakerMethod, has_ended
-from libo2cb.fence.running import FenceResult
+from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import keys, record, topology
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.setup.sbd import with_settings
 from libo2cb.kernel.dlm import real
 from libo2cb.status.lockspaces import LockCount, counted_on
-from libo2cb.tools.mount_dlm import complaints_of
+from libo2cb.tools.mount_dlm import kernel_errors_of
 from ocfs2_controld.plugins.health import sample
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
@@ -65,7 +65,7 @@ def _ocfs2_log(text: str) -> object:
     lines = [line[:MAX_KERNEL_LINE] for line in text.split("\n")]
     for line in lines:
         log.read(line)
-    return log.aborted({"8:16": disk}), log.filesystem("8:16", disk), log.take_replays(), complaints_of(7, lines)
+    return log.aborted({"8:16": disk}), log.filesystem("8:16", disk), log.take_replays(), kernel_errors_of(7, lines)
 
 
 def _kernel_files(text: str) -> object:
@@ -93,7 +93,7 @@ def _cib_file(text: str) -> object:
         return [*stacks._pacemaker(Path("/"))]
 
 
-_TROUBLE: Final = (DeviceTrouble,)
+_TROUBLE: Final = (DeviceError,)
 SYSTEM_PARSERS: Final = {
     "sbd dump": Parser(_output_of(sbd, lambda: sbd.Sbd().header("/dev/sdb")), [SBD_DUMP], _TROUBLE),
     "sbd list": Parser(

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from libo2cb.kernel.configfs import CLUSTER_ROOT, RealFs
-from libo2cb.kernel.tree import TreeFs, TreeKernel, What
+from libo2cb.kernel.tree import EntryType, TreeFs, TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from tests.kernel.dlm_lab import DlmLab, dlm_lab
 
@@ -61,10 +61,10 @@ def killed_at(count: int, run: Callable[[], object]) -> bool:
 
 def sweep(fs: TreeFs) -> None:
     """Remove the suite's own cluster, whatever a failed test left in it."""
-    for group, holds in (("heartbeat", What.LINK), ("node", None)):
+    for group, holds in (("heartbeat", EntryType.LINK), ("node", None)):
         with suppress(FileNotFoundError):
             for entry in fs.listdir(f"{CLUSTER}/{group}"):
-                if entry.what is not What.DIRECTORY:
+                if entry.what is not EntryType.DIRECTORY:
                     continue
                 path = f"{CLUSTER}/{group}/{entry.name}"
                 for inner in fs.listdir(path):

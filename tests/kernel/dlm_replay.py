@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from libo2cb.sandbox.kernel.dlm.model import Broken, DlmKernel
-from libo2cb.sandbox.kernel.dlm.state import carry_out
+from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
+from libo2cb.sandbox.kernel.dlm.state import execute
 from libo2cb.sandbox.kernel.journal import Entry, effects
 
 
@@ -15,13 +15,13 @@ def kernels(entries: list[Entry]) -> Iterator[tuple[Entry, DlmKernel]]:
             kernel = DlmKernel()
         else:
             try:
-                kernel = carry_out(kernel, entry["call"], entry["path"], entry)
-            except Broken as broken:
+                kernel = execute(kernel, entry["call"], entry["path"], entry)
+            except UnsafeCall as broken:
                 kernel = _after(broken, entry)
         yield entry, kernel
 
 
-def _after(broken: Broken, entry: Entry) -> DlmKernel:
+def _after(broken: UnsafeCall, entry: Entry) -> DlmKernel:
     assert entry["breaks"] == str(broken)
     assert broken.after is not None, "the call was refused in the sandbox, and has no effect"
     return broken.after

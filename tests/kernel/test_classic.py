@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.kernel.alive import DiskHeartbeat
+from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.node_tree import O2cbTree
 from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster

@@ -9,7 +9,7 @@ import pytest
 from libo2cb.errors import NotAllowed, NotThere
 from libo2cb.kernel import configfs
 from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.tree import Listed, TreeKernel, What
+from libo2cb.kernel.tree import DirectoryEntry, EntryType, TreeKernel
 from libo2cb.kernel.verbose import o2cb_set_verbose
 
 
@@ -48,11 +48,11 @@ def test_directories_attributes_and_links_are_told_apart(root: Path) -> None:
     fs = RealFs(str(root))
     fs.symlink("c/node/n1", "c/heartbeat/link")
     assert {(e.name, e.what) for e in fs.listdir("c/heartbeat")} == {
-        ("F1", What.DIRECTORY),
-        ("mode", What.ATTRIBUTE),
-        ("link", What.LINK),
+        ("F1", EntryType.DIRECTORY),
+        ("mode", EntryType.ATTRIBUTE),
+        ("link", EntryType.LINK),
     }
-    assert Listed("mode", What.ATTRIBUTE) in fs.listdir("c/heartbeat")
+    assert DirectoryEntry("mode", EntryType.ATTRIBUTE) in fs.listdir("c/heartbeat")
 
 
 def test_a_kernel_without_the_module_is_not_there(tmp_path: Path) -> None:

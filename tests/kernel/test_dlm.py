@@ -16,7 +16,7 @@ from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, NoRoom, NotThe
 from libo2cb.kernel.dlm import real
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces, lockspace_id
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Transport, Waits
-from libo2cb.kernel.tree import What
+from libo2cb.kernel.tree import EntryType
 from tests.kernel.conftest import answer
 from tests.kernel.dlm_lab import CLUSTER, UUID, DlmLab, Program
 
@@ -31,7 +31,7 @@ def sockaddr(address: str, family: int = socket.AF_INET) -> bytes:
     return struct.pack("=HHI16sI", family, 0, 0, socket.inet_pton(family, address), 0).ljust(128, b"\0")
 
 
-def names(dlm: DlmLab, path: str, what: What) -> set[str]:
+def names(dlm: DlmLab, path: str, what: EntryType) -> set[str]:
     return {entry.name for entry in dlm.fs.listdir(path) if entry.what is what}
 
 
@@ -40,11 +40,11 @@ def names(dlm: DlmLab, path: str, what: What) -> set[str]:
 
 def test_directories_and_defaults(fresh_dlm: DlmLab) -> None:
     dlm, fs = fresh_dlm, fresh_dlm.fs
-    assert names(dlm, "kernel/config/dlm", What.DIRECTORY) == set()
+    assert names(dlm, "kernel/config/dlm", EntryType.DIRECTORY) == set()
     fs.mkdir(CLUSTER)
     assert answer(fs.mkdir, CLUSTER) == "EEXIST"
-    assert names(dlm, CLUSTER, What.DIRECTORY) == {"comms", "spaces"}
-    shown = {name: fs.read(f"{CLUSTER}/{name}") for name in names(dlm, CLUSTER, What.ATTRIBUTE)}
+    assert names(dlm, CLUSTER, EntryType.DIRECTORY) == {"comms", "spaces"}
+    shown = {name: fs.read(f"{CLUSTER}/{name}") for name in names(dlm, CLUSTER, EntryType.ATTRIBUTE)}
     assert {k: v for k, v in shown.items() if k in {"cluster_name", "log_info", "protocol", "recover_callbacks"}} == {
         "cluster_name": b"\n",
         "log_info": b"1\n",
@@ -123,7 +123,7 @@ def test_an_entry_in_comms(dlm: DlmLab) -> None:
     fs = dlm.fs
     fs.mkdir(CLUSTER)
     fs.mkdir(f"{COMMS}/3")
-    assert names(dlm, f"{COMMS}/3", What.ATTRIBUTE) == {"nodeid", "local", "addr", "addr_list", "mark"}
+    assert names(dlm, f"{COMMS}/3", EntryType.ATTRIBUTE) == {"nodeid", "local", "addr", "addr_list", "mark"}
     assert fs.read(f"{COMMS}/3/nodeid") == b"-1\n"
     assert answer(fs.write, f"{COMMS}/3/nodeid", b"x") == "EINVAL"
     assert answer(fs.write, f"{COMMS}/3/nodeid", b"2147483648") == "ERANGE"
@@ -218,7 +218,7 @@ def test_attributes_of_a_lockspace(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     fs = dlm.fs
-    assert names(dlm, F, What.ATTRIBUTE) == {
+    assert names(dlm, F, EntryType.ATTRIBUTE) == {
         *("control", "event_done", "id", "nodir", "recover_status", "recover_nodeid"),
     }
     assert fs.read(f"{F}/recover_status") == b"ff\n", "the lowest member"
@@ -270,7 +270,7 @@ def test_a_start_without_links_starts_nothing_and_says_so_to_nobody(dlm: DlmLab)
     assert program.waits()
     assert dlm.fs.read(f"{F}/recover_status") == b"0\n"
     dlm.lockspaces.answer("F", errno.EIO)
-    assert names(dlm, SPACES, What.DIRECTORY) == set(), "the answer takes an empty directory with it"
+    assert names(dlm, SPACES, EntryType.DIRECTORY) == set(), "the answer takes an empty directory with it"
     assert program.answer() == "EIO"
 
 
@@ -516,7 +516,7 @@ def test_links(dlm: DlmLab) -> None:
         dlm.lockspaces.unlink("F", number)
     with pytest.raises(NotThere):
         dlm.lockspaces.unlink("F", 2)
-    assert names(dlm, SPACES, What.DIRECTORY) == set()
+    assert names(dlm, SPACES, EntryType.DIRECTORY) == set()
 
 
 def test_a_start_that_would_start_nothing_is_refused(dlm: DlmLab) -> None:

@@ -69,15 +69,15 @@ def test_find_and_cat_read_it(lab: DlmLab, home: Path) -> None:
     shown = home / "kernel" / "dlm" / "sys"
     assert (shown / CLUSTER / "comms/2/addr_list").read_text() == "AF_INET\t127.0.0.2\n"
     assert (shown / F / "recover_status").read_text() == "ff\n"
-    assert files(shown) == wanted(DlmHome(home).look())
+    assert files(shown) == wanted(DlmHome(home).current())
     lab.left("F")
     assert not (shown / F).exists()
-    assert files(shown) == wanted(DlmHome(home).look())
+    assert files(shown) == wanted(DlmHome(home).current())
 
 
 def test_the_journal_can_be_played_again(lab: DlmLab, home: Path) -> None:
     assert answer(lab.fs.rmdir, f"{CLUSTER}/comms/9") == "ENOENT"
-    assert replayed(home) == DlmHome(home).look()
+    assert replayed(home) == DlmHome(home).current()
     told = [(e["call"], e["path"], e["errno"], e.get("log")) for e in lines(home) if e["path"] in {"F", f"{F}/control"}]
     assert told == [
         ("join", "F", 0, ["dlm: F: joining the lockspace group..."]),
@@ -100,7 +100,7 @@ def test_the_journal_names_what_breaks_a_cluster(lab: DlmLab, home: Path) -> Non
     lab.lockspaces.stop("F")
     assert answer(lab.fs.write, f"{F}/control", b"1") == errno.errorcode[errno.EDEADLK], "a real call never returns"
     assert lines(home)[-1]["breaks"] == "a lockspace starts with a node that the kernel cannot reach"
-    assert replayed(home) == DlmHome(home).look()
+    assert replayed(home) == DlmHome(home).current()
 
 
 CALLS: dict[str, Callable[[Path], object]] = {
@@ -115,7 +115,7 @@ CALLS: dict[str, Callable[[Path], object]] = {
 @pytest.mark.parametrize("call", CALLS)
 def test_a_kill_at_any_point_leaves_the_kernel_as_before_or_as_after(lab: DlmLab, home: Path, call: str) -> None:
     del lab
-    before, seen, undone = DlmHome(home).look(), [], 0
+    before, seen, undone = DlmHome(home).current(), [], 0
     for count in range(1, 500):
         again = home.with_name("again")
         shutil.copytree(home, again, symlinks=True)
@@ -123,11 +123,11 @@ def test_a_kill_at_any_point_leaves_the_kernel_as_before_or_as_after(lab: DlmLab
         held = os.open(again / "kernel" / "dlm" / "monitor", os.O_RDWR)
         lease.take(held)
         killed = killed_at(count, partial(CALLS[call], again))
-        seen.append(DlmHome(again).look())
+        seen.append(DlmHome(again).current())
         if seen[-1].cluster:
             # The next caller takes the lock, though its holder was killed, and puts all in order.
             SandboxDlm(again).write(f"{CLUSTER}/mark", b"1")
-            now = DlmHome(again).look()
+            now = DlmHome(again).current()
             assert replayed(again) == now
             assert files(again / "kernel" / "dlm" / "sys") == wanted(now)
             assert len(list((again / "kernel" / "dlm").glob("state.*"))) <= 2
@@ -201,14 +201,14 @@ def test_nobody_leaves_what_does_not_stand(lab: DlmLab, home: Path) -> None:
 def test_a_new_life_has_a_new_kernel(lab: DlmLab, home: Path) -> None:
     assert lab.lockspaces.lockspaces()
     boot(home)
-    assert DlmHome(home).look() == DlmKernel()
+    assert DlmHome(home).current() == DlmKernel()
     assert SandboxDlm(home).listdir("kernel/config/dlm") == []
     lab.up()
     lab.joined("G")
-    assert replayed(home) == DlmHome(home).look()
+    assert replayed(home) == DlmHome(home).current()
     DlmHome(home).clear()
     DlmHome(home).clear()
-    assert DlmHome(home).look() == DlmKernel()
+    assert DlmHome(home).current() == DlmKernel()
     assert not (home / "kernel" / "dlm" / "sys").exists()
 
 

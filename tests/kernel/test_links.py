@@ -7,7 +7,7 @@ import pytest
 
 from libo2cb.errors import KernelRefusal, ModuleNotLoaded
 from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.links import PROBE, WHY_NOT, LinksProbe, takes_links
+from libo2cb.kernel.links import LINKS_REFUSED, PROBE, LinksProbe, supports_links
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_fault, set_fault
 from ocfs2_controld.drivers.links.kernel import RegionCalls
@@ -18,13 +18,13 @@ NO_LINKS = "*/heartbeat/*/*"
 
 
 def test_the_question_is_answered_and_leaves_nothing(cluster: Lab) -> None:
-    assert takes_links(cluster.kernel, CLUSTER) is cluster.links
+    assert supports_links(cluster.kernel, CLUSTER) is cluster.links
     assert cluster.kernel.regions(CLUSTER) == []
 
 
 def test_what_a_killed_probe_left_is_removed_by_the_next(cluster: Lab) -> None:
     cluster.kernel.create_region(CLUSTER, PROBE)
-    assert takes_links(cluster.kernel, CLUSTER) is cluster.links
+    assert supports_links(cluster.kernel, CLUSTER) is cluster.links
     assert cluster.kernel.regions(CLUSTER) == []
 
 
@@ -39,7 +39,7 @@ def stock(tmp_path: Path) -> TreeKernel:
 
 
 def test_a_stock_kernel_refuses_and_is_left_as_it_was(stock: TreeKernel) -> None:
-    assert takes_links(stock, "prod") is False
+    assert supports_links(stock, "prod") is False
     assert stock.regions("prod") == []
 
 
@@ -47,7 +47,7 @@ def test_with_links_each_mount_is_refused_by_name_until_the_kernel_takes_them(
     stock: TreeKernel, tmp_path: Path
 ) -> None:
     probe = LinksProbe(stock)
-    assert probe.refusal() == (errno.EPERM, WHY_NOT)
+    assert probe.refusal() == (errno.EPERM, LINKS_REFUSED)
     assert RegionCalls(stock).found().regions == FrozenMap({})
     clear_fault(tmp_path, "symlink", NO_LINKS)
     assert probe.refusal() is None
@@ -63,7 +63,7 @@ def test_any_other_refusal_says_nothing_of_links(stock: TreeKernel, tmp_path: Pa
     clear_fault(tmp_path, "symlink", NO_LINKS)
     set_fault(tmp_path, "symlink", NO_LINKS, errno.ENOMEM)
     with pytest.raises(KernelRefusal):
-        takes_links(stock, "prod")
+        supports_links(stock, "prod")
     assert stock.regions("prod") == []
     assert LinksProbe(stock).refusal() is None
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from libo2cb.errors import NotAllowed, NotThere, Pinned
-from libo2cb.kernel.tree import TreeKernel, What
+from libo2cb.kernel.tree import EntryType, TreeKernel
 from libo2cb.sandbox.kernel import journal
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear, clear_fault, set_fault
 from tests.kernel.conftest import answer, killed_at
@@ -370,5 +370,5 @@ def test_many_processes_and_kills(home: Path) -> None:
         assert len(known) == len(set(known))
     for region in TreeKernel(fs).regions("c"):
         for link in fs.listdir(f"c/heartbeat/{region}"):
-            if link.what is What.LINK:
+            if link.what is EntryType.LINK:
                 assert fs.readlink(f"c/heartbeat/{region}/{link.name}") in {f"c/node/{n.name}" for n in nodes}

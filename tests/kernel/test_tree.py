@@ -4,8 +4,8 @@ import pytest
 
 from libo2cb.errors import AlreadyThere, BadValue, NoRoom, NotAllowed, NotEmpty, NotThere, Pinned
 from libo2cb.kernel.heartbeat import create_region, node_down, node_up, remove_region
-from libo2cb.kernel.port import StandingNode
-from libo2cb.kernel.tree import What
+from libo2cb.kernel.port import NodeEntry
+from libo2cb.kernel.tree import EntryType
 from tests.kernel.conftest import CLUSTER, REGION, Lab, answer, make_node
 
 C = CLUSTER
@@ -14,7 +14,7 @@ N2 = f"{C}/node/n2"
 R = f"{C}/heartbeat/{REGION}"
 
 
-def names(lab: Lab, path: str, what: What) -> set[str]:
+def names(lab: Lab, path: str, what: EntryType) -> set[str]:
     return {entry.name for entry in lab.fs.listdir(path) if entry.what is what}
 
 
@@ -49,7 +49,7 @@ def test_rmdir_of_what_cannot_go(cluster: Lab) -> None:
 
 def test_cluster_defaults(cluster: Lab) -> None:
     fs = cluster.fs
-    assert names(cluster, C, What.DIRECTORY) == {"node", "heartbeat"}
+    assert names(cluster, C, EntryType.DIRECTORY) == {"node", "heartbeat"}
     assert {a: fs.read(f"{C}/{a}") for a in ("idle_timeout_ms", "keepalive_delay_ms", "reconnect_delay_ms")} == {
         "idle_timeout_ms": b"30000\n",
         "keepalive_delay_ms": b"2000\n",
@@ -62,7 +62,7 @@ def test_cluster_defaults(cluster: Lab) -> None:
 
 def test_node_defaults(cluster: Lab) -> None:
     cluster.fs.mkdir(N1)
-    assert names(cluster, N1, What.ATTRIBUTE) == {"num", "ipv4_address", "ipv4_port", "local"}
+    assert names(cluster, N1, EntryType.ATTRIBUTE) == {"num", "ipv4_address", "ipv4_port", "local"}
     assert cluster.fs.read(f"{N1}/num") == b"0\n"
     assert cluster.fs.read(f"{N1}/ipv4_address") == b"0.0.0.0\n"
     assert cluster.fs.read(f"{N1}/ipv4_port") == b"0\n"
@@ -85,7 +85,7 @@ def test_node_defaults(cluster: Lab) -> None:
 )
 def test_node_names(cluster: Lab, name: str, said: str) -> None:
     assert answer(cluster.fs.mkdir, f"{C}/node/{name}") == said
-    assert names(cluster, f"{C}/node", What.DIRECTORY) == ({name} if said == "ok" else set())
+    assert names(cluster, f"{C}/node", EntryType.DIRECTORY) == ({name} if said == "ok" else set())
 
 
 def test_cluster_names(lab: Lab) -> None:
@@ -99,7 +99,7 @@ def test_region_names_and_attributes(cluster: Lab) -> None:
     assert answer(fs.mkdir, f"{C}/heartbeat/{'B' * 33}") == "ENAMETOOLONG"
     assert answer(fs.mkdir, R) == "ok"
     assert answer(fs.mkdir, R) == "EEXIST"
-    assert names(cluster, R, What.ATTRIBUTE) >= {"block_bytes", "start_block", "blocks", "dev", "pid"}
+    assert names(cluster, R, EntryType.ATTRIBUTE) >= {"block_bytes", "start_block", "blocks", "dev", "pid"}
     assert answer(fs.write, f"{R}/pid", b"1") == "EACCES"
 
 
@@ -379,9 +379,9 @@ def test_the_port_tells_what_stands(linking: Lab) -> None:
     assert kernel.linked(C, "n1") == [REGION]
     assert kernel.linked(C, "half") == []
     assert kernel.nodes(C) == [
-        StandingNode("half", 0, "0.0.0.0", 0, local=False),  # noqa: S104 (the kernel's "not set")
-        StandingNode("n1", 1, "127.0.0.1", 7777, local=False),
-        StandingNode("n2", 2, "127.0.0.2", 7777, local=False),
+        NodeEntry("half", 0, "0.0.0.0", 0, local=False),  # noqa: S104 (the kernel's "not set")
+        NodeEntry("n1", 1, "127.0.0.1", 7777, local=False),
+        NodeEntry("n2", 2, "127.0.0.2", 7777, local=False),
     ]
 
 

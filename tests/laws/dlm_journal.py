@@ -3,7 +3,7 @@
 import socket
 from collections.abc import Iterable, Iterator, Mapping
 
-from libo2cb.kernel.dlm.told import ACTIONS
+from libo2cb.kernel.dlm.tracker import ACTIONS
 from libo2cb.sandbox.kernel.dlm.parts import SETTINGS
 from libo2cb.sandbox.kernel.journal import Entry
 from tests.laws.history import Kernel, Value

@@ -642,7 +642,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "the-engine-takes-the-quorum-away",
         "rule expel",
         EVICTIONS,
-        "if len(left) > 1 and (engine.two_node or engine.votes.suffice(left - {node}, counted)):",
+        "if len(left) > 1 and (engine.two_node or engine.votes.has_quorum(left - {node}, counted)):",
         "if len(left) > 1:",
     ),
     _m(

@@ -13,7 +13,7 @@ from ocfs2_controld.plugins.plocks.file import TURN
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import CLOSE
 from ocfs2_controld.plugins.plocks.table import EntryKind, LockTable
-from protocol.plocks import LockWord, Verb, decode, encode
+from protocol.plocks import LockRecord, Verb, decode, encode
 from tests.plocks.kernel import FSID, PlockKernel, drain
 
 KILL_POINTS = (0, 1, 2, 3)
@@ -155,7 +155,7 @@ class LockCluster:
                 )
             )
         else:
-            words = [LockWord(*word) for word in what]
+            words = [LockRecord(*word) for word in what]
             while node.kernel.unread and any(word.verb == Verb.ASK and not word.wait for word in words):
                 self._read(n, node)
             drain(node.manager.handle_message(sender, words, node.now))

@@ -37,9 +37,9 @@ import psutil
 
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox import power
-from libo2cb.sandbox.ask import HubAway, ask
 from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, read_record, write_config
+from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.sandbox.plan import Plan
 from tests.keeper import kept
 from tests.laws import judge, report
@@ -151,7 +151,7 @@ class Lab:
             power.start(self.sandbox, name, [])
 
     def _hub_answers(self) -> bool:
-        with suppress(HubAway):
+        with suppress(HubUnreachable):
             return bool(ask(self.sandbox.hub, "status"))
         return False
 

@@ -305,7 +305,7 @@ class Node:
     @property
     def dlm(self) -> DlmKernel:
         """The kernel's fs/dlm, as it stands."""
-        return DlmHome(self.home.root).look()
+        return DlmHome(self.home.root).current()
 
     @property
     def mounts(self) -> SandboxMounts:

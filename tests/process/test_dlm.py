@@ -195,7 +195,7 @@ def test_without_a_store_the_kernel_stops_and_all_start_again(up: Up) -> None:
 def test_the_judges_see_a_lost_store_and_a_call_that_crashes_the_kernel() -> None:
     with Lab.up(1, DLM) as lab:
         n1, vm = lab["n1"], everywhere(lab, "vm")
-        power.end(process for program, process in power.living(n1.home) if program in {"store", OCFS2})
+        power.end(process for program, process in power.live_processes(n1.home) if program in {"store", OCFS2})
         until("the kernel stops it", lambda: not members(n1, vm.uuid))
         assert "1 law broken" in lab.breaches()
         assert "law 5," in lab.breaches()

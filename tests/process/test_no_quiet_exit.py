@@ -5,7 +5,7 @@ from typing import Final
 
 import pytest
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from tests.process.conftest import Up
 from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Lab, Node, Volume, until
 
@@ -65,8 +65,8 @@ def test_the_service_managers_stop_leaves_all_to_a_successor(up: Up) -> None:
     n1, vm = lab["n1"], mounted(lab)
     before = n1.calls()
     for daemon in DAEMONS:
-        n1.signal(daemon, signal.Signals[making_way.SIGNAL])
-        assert n1.exit_code(daemon) == making_way.MADE_WAY
+        n1.signal(daemon, signal.Signals[replacement.SIGNAL])
+        assert n1.exit_code(daemon) == replacement.EXIT_REPLACED
         assert n1.lines(daemon, "exiting")[-1]["cause"].startswith("stopped by the service manager")
     n1.mark()
     for daemon in DAEMONS:
@@ -78,7 +78,7 @@ def test_the_service_managers_stop_leaves_all_to_a_successor(up: Up) -> None:
     n1.umount("/vm")
     n1.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
     for daemon in reversed(DAEMONS):
-        n1.signal(daemon, signal.Signals[making_way.SIGNAL])
+        n1.signal(daemon, signal.Signals[replacement.SIGNAL])
         assert n1.exit_code(daemon) == 0
     assert n1.is_empty()
 

@@ -21,8 +21,8 @@ from libo2cb.kernel.processes import Process
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
-from libo2cb.sandbox.ask import HubAway, ask
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, read_record, write_config
+from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from libo2cb.sandbox.plan import Plan
@@ -128,7 +128,7 @@ def sandbox_of(size: int, home: Path, settings: NodeSettings) -> Iterator[list[N
     def answers() -> bool:
         try:
             return bool(ask(sandbox.hub, "status"))
-        except HubAway:
+        except HubUnreachable:
             return False
 
     nodes = [Node(sandbox, n.name, volume) for n in plan.nodes]
@@ -313,7 +313,7 @@ def test_a_node_that_is_cut_off_is_fenced_by_the_command(tmp_path: Path) -> None
         ask(n1.sandbox.hub, "cut", groups=[["n1", "n2"], ["n3"]])
         n1.wait_for("n3 was recovered", lambda r: runs_on(r, "n1", "n2") and r.last_death is not None)
         assert not n3.home.mark.exists()
-        assert not power.living(n3.home)
+        assert not power.live_processes(n3.home)
         assert n1.links() == n2.links() == {n1.superblock.uuid: ["n1", "n2"]}
 
         def answers() -> list[dict[str, object]]:
@@ -342,7 +342,7 @@ def test_a_life_that_others_have_recovered_resets_itself(tmp_path: Path) -> None
         assert n3.process("ocfs2_controld").alive()
         ask(n1.sandbox.hub, "heal")
         wait_until("n3 is off", lambda: not n3.home.mark.exists())
-        assert not power.living(n3.home)
+        assert not power.live_processes(n3.home)
         assert "put_out" in [line["event"] for line in n3.logged("ocfs2_controld")]
         assert "power_off" in [call["call"] for call in n3.journal()]
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from libo2cb.sandbox.engine.model import State as Power
+from libo2cb.sandbox.engine.model import Activity as Power
 from ocfs2_controld.core import actions as ocdo
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.world import Choice, SimNode

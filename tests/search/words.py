@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from libo2cb.engine.port import ChannelMembers, ChannelRing, Delivered
-from libo2cb.sandbox.engine.values import Underway
+from libo2cb.sandbox.engine.values import QueuedEvent
 from protocol.group import Envelope, View, ViewMember
 from protocol.identity import Ring
 
@@ -28,7 +28,7 @@ class Said:
     view: View | None
 
 
-def living(queue: tuple[Underway, ...], *, expulsions: bool) -> Iterator[bool]:
+def living(queue: tuple[QueuedEvent, ...], *, expulsions: bool) -> Iterator[bool]:
     """Whether each event of a queue of the channel can count, by the events of that queue alone.
 
     Args:

@@ -10,8 +10,8 @@ from dataclasses import replace
 from itertools import combinations
 
 from libo2cb.engine.port import Delivered, Members
-from libo2cb.sandbox.engine.model import Key, Queued, Stream
-from libo2cb.sandbox.engine.model import State as Power
+from libo2cb.sandbox.engine.model import Activity as Power
+from libo2cb.sandbox.engine.model import Key, QueuedEvent, Stream
 from o2cb_controld import events as o2ev
 from ocfs2_controld.core import events as ocev
 from ocfs2_controld.core.cluster import FencePhase
@@ -213,7 +213,7 @@ class SearchWorld(Machines):
         """Let a node be told of a membership."""
         key = Key(number, OCFS2, Stream.MEMBERSHIP)
         port = self.engine.ports[key]
-        self.engine.ports[key] = replace(port, queue=(*port.queue, Queued(event)))
+        self.engine.ports[key] = replace(port, queue=(*port.queue, QueuedEvent(event)))
 
     def take(self, option: Option) -> bool:
         """Let it happen.

@@ -7,7 +7,7 @@ without power cannot lose it) does nothing and says so, so that any part of a li
 from collections.abc import Callable
 from errno import EINVAL
 
-from libo2cb.sandbox.engine.model import State, Verdict
+from libo2cb.sandbox.engine.model import Activity, ShutdownVerdict
 from o2cb_controld import events as o2ev
 from ocfs2_controld.core import events as told
 from protocol.client import ClientMessage, Fenced, Mount, Unmount
@@ -55,7 +55,7 @@ class Faults:
     def _node(self, n: int) -> SimNode:
         return self.world.nodes[n]
 
-    def _runs(self, n: int, *states: State) -> bool:
+    def _runs(self, n: int, *states: Activity) -> bool:
         return self._node(n).power and self.world.engine.engines[n].state in states
 
     # clients
@@ -258,13 +258,13 @@ class Faults:
         return True
 
     def on_engine_crash(self, n: int, unreceived: tuple[int, ...]) -> bool:
-        if not self._runs(n, State.UP):
+        if not self._runs(n, Activity.UP):
             return False
         self.world.engine.crash(n, unreceived=unreceived)
         return True
 
     def on_engine_stop(self, n: int) -> bool:
-        if not self._runs(n, State.UP):
+        if not self._runs(n, Activity.UP):
             return False
         self.world.engine.stop_engine(n)
         return True
@@ -272,35 +272,35 @@ class Faults:
     def on_engine_asks(self, n: int) -> bool:
         """Somebody wants to stop the engine: it asks its listeners, and stops if none says no; law 15."""
         w = self.world
-        if not self._runs(n, State.UP):
+        if not self._runs(n, Activity.UP):
             return False
         if w.engine.question(n) is None:
             w.engine.ask_shutdown(n)
             return True
-        if w.engine.close_question(n).verdict is Verdict.ALLOWED:
+        if w.engine.close_question(n).verdict is ShutdownVerdict.ALLOWED:
             w.engine.stop_engine(n)
         return True
 
     def on_engine_start(self, n: int, singleton: bool) -> bool:
-        if not self._runs(n, State.DOWN):
+        if not self._runs(n, Activity.DOWN):
             return False
         self.world.engine.start_engine(n, singleton=singleton)
         return True
 
     def on_fast_restart(self, n: int, singleton: bool, unreceived: tuple[int, ...]) -> bool:
-        if not self._runs(n, State.UP):
+        if not self._runs(n, Activity.UP):
             return False
         self.world.engine.fast_restart(n, singleton=singleton, unreceived=unreceived)
         return True
 
     def on_hang(self, n: int, unreceived: tuple[int, ...]) -> bool:
-        if not self._runs(n, State.UP):
+        if not self._runs(n, Activity.UP):
             return False
         self.world.engine.hang(n, unreceived=unreceived)
         return True
 
     def on_resume(self, n: int, singleton: bool) -> bool:
-        if not self._runs(n, State.HUNG):
+        if not self._runs(n, Activity.HUNG):
             return False
         self.world.engine.resume(n, singleton=singleton)
         return True

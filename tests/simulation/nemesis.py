@@ -9,7 +9,7 @@ phase, and hit there, while chosen streams lag behind. Then it is got over, or n
 import random
 from collections.abc import Iterable
 
-from libo2cb.sandbox.engine.model import State
+from libo2cb.sandbox.engine.model import Activity
 from o2cb_controld import controller as o2mind
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.settings import FencingKind
@@ -179,7 +179,7 @@ def conclude(run: Run | Replay) -> None:
             # Law 1 keeps what is linked as it is: the change would wait until the node has left its filesystems.
             own = [x.address for x in node.kernel.nodes if x.local]
             w.readdress(n, own[0] if own else w.engine.configured(n).address)
-        if w.engine.engines[n].state is State.HUNG:
+        if w.engine.engines[n].state is Activity.HUNG:
             w.engine.resume(n)
     w.engine.heal()
     w.manual_fences = False
@@ -196,7 +196,7 @@ def _revive(run: Run | Replay, n: int) -> None:
     if not node.power:
         w.power_on(n)
         return
-    if w.engine.engines[n].state is State.DOWN:
+    if w.engine.engines[n].state is Activity.DOWN:
         w.engine.start_engine(n)
     elif w.engine.question(n) is not None:
         run.faults.apply("engine asks", n)

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from errno import EBUSY, EIO, ENOMEM
 
-from libo2cb.sandbox.engine.model import State
+from libo2cb.sandbox.engine.model import Activity
 from protocol.group import Phase
 from tests.cluster.judged import O2CB, OCFS2, Judged
 from tests.cluster.world import Choice, SimNode, uuid
@@ -185,9 +185,9 @@ class Plotter(ABC):
             if not node.power:
                 found.append(("power on", n, self.address() if self.chance(0.3) else "", self.chance(0.5)))
                 continue
-            if state is State.DOWN:
+            if state is Activity.DOWN:
                 found.append(("engine start", n, self.chance(0.5)))
-            elif state is State.HUNG:
+            elif state is Activity.HUNG:
                 found.append(("resume", n, self.chance(0.5)))
             found.extend(("start", n, d) for d, x in ((O2CB, node.o2cb), (OCFS2, node.ocfs2)) if x is None)
             found.extend(("go on", n, d) for d in sorted(node.paused))

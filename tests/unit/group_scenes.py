@@ -2,7 +2,7 @@
 
 from libo2cb.engine.port import ChannelDown
 from libo2cb.events import Log
-from libo2cb.status.setup import PLAIN, Setup
+from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.dlm.world import DlmWorld
 from tests.cluster.machines import SimNode
@@ -28,7 +28,7 @@ def heard(driver: str) -> type[Heard]:
     return HeardDlm if driver == "dlm" else Heard
 
 
-def mounted(setup: Setup = PLAIN, fencing: FencingKind = FencingKind.COMMAND) -> World:
+def mounted(setup: Setup = DEFAULT_SETUP, fencing: FencingKind = FencingKind.COMMAND) -> World:
     """Three nodes; n1 and n2 have F mounted. A fence is answered when the scene says so."""
     world = cluster(3, heard(setup.driver), fencing=fencing, setup=setup)
     world.manual_fences = True
@@ -38,14 +38,14 @@ def mounted(setup: Setup = PLAIN, fencing: FencingKind = FencingKind.COMMAND) ->
     return world
 
 
-def lost_by_hand(setup: Setup = PLAIN) -> World:
+def lost_by_hand(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup, FencingKind.MANUAL)
     world.power_off(2)
     world.wait(6)
     return world
 
 
-def fence_fails(setup: Setup = PLAIN) -> World:
+def fence_fails(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.power_off(2)
     world.wait(6)
@@ -54,14 +54,14 @@ def fence_fails(setup: Setup = PLAIN) -> World:
     return world
 
 
-def engine_away(setup: Setup = PLAIN) -> World:
+def engine_away(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.engine.crash(1)
     world.wait(6)
     return world
 
 
-def no_quorum(setup: Setup = PLAIN) -> World:
+def no_quorum(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.power_off(2)
     world.power_off(3)
@@ -69,7 +69,7 @@ def no_quorum(setup: Setup = PLAIN) -> World:
     return world
 
 
-def engine_hangs(setup: Setup = PLAIN) -> World:
+def engine_hangs(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.engine.hang(1)
     world.client(1, "G")
@@ -77,7 +77,7 @@ def engine_hangs(setup: Setup = PLAIN) -> World:
     return world
 
 
-def no_seat(setup: Setup = PLAIN) -> World:
+def no_seat(setup: Setup = DEFAULT_SETUP) -> World:
     world = cluster(1, heard(setup.driver), setup=setup)
     why = "node 1 does not join the channel: 130 nodes are configured; take nodes out of the nodelist"
     world.ocfs2(1, ChannelDown(why))
@@ -86,7 +86,7 @@ def no_seat(setup: Setup = PLAIN) -> World:
     return world
 
 
-def no_o2cb(setup: Setup = PLAIN) -> World:
+def no_o2cb(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.kill_o2cb(3)
     world.settle()
@@ -95,7 +95,7 @@ def no_o2cb(setup: Setup = PLAIN) -> World:
     return world
 
 
-def used_after_its_unmount(setup: Setup = PLAIN) -> World:
+def used_after_its_unmount(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.nodes[1].busy.add("F")
     world.umount(1, "F")
@@ -103,21 +103,21 @@ def used_after_its_unmount(setup: Setup = PLAIN) -> World:
     return world
 
 
-def fence_runs(setup: Setup = PLAIN) -> World:
+def fence_runs(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.power_off(2)
     world.wait(6)
     return world
 
 
-def daemon_away(setup: Setup = PLAIN) -> World:
+def daemon_away(setup: Setup = DEFAULT_SETUP) -> World:
     world = mounted(setup)
     world.kill_ocfs2(2)
     world.wait(6)
     return world
 
 
-def needed_for_its_vote(setup: Setup = PLAIN) -> World:
+def needed_for_its_vote(setup: Setup = DEFAULT_SETUP) -> World:
     """n4 is off and n3's daemon hangs: n3 has to go, and is the third of four."""
     world = cluster(4, heard(setup.driver), setup=setup)
     world.client(1, "F")

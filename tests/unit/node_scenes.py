@@ -6,7 +6,7 @@ from errno import EACCES, EADDRINUSE, EADDRNOTAVAIL, EBUSY, EEXIST, EIO, ENOENT
 
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, Members
 from libo2cb.events import Event, Log
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.status.facts import Facts
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.setup import Setup
@@ -66,7 +66,7 @@ class Node:
         self.now = 0.0
         self.logged: list[str] = []
         self.causes: list[str] = []  # of each line of the log
-        self.standing: dict[int, StandingNode] | None = None  # the nodes, once there is a tree
+        self.standing: dict[int, NodeEntry] | None = None  # the nodes, once there is a tree
 
     def tell(self, *events: told.ControllerEvent) -> "Node":
         """Events, and all that follows from them."""
@@ -111,7 +111,7 @@ class Node:
                 taken = any(s.name == identity.name or s.address == address for s in self.standing.values())
                 if errno := self.refused.get(number, EEXIST if taken else 0):
                     return told.CallFailed(number, errno)
-                self.standing[number] = StandingNode(identity.name, number, address, port, local)
+                self.standing[number] = NodeEntry(identity.name, number, address, port, local)
                 return told.NodeMade(number, identity, local)
             case do.RemoveNode(number, name):
                 if errno := self.refused.get(number):

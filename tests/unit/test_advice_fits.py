@@ -20,9 +20,9 @@ import pytest
 
 from libo2cb.config import Engine, Kernel
 from libo2cb.engine.corosync import nodelist
-from libo2cb.engine.corosync.said import Value
+from libo2cb.engine.corosync.callbacks import Value
 from libo2cb.engine.port import EngineDown, EngineUp, Members
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from libo2cb.kernel.dlm.real import RealDlm
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import headline, status
@@ -43,7 +43,7 @@ class Case(NamedTuple):
     """What a node runs with, and how votes are counted."""
 
     setup: Setup
-    votes: Votes = ONE_EACH
+    votes: Votes = DEFAULT_VOTES
     two_node: bool = False
 
     def __str__(self) -> str:
@@ -228,7 +228,7 @@ def of_tools(setup: Setup) -> Iterator[str]:
 def said(case: Case) -> tuple[str, ...]:
     """Every line that an operator reads in this setup."""
     lines: list[str] = []
-    plain = case.votes == ONE_EACH and not case.two_node
+    plain = case.votes == DEFAULT_VOTES and not case.two_node
     for node in (*counting(case), *(of_nodes(case) if plain else ())):
         lines += [*status(node.facts()), headline(node.facts()), *node.causes]
     for facts in of_groups(case):

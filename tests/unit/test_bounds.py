@@ -69,8 +69,8 @@ def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
         ("docs/operations.md", "A node can use {} filesystems", "ocfs2_controld.mount.requests.MAX_FILESYSTEMS"),
         ("docs/operations.md", "a cluster {},", "ocfs2_controld.core.table.MAX_GROUPS"),
         ("docs/operations.md", "have {} references", "ocfs2_controld.mount.requests.MAX_SERVICES"),
-        ("docs/fencing.md", "last {} bytes of output", "libo2cb.fence.running.KEPT_BYTES"),
-        ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MOST_NODES"),
+        ("docs/fencing.md", "last {} bytes of output", "libo2cb.fence.runner.MAX_OUTPUT_BYTES"),
+        ("docs/dlm-users.md", "; {} nodes at most", "protocol.dlm_tool.MAX_NODES"),
         ("docs/operations.md", "does not answer in {} s", "protocol.grow.SECONDS"),
     ],
 )

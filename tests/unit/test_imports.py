@@ -71,7 +71,7 @@ SHELLS = {
 PURE_LIBRARY = {
     "libo2cb.engine.corosync.assembler",
     "libo2cb.engine.corosync.nodelist",
-    "libo2cb.engine.corosync.said",
+    "libo2cb.engine.corosync.callbacks",
     "libo2cb.engine.advice",
     "libo2cb.sandbox.engine.model",
     "libo2cb.sandbox.kernel.dlm.barrier",
@@ -83,7 +83,7 @@ PURE_LIBRARY = {
     "libo2cb.events",
     "libo2cb.fence.scsi.rules",
     "libo2cb.kernel.dlm.port",
-    "libo2cb.kernel.dlm.told",
+    "libo2cb.kernel.dlm.tracker",
     "libo2cb.kernel.port",
     "libo2cb.daemon.machine",
 }

@@ -13,9 +13,9 @@ import pytest
 
 from libo2cb.config import parse
 from libo2cb.daemon.units import UNITS, text
-from libo2cb.engine.corosync.session import SILENT
+from libo2cb.engine.corosync.session import NOT_RESPONDING
 from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.kernel.links import WHY_NOT
+from libo2cb.kernel.links import LINKS_REFUSED
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import TreeNode
 from libo2cb.status.verdict import findings
@@ -136,12 +136,12 @@ def sentences() -> list[str]:
     alone = TreeNode(name="n1", number=1, address="127.0.1.1", port=7777, unreached="why", do="do")
     return [
         findings(Facts(o2cb=samples.o2cb().model_copy(update={"nodes": (alone,)})))[0].head,
-        SILENT,
+        NOT_RESPONDING,
         absent.unready,
         *(str(dict(getattr(a, "fields", ()))) for a in (*another, *differs)),
         invalid_nodes([ConfiguredNode(0, "n0", "10.0.0.9")], 7777)[0].why,
         describe_cause(Cause(Pin.HEARTBEAT_UNKNOWN, ("F",))),
-        WHY_NOT,
+        LINKS_REFUSED,
     ]
 
 

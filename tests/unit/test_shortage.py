@@ -16,8 +16,8 @@ from libo2cb.engine.port import EngineDown, Members, MembershipEvent
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.kernel.mounts import KernelMounts
-from libo2cb.sandbox.ask import HubAway, ask
 from libo2cb.sandbox.engine.ports import SandboxMembership
+from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.status.schema import O2cbReport
 from ocfs2_controld.core.events import OrderingDown, OrderingReceived, OrderingUp
 from ocfs2_controld.runtime import ordering_client as neighbour_module
@@ -113,7 +113,7 @@ def test_a_tool_does_not_say_that_the_daemon_has_to_be_started(tmp_path: Path) -
             with pytest.raises((O2cbError, Unanswered)) as caught:
                 call()
             errors.append(caught.value)
-        with pytest.raises(HubAway) as away:
+        with pytest.raises(HubUnreachable) as away:
             ask(tmp_path / "hub", "state")
     for each in (*errors, away.value):
         assert WHY in str(each)

@@ -14,10 +14,10 @@ import pytest
 
 import o2cb_controld
 import ocfs2_controld
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from libo2cb.daemon.machine import Move, Table
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import state as o2
 from o2cb_controld.topology import Nothing
@@ -437,10 +437,10 @@ def test_everything_that_moves_a_fencing_leads_where_the_table_says(spies: dict[
 
 def a_tree(r: random.Random) -> o2.State:
     identities = tuple(NodeIdentity(n.number, n.address, 7777, n.name) for n in NODES)
-    stands = [StandingNode(i.name, i.number, i.address, 7777, i.number == 1) for i in identities]
-    moved = StandingNode("n2", 2, "10.0.0.22", 7777, local=False)
-    bare = StandingNode("n2", 0, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
-    thief = StandingNode("n3", 3, "10.0.0.2", 7777, local=False)
+    stands = [NodeEntry(i.name, i.number, i.address, 7777, i.number == 1) for i in identities]
+    moved = NodeEntry("n2", 2, "10.0.0.22", 7777, local=False)
+    bare = NodeEntry("n2", 0, "0.0.0.0", 0, local=False)  # noqa: S104 (not set)
+    thief = NodeEntry("n3", 3, "10.0.0.2", 7777, local=False)
     second = r.choice(([], [stands[1]], [moved], [bare], [thief]))
     up = r.random() < 0.8
     return o2.State(
@@ -489,7 +489,7 @@ def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, S
 
 def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(6)  # noqa: S311 (a seed is a situation)
-    wishes = (o2.ExitRequest(signal="SIGTERM"), o2.ExitRequest(signal=making_way.SIGNAL), o2.ExitRequest(question=1))
+    wishes = (o2.ExitRequest(signal="SIGTERM"), o2.ExitRequest(signal=replacement.SIGNAL), o2.ExitRequest(question=1))
     for state in o2.ShutdownPhase:
         for cue in shutdown.Input:
             for _ in range(20):

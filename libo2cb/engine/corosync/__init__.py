@@ -3,7 +3,7 @@
     build.py          C declarations of the libraries; generates _declared.py, which replaces it at run time
     libraries.py      loads and calls the libraries
     errors.py         error codes and remedies
-    said.py           callback arguments as plain values
+    callbacks.py      callback arguments as plain values
     handles.py        one class per kind of connection: cpg, quorum, cmap, cfg
     answer.py         answers a shutdown request from a separate process
     process.py        detects corosync's exit when its connections do not show it
@@ -15,7 +15,7 @@
     votes.py          the vote configuration, and a node's number at its next start (no I/O)
     assembler.py      combines the two quorum callbacks into one Members event (no I/O)
     session.py        connects, and reconnects whenever corosync goes away
-    cuts.py           members that are reachable, but not over the link that the DLM uses
+    link_monitor.py   members that are reachable, but not over the link that the DLM uses
     quorum_device.py  which members the quorum device votes for
     membership.py     MembershipPort
     channel.py        ChannelPort

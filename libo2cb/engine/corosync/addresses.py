@@ -47,7 +47,7 @@ class Entry:
 
 
 @frozen
-class Whereabouts:
+class NodeAddress:
     """The address chosen for a node.
 
     Attributes:
@@ -62,7 +62,7 @@ class Whereabouts:
 
 
 @frozen
-class _Known:
+class _Candidates:
     """A node's candidate IPv4 addresses: those in the nodelist, and those from corosync or the resolver."""
 
     written: tuple[str, ...]
@@ -100,15 +100,15 @@ def is_loopback(address: str) -> bool:
 def is_outside(address: str) -> bool:
     """Return whether this is an IPv4 address that another machine can have."""
     found = _parsed(address)
-    return isinstance(found, IPv4Address) and not found.is_loopback and not _is_nobodys(found)
+    return isinstance(found, IPv4Address) and not found.is_loopback and not _is_unassignable(found)
 
 
-def _is_nobodys(address: IPv4Address) -> bool:
+def _is_unassignable(address: IPv4Address) -> bool:
     """Return whether no host can have this address: 0.0.0.0, multicast, or reserved like 255.255.255.255."""
     return address.is_unspecified or address.is_multicast or address.is_reserved
 
 
-def _known(entry: Entry, used: Sequence[str], resolved: Names) -> _Known:
+def _candidates(entry: Entry, used: Sequence[str], resolved: Names) -> _Candidates:
     several = (resolved.get(name, ()) for name in entry.addresses)
     names = [a for found in several for a in ((found,) if isinstance(found, str) else found)]
     names.sort(key=lambda a: (found := _parsed(a)) is not None and found.is_link_local)  # link-local as a last resort
@@ -116,16 +116,16 @@ def _known(entry: Entry, used: Sequence[str], resolved: Names) -> _Known:
         tuple(dict.fromkeys(a for a in some if is_outside(a) or (is_ipv4(a) and is_loopback(a))))
         for some in (entry.addresses, (*used, *names))
     )
-    return _Known(*usable)
+    return _Candidates(*usable)
 
 
-def places(
+def choose_addresses(
     entries: Sequence[Entry],
     local: int,
     used: Mapping[int, Sequence[str]],
     resolved: Names,
     has: Callable[[str], bool],
-) -> dict[int, Whereabouts]:
+) -> dict[int, NodeAddress]:
     """Return each node's address, keyed by node number.
 
     Args:
@@ -135,21 +135,21 @@ def places(
         resolved: the addresses of host names.
         has: tests whether this machine has an address.
     """
-    known = {e.number: _known(e, used.get(e.number, ()), resolved) for e in entries}
+    known = {e.number: _candidates(e, used.get(e.number, ()), resolved) for e in entries}
     elsewhere = {number for number, it in known.items() if not it.all or not all(map(is_loopback, it.all))}
-    found: dict[int, Whereabouts] = {}
+    found: dict[int, NodeAddress] = {}
     for entry in entries:
         here = known[entry.number]
         if here.all and elsewhere <= {entry.number}:
-            found[entry.number] = Whereabouts(here.all[0])  # all others are on this machine, or there are none
+            found[entry.number] = NodeAddress(here.all[0])  # all others are on this machine, or there are none
         elif entry.number == local:
-            found[entry.number] = _own(entry, here, used.get(local, ()), has)
+            found[entry.number] = _local_address(entry, here, used.get(local, ()), has)
         else:
-            found[entry.number] = Whereabouts(next(filter(is_outside, here.all), next(iter(entry.addresses), "")))
-    return _apart(found)
+            found[entry.number] = NodeAddress(next(filter(is_outside, here.all), next(iter(entry.addresses), "")))
+    return _flag_duplicates(found)
 
 
-def _own(entry: Entry, known: _Known, used: Sequence[str], has: Callable[[str], bool]) -> Whereabouts:
+def _local_address(entry: Entry, known: _Candidates, used: Sequence[str], has: Callable[[str], bool]) -> NodeAddress:
     """Choose the local node's address. The kernel listens on it, so this machine must have it."""
     written, asked = (list(filter(is_outside, some)) for some in (known.written, known.asked))
     address = next(iter((*written, *filter(has, asked), *asked)), "")
@@ -157,21 +157,21 @@ def _own(entry: Entry, known: _Known, used: Sequence[str], has: Callable[[str], 
     if not address and known.all:
         address = known.all[0]
         why = f"{address} is a loopback address" + (f", and {_HOSTS} has it for {entry.host}" if entry.host else "")
-        return Whereabouts(address, why, f"write the node's address in the cluster's network in {file}")
+        return NodeAddress(address, why, f"write the node's address in the cluster's network in {file}")
     if not address:
-        return Whereabouts(next(iter(entry.addresses), ""))
+        return NodeAddress(next(iter(entry.addresses), ""))
     if not has(address):
         do = f"write an address that it has in {file}, or bring up the interface"
-        return Whereabouts(address, f"no interface of this node has {address}", do)
+        return NodeAddress(address, f"no interface of this node has {address}", do)
     if used and all(map(is_loopback, used)):
         why = f"corosync itself uses {used[0]} for it, a loopback address, and meets no other node"
-        return Whereabouts(
+        return NodeAddress(
             address, why, f"take {entry.host} out of the line {used[0]} in {_HOSTS}, and restart corosync"
         )
-    return Whereabouts(address)
+    return NodeAddress(address)
 
 
-def _apart(found: dict[int, Whereabouts]) -> dict[int, Whereabouts]:
+def _flag_duplicates(found: dict[int, NodeAddress]) -> dict[int, NodeAddress]:
     """Flag each node whose address duplicates another's, since the kernel's tree accepts only one of them."""
     at: dict[str, int] = {}
     for number, place in sorted(found.items()):
@@ -179,5 +179,5 @@ def _apart(found: dict[int, Whereabouts]) -> dict[int, Whereabouts]:
         if first != number and not place.why and is_ipv4(place.address):
             why = f"the node with nodeid {first} is at {place.address} as well"
             do = f"give each its own address in corosync.conf, or in {_HOSTS} of all nodes"
-            found[number] = Whereabouts(place.address, why, do)
+            found[number] = NodeAddress(place.address, why, do)
     return found

@@ -12,12 +12,12 @@ leaves accumulate until an event is emitted.
 
 from dataclasses import dataclass, field
 
-from libo2cb.engine.corosync.said import NodeList, Quorate
+from libo2cb.engine.corosync.callbacks import NodeList, Quorate
 from libo2cb.engine.port import Members
 
 
 @dataclass(slots=True)
-class QuorumNews:
+class QuorumTracker:
     """The quorum callbacks received since the connection was made.
 
     Attributes:
@@ -32,7 +32,7 @@ class QuorumNews:
     quorum: Quorate | None = None
     gone: set[int] = field(default_factory=set)
 
-    def hear(self, said: NodeList | Quorate) -> Members | None:
+    def handle(self, said: NodeList | Quorate) -> Members | None:
         """Process one callback, and return the resulting event, if any."""
         match said:
             case NodeList():
@@ -67,7 +67,3 @@ class QuorumNews:
     def _same(told: Members) -> Members:
         """Return the event that would follow `told` if nothing had changed."""
         return Members(told.ring, told.quorate, told.members, (), ())
-
-
-# Names of older releases, for programs that import them.
-Assembler = QuorumNews

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from typing import Final
 
 from libo2cb.engine.corosync import nodelist
-from libo2cb.engine.corosync.errors import CorosyncError, NoSeat
+from libo2cb.engine.corosync.callbacks import Confchg, Message, TotemConfchg
+from libo2cb.engine.corosync.errors import CorosyncError, RingTooLarge
 from libo2cb.engine.corosync.handles import Cmap, Cpg
 from libo2cb.engine.corosync.libraries import libraries
-from libo2cb.engine.corosync.process import ProcessEnd, shows_the_end
-from libo2cb.engine.corosync.said import Confchg, Message, TotemConfchg
-from libo2cb.engine.corosync.session import Connection, Connector, Hear, Source
+from libo2cb.engine.corosync.process import ProcessWatch, signals_exit
+from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source
 from libo2cb.engine.port import (
     ChannelDown,
     ChannelEvent,
@@ -26,7 +26,7 @@ MAX_PAYLOAD: Final = 64 * 1024
 MAX_UNSENT: Final = 32 * 1024 * 1024
 """Bytes that may be queued while corosync accepts nothing; beyond this the connection is dropped."""
 FIRST_PAUSE: Final = 0.001
-LONGEST_PAUSE: Final = 0.05
+MAX_PAUSE: Final = 0.05
 BURST: Final = 64
 """Messages to send before yielding to the event loop."""
 GROUP_BYTES: Final = 128
@@ -100,7 +100,7 @@ class _ChannelLink(Connection):
         self._session = session
         self._group = group
         self._opened = False
-        self._end: ProcessEnd | None = None
+        self._end: ProcessWatch | None = None
         self._attached = False
         self._unsent: deque[bytes] = deque()
         self._size = 0
@@ -115,12 +115,12 @@ class _ChannelLink(Connection):
         """Connect and join."""
         self._cpg = Cpg.open()
         self._opened = True
-        if not shows_the_end(self._cpg.fileno()):
-            self._end = ProcessEnd()
+        if not signals_exit(self._cpg.fileno()):
+            self._end = ProcessWatch()
         local = self._cpg.local()
         with Cmap.open() as cmap:
-            if not nodelist.seated(cmap.read("nodelist.node."), local):
-                raise NoSeat(local, nodelist.SEATS)
+            if not nodelist.can_join_cpg(cmap.read("nodelist.node."), local):
+                raise RingTooLarge(local, nodelist.MAX_RING_MEMBERS)
         self._cpg.join(self._group)
 
     def close(self, *, leave: bool) -> None:
@@ -141,9 +141,12 @@ class _ChannelLink(Connection):
 
     # On the event loop.
 
-    def handles(self) -> tuple[tuple[Source, Hear], ...]:
+    def handles(self) -> tuple[tuple[Source, Handler], ...]:
         """Return the CPG handle, and the watch on corosync's process if one is needed."""
-        return ((self._cpg, self._hear), *(((self._end, self._hear),) if self._end is not None else ()))
+        return (
+            (self._cpg, self._handle_callback),
+            *(((self._end, self._handle_callback),) if self._end is not None else ()),
+        )
 
     def attached(self) -> None:
         """Start accepting messages to send."""
@@ -195,7 +198,7 @@ class _ChannelLink(Connection):
             self._empty.set()
             return
         self._empty.clear()
-        self._pause = FIRST_PAUSE if sent else min(2 * self._pause, LONGEST_PAUSE)
+        self._pause = FIRST_PAUSE if sent else min(2 * self._pause, MAX_PAUSE)
         self._timer = asyncio.get_running_loop().call_later(self._pause if sent < BURST else 0, self._flush)
 
     def _send_some(self) -> int:
@@ -205,16 +208,16 @@ class _ChannelLink(Connection):
             sent += 1
         return sent
 
-    def _hear(self, said: Message | Confchg | TotemConfchg) -> None:
+    def _handle_callback(self, said: Message | Confchg | TotemConfchg) -> None:
         match said:
             case Message():
-                self._session.tell(Delivered(said.sender, said.payload))
+                self._session.emit(Delivered(said.sender, said.payload))
             case TotemConfchg():
-                self._session.tell(ChannelRing(said.ring, tuple(sorted(said.nodes))))
+                self._session.emit(ChannelRing(said.ring, tuple(sorted(said.nodes))))
             case Confchg():
                 members = tuple(sorted(said.members))
                 joined, left = _changes(said.joined, Reason.JOIN), _changes(said.left, Reason.PROCDOWN)
-                self._session.tell(ChannelMembers(members, joined, left))
+                self._session.emit(ChannelMembers(members, joined, left))
 
 
 def _changes(

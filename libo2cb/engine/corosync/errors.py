@@ -15,9 +15,9 @@ NOT_EXIST: Final = 12
 NO_SPACE: Final = 15
 NO_SECTIONS: Final = 27
 """The end of an iteration over cmap."""
-AWAY: Final = frozenset({LIBRARY, 4, TRY_AGAIN})
+NOT_RUNNING: Final = frozenset({LIBRARY, 4, TRY_AGAIN})
 """The codes from connecting while corosync is not running or is still starting."""
-ENDED: Final = frozenset({LIBRARY, 9})
+EXITED: Final = frozenset({LIBRARY, 9})
 """The codes from a call on an open connection after corosync has exited. Any other code means that it is alive."""
 
 
@@ -82,10 +82,10 @@ class CorosyncError(O2cbError):
     @property
     def away(self) -> bool:
         """Whether the only problem is that corosync is not running, has just exited, or is still starting."""
-        return self.error in AWAY | ENDED
+        return self.error in NOT_RUNNING | EXITED
 
 
-_NOBODY: Final = frozenset(
+_NO_SERVER: Final = frozenset(
     {0, errnos.ECONNREFUSED, errnos.ENOENT, errnos.ENOTCONN, errnos.EPIPE, errnos.ECONNRESET, errnos.ESHUTDOWN}
 )
 """The errnos with which CS_ERR_LIBRARY means that corosync is not listening."""
@@ -121,7 +121,7 @@ class NotConnected(CorosyncError):
         if error == LIBRARY and errno == errnos.EMFILE:  # corosync's limit, not ours: see `connect`
             self.why = "corosync has no descriptor left for another connection"
             self.do = "let it open more files: LimitNOFILE= in corosync.service"
-        elif error == LIBRARY and errno not in _NOBODY:
+        elif error == LIBRARY and errno not in _NO_SERVER:
             self.why, self.do = os.strerror(errno), shortage(errno)
         elif error in _CONNECTING:
             _, self.why, self.do = _CONNECTING[error]
@@ -129,7 +129,7 @@ class NotConnected(CorosyncError):
     @property
     def away(self) -> bool:
         """As in CorosyncError, but CS_ERR_LIBRARY counts only if the errno means that corosync is not listening."""
-        return super().away and (self.error != LIBRARY or self.errno in _NOBODY)
+        return super().away and (self.error != LIBRARY or self.errno in _NO_SERVER)
 
 
 class LibraryMissing(O2cbError):
@@ -176,7 +176,7 @@ class NoQuorumProvider(O2cbError):
         self.args = ()
 
 
-class NoSeat(O2cbError):
+class RingTooLarge(O2cbError):
     """More nodes are configured than libcpg supports.
 
     Args:

@@ -17,9 +17,7 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import Any, ClassVar, Final, Generic, Self, TypeVar
 
-from libo2cb.engine.corosync.errors import INVALID_PARAM, NO_SECTIONS, NOT_EXIST, OK, TRY_AGAIN, CorosyncError
-from libo2cb.engine.corosync.libraries import FFI, call, connect, insist, libraries, outcome
-from libo2cb.engine.corosync.said import (
+from libo2cb.engine.corosync.callbacks import (
     Confchg,
     KeyChanged,
     Message,
@@ -29,6 +27,8 @@ from libo2cb.engine.corosync.said import (
     TotemConfchg,
     Value,
 )
+from libo2cb.engine.corosync.errors import INVALID_PARAM, NO_SECTIONS, NOT_EXIST, OK, TRY_AGAIN, CorosyncError
+from libo2cb.engine.corosync.libraries import FFI, call, call_with_retry, connect, libraries, retry_for_code
 from libo2cb.engine.port import ChannelMember
 from protocol.identity import Ring
 
@@ -117,7 +117,7 @@ class Handle(Generic[E]):
         if self.OPEN.pop(self._number, None) is not None:
             getattr(self._library, f"{self.PREFIX}_finalize")(self._number)  # releases everything even if it fails
 
-    def say(self, event: E) -> None:
+    def emit(self, event: E) -> None:
         """Queue an event; called by the callbacks."""
         self._said.append(event)
 
@@ -149,21 +149,21 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
     def local(self) -> int:
         """Return this node's number."""
         node = FFI.new("unsigned int *")
-        insist(self._library, "cpg_local_get", self._number, node)
+        call_with_retry(self._library, "cpg_local_get", self._number, node)
         return int(node[0])
 
     def join(self, group: bytes) -> None:
         """Join a group; its name has up to 128 bytes. Raises CorosyncError."""
-        insist(self._library, "cpg_join", self._number, _group(group))
+        call_with_retry(self._library, "cpg_join", self._number, _group(group))
 
     def leave(self, group: bytes) -> None:
         """Leave the group. The connection cannot be reused and must be closed."""
-        insist(self._library, "cpg_leave", self._number, _group(group))
+        call_with_retry(self._library, "cpg_leave", self._number, _group(group))
 
     def members(self, group: bytes) -> tuple[ChannelMember, ...]:
         """Return the members of any group, joined or not. Raises CorosyncError."""
         found, count = FFI.new("struct cpg_address[]", GROUP_MEMBERS), FFI.new("int *", GROUP_MEMBERS)
-        insist(self._library, "cpg_membership_get", self._number, _group(group), found, count)
+        call_with_retry(self._library, "cpg_membership_get", self._number, _group(group), found, count)
         return _members(found, count[0])
 
     def mcast(self, payload: bytes) -> bool:
@@ -213,7 +213,7 @@ class Quorum(Handle[NodeList | Quorate]):
 
     def track(self) -> None:
         """Subscribe to the current ring, which is reported immediately, and to every change."""
-        insist(self._library, "quorum_trackstart", self._number, TRACK_CURRENT | TRACK_CHANGES)
+        call_with_retry(self._library, "quorum_trackstart", self._number, TRACK_CURRENT | TRACK_CHANGES)
 
 
 class Cmap(Handle[KeyChanged]):
@@ -234,7 +234,7 @@ class Cmap(Handle[KeyChanged]):
         """Subscribe to changes of the keys with this prefix."""
         track = FFI.new("cmap_track_handle_t *")
         arguments = (prefix.encode(), CMAP_TRACK_ALL, _key_changed, FFI.NULL, track)
-        insist(self._library, "cmap_track_add", self._number, *arguments)
+        call_with_retry(self._library, "cmap_track_add", self._number, *arguments)
 
     def read(self, prefix: str) -> dict[str, Value]:
         """Return all keys with this prefix, and their values. This is not an atomic snapshot.
@@ -248,9 +248,9 @@ class Cmap(Handle[KeyChanged]):
         iterator, key = FFI.new("cmap_iter_handle_t *"), FFI.new("char[]", KEY_BYTES)
         size, kind = FFI.new("size_t *"), FFI.new("int *")
         found: dict[str, Value] = {}
-        insist(library, "cmap_iter_init", number, prefix.encode(), iterator)
+        call_with_retry(library, "cmap_iter_init", number, prefix.encode(), iterator)
         try:
-            while (error := outcome(library, "cmap_iter_next", number, iterator[0], key, size, kind)) == OK:
+            while (error := retry_for_code(library, "cmap_iter_next", number, iterator[0], key, size, kind)) == OK:
                 value = self._get(key, max(size[0], 1))  # with size 0 corosync returns only the length
                 if value is not None:
                     found[_text(FFI.string(key))] = value
@@ -268,7 +268,7 @@ class Cmap(Handle[KeyChanged]):
         """
         size, kind = FFI.new("size_t *", room), FFI.new("int *")
         buffer = FFI.new("char[]", room)
-        error = outcome(self._library, "cmap_get", self._number, key, buffer, size, kind)
+        error = retry_for_code(self._library, "cmap_get", self._number, key, buffer, size, kind)
         if error == INVALID_PARAM and room < VALUE_BYTES:
             return self._get(key, VALUE_BYTES)
         if error == NOT_EXIST:
@@ -295,16 +295,16 @@ class Cfg(Handle[Shutdown]):
     def local(self) -> int:
         """Return this node's number."""
         node = FFI.new("unsigned int *")
-        insist(self._library, "corosync_cfg_local_get", self._number, node)
+        call_with_retry(self._library, "corosync_cfg_local_get", self._number, node)
         return int(node[0])
 
     def track(self) -> None:
         """Subscribe to corosync's shutdown requests."""
-        insist(self._library, "corosync_cfg_trackstart", self._number, 0)
+        call_with_retry(self._library, "corosync_cfg_trackstart", self._number, 0)
 
     def reply(self, *, allow: bool) -> None:
         """Answer the pending shutdown request. Does nothing if there is none, or it is too late."""
-        insist(self._library, "corosync_cfg_replyto_shutdown", self._number, int(allow))
+        call_with_retry(self._library, "corosync_cfg_replyto_shutdown", self._number, int(allow))
 
     def kill_node(self, node: int, reason: str) -> None:
         """Ask corosync on a node to exit; returns before it does.
@@ -316,7 +316,7 @@ class Cfg(Handle[Shutdown]):
         Raises:
             CorosyncError: CS_ERR_NOT_EXIST if the node is not in this ring.
         """
-        insist(self._library, "corosync_cfg_kill_node", self._number, node, _bytes(reason)[:REASON_BYTES])
+        call_with_retry(self._library, "corosync_cfg_kill_node", self._number, node, _bytes(reason)[:REASON_BYTES])
 
     def addresses(self, node: int) -> tuple[str, ...]:
         """Return the addresses that corosync itself uses for a node, in link order; empty for an unknown node.
@@ -325,7 +325,7 @@ class Cfg(Handle[Shutdown]):
             CorosyncError: the query failed.
         """
         count, found = FFI.new("int *"), FFI.new("corosync_cfg_node_address_t[]", LINKS)
-        error = outcome(self._library, "corosync_cfg_get_node_addrs", self._number, node, LINKS, count, found)
+        error = retry_for_code(self._library, "corosync_cfg_get_node_addrs", self._number, node, LINKS, count, found)
         if error == NOT_EXIST:
             return ()
         if error != OK:
@@ -335,7 +335,7 @@ class Cfg(Handle[Shutdown]):
     def links(self, node: int) -> tuple[tuple[int, str, bool], ...]:
         """Return (link number, address, is up) for each link to a node. Raises CorosyncError."""
         status = FFI.new("struct cfg_node_status *")
-        insist(self._library, "corosync_cfg_node_status_get", self._number, node, MODEL_V1, status)
+        call_with_retry(self._library, "corosync_cfg_node_status_get", self._number, node, MODEL_V1, status)
         return tuple((n, _text(FFI.string(x.to)), bool(x.connected)) for n, x in enumerate(status.links) if x.enabled)
 
 
@@ -392,7 +392,7 @@ def _callback(kind: str, opened: dict[int, Any]) -> Callable[[Callable[..., obje
         def called(number: int, *arguments: Any) -> None:
             handle = opened[number]
             try:
-                handle.say(read(*arguments))
+                handle.emit(read(*arguments))
             except BaseException as error:  # noqa: BLE001 (take() raises it)
                 handle.fail(error)
 

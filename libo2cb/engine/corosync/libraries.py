@@ -12,7 +12,7 @@ from libo2cb.engine.corosync.errors import OK, TRY_AGAIN, CorosyncError, Library
 
 FFI: Final[Any] = _ffi
 FIRST_PAUSE: Final = 0.002
-LONGEST_PAUSE: Final = 0.1
+MAX_PAUSE: Final = 0.1
 RETRY_TIME: Final = 5.0
 """Seconds for which a call that returns CS_ERR_TRY_AGAIN is retried."""
 
@@ -79,36 +79,36 @@ def call(library: Any, function: str, *arguments: Any) -> None:
         raise CorosyncError(function, error)
 
 
-def insist(library: Any, function: str, *arguments: Any) -> None:
+def call_with_retry(library: Any, function: str, *arguments: Any) -> None:
     """Call a function, retrying on CS_ERR_TRY_AGAIN. Blocks, so do not call it on the event loop.
 
     Raises:
         CorosyncError: it returned another error, or CS_ERR_TRY_AGAIN for RETRY_TIME.
     """
-    if (error := outcome(library, function, *arguments)) != OK:
+    if (error := retry_for_code(library, function, *arguments)) != OK:
         raise CorosyncError(function, error)
 
 
-def outcome(library: Any, function: str, *arguments: Any) -> int:
+def retry_for_code(library: Any, function: str, *arguments: Any) -> int:
     """Call a function and return its code, retrying with backoff on CS_ERR_TRY_AGAIN. Blocks.
 
     Returns CS_ERR_TRY_AGAIN if that persists for RETRY_TIME.
     """
-    return _patiently(lambda: int(getattr(library, function)(*arguments)))
+    return _retry(lambda: int(getattr(library, function)(*arguments)))
 
 
-def _patiently(call: Callable[[], int]) -> int:
+def _retry(call: Callable[[], int]) -> int:
     until, pause = time.monotonic() + RETRY_TIME, FIRST_PAUSE
     while True:
         error = call()
         if error != TRY_AGAIN or time.monotonic() > until:
             return error
         time.sleep(pause)
-        pause = min(2 * pause, LONGEST_PAUSE)
+        pause = min(2 * pause, MAX_PAUSE)
 
 
 def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
-    """Connect by calling `PREFIX_initialize` or its equivalent, with retries as in `insist`. Blocks.
+    """Connect by calling `PREFIX_initialize` or its equivalent, with retries as in `call_with_retry`. Blocks.
 
     Whatever a failed call leaves open is closed. quorum_model_initialize leaks its connection if corosync rejects its
     first request: A runs a library newer than its corosync, retries once a second, and would fill /dev/shm.
@@ -134,7 +134,7 @@ def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
             finalize(number[0])  # on a closed handle this only returns an error
         return error
 
-    if (error := _patiently(attempt)) != OK:
+    if (error := _retry(attempt)) != OK:
         raise NotConnected(function, error, errno)
 
 

@@ -7,25 +7,25 @@ from dataclasses import replace
 from itertools import count
 from typing import Final, TypeVar
 
-from libo2cb.engine.corosync import cuts, nodelist
+from libo2cb.engine.corosync import link_monitor, nodelist
 from libo2cb.engine.corosync.answer import answer
-from libo2cb.engine.corosync.assembler import QuorumNews
-from libo2cb.engine.corosync.errors import ENDED, CorosyncError, NoQuorumProvider
+from libo2cb.engine.corosync.assembler import QuorumTracker
+from libo2cb.engine.corosync.callbacks import SHUTDOWN_REQUEST, KeyChanged, NodeList, Quorate, Shutdown
+from libo2cb.engine.corosync.errors import EXITED, CorosyncError, NoQuorumProvider
 from libo2cb.engine.corosync.handles import Cfg, Cmap, Quorum
 from libo2cb.engine.corosync.libraries import file_of, libraries
 from libo2cb.engine.corosync.nodelist import Configuration
-from libo2cb.engine.corosync.process import ProcessEnd, shows_the_end
+from libo2cb.engine.corosync.process import ProcessWatch, signals_exit
 from libo2cb.engine.corosync.resolver import Resolver, has_address
-from libo2cb.engine.corosync.said import SHUTDOWN_REQUEST, KeyChanged, NodeList, Quorate, Shutdown
-from libo2cb.engine.corosync.session import Connection, Connector, Hear, Source
+from libo2cb.engine.corosync.session import Connection, Connector, Handler, Source
 from libo2cb.engine.port import Configured, Cut, EngineDown, EngineUp, MembershipEvent, ShutdownAsked
 
 H = TypeVar("H", Quorum, Cmap, Cfg)
 T = TypeVar("T")
 
-MANY: Final = 100_000
+MAX_KEY_CHANGES: Final = 100_000
 """More key changes than one reload can cause."""
-ASK_AGAIN: Final = 10.0
+RETRY_SECONDS: Final = 10.0
 """Seconds before retrying an unresolved host name or a failed cmap read. A name server may start after this daemon."""
 _UNREAD: Final = "corosync does not tell its configuration, so what it told before still holds here"
 
@@ -70,8 +70,6 @@ class CorosyncMembership:
         if self._link is not None:
             self._link.evict(node, reason)
 
-    put_out = evict  # the name in older releases
-
     async def close(self) -> None:
         """Stop delivering events. Returns within session.CLOSE_TIME, even if corosync hangs."""
         await self._session.close(leave=False)
@@ -96,7 +94,7 @@ class _MembershipLink(Connection):
         self._questions = questions
         self._opened: list[Source] = []
         self._local = 0
-        self._assembler = QuorumNews()
+        self._assembler = QuorumTracker()
         self._question: int | None = None
         self._attached = False
         self._unread = False
@@ -109,8 +107,8 @@ class _MembershipLink(Connection):
     def open(self) -> None:
         """Connect to all three services. Keys are tracked before they are read, so that no change is missed."""
         self._cfg = self._opening(Cfg.open())
-        if not shows_the_end(self._cfg.fileno()):
-            self._opened.append(ProcessEnd())
+        if not signals_exit(self._cfg.fileno()):
+            self._opened.append(ProcessWatch())
         self._local = self._cfg.local()
         self._cfg.track()
         self._cmap = self._opening(Cmap.open())
@@ -120,7 +118,7 @@ class _MembershipLink(Connection):
         if not self._quorum.provided:
             raise NoQuorumProvider
         self._configuration = self._read()
-        while list(self._cmap.take(MANY)):  # a reload happened meanwhile: see _have_read
+        while list(self._cmap.take(MAX_KEY_CHANGES)):  # a reload happened meanwhile: see _on_read
             self._configuration = self._read()
         self._quorum.track()
 
@@ -147,28 +145,28 @@ class _MembershipLink(Connection):
 
     # On the event loop.
 
-    def handles(self) -> tuple[tuple[Source, Hear], ...]:
+    def handles(self) -> tuple[tuple[Source, Handler], ...]:
         """Return all open handles with their handlers."""
-        hear: dict[Source, Hear] = {
-            self._quorum: self._hear_quorum,
-            self._cmap: self._hear_key,
-            self._cfg: self._hear_shutdown,
+        hear: dict[Source, Handler] = {
+            self._quorum: self._handle_quorum,
+            self._cmap: self._handle_key_change,
+            self._cfg: self._handle_shutdown,
         }
-        return tuple((source, hear.get(source, _nobody)) for source in self._opened)
+        return tuple((source, hear.get(source, _ignore)) for source in self._opened)
 
     def attached(self) -> None:
         """Emit EngineUp, and start the link watch and the retry timer."""
         self._attached = True
         now = self._configuration
-        self._session.tell(EngineUp(now.cluster, self._local, *now.told))
+        self._session.emit(EngineUp(now.cluster, self._local, *now.event_fields))
         self._watch_cuts()
-        self._ask_again()
+        self._retry()
 
     def detached(self) -> None:
         """Drop the pending shutdown request, and stop the link watch and the retry timer."""
         self._attached = False
         self._question = None
-        self._ask_later(None)
+        self._schedule_retry(None)
         self._watch_cuts()
 
     async def drained(self, patience: float) -> None:
@@ -185,35 +183,35 @@ class _MembershipLink(Connection):
         if self._attached:
             self._call_cfg(lambda: self._cfg.kill_node(node, reason))
 
-    def _hear_quorum(self, said: NodeList | Quorate) -> None:
-        if (event := self._assembler.hear(said)) is not None:
-            self._session.tell(event)
+    def _handle_quorum(self, said: NodeList | Quorate) -> None:
+        if (event := self._assembler.handle(said)) is not None:
+            self._session.emit(event)
 
-    def _hear_shutdown(self, said: Shutdown) -> None:
+    def _handle_shutdown(self, said: Shutdown) -> None:
         if said.flags == SHUTDOWN_REQUEST:
             self._question = next(self._questions)
-            self._session.tell(ShutdownAsked(self._question))
+            self._session.emit(ShutdownAsked(self._question))
         else:
             # corosync stops whatever the answer is, but waits five seconds for clients that do not answer.
             self._call_cfg(lambda: self._reply(allow=True))
             self.farewell = "corosync was told to stop in any case (corosync-cfgtool -H --force), which asks nobody"
 
-    def _hear_key(self, _: KeyChanged) -> None:
+    def _handle_key_change(self, _: KeyChanged) -> None:
         """Reread the configuration. A reload changes dozens of keys: read once, and again only if more changed."""
-        self._read_anew()
+        self._start_reread()
 
     def _reread(self) -> None:
         """Read the configuration. cmap and cfg stay paused until it is done, so no second read can start."""
-        self._ask_later(None)
+        self._schedule_retry(None)
         try:
-            for _ in self._cmap.take(MANY):
+            for _ in self._cmap.take(MAX_KEY_CHANGES):
                 pass
         except CorosyncError as error:
             self._session.lose(f"{self.farewell}: {error.head()}")
         else:
-            self._session.worker.call(self._read).add_done_callback(self._have_read)
+            self._session.worker.call(self._read).add_done_callback(self._on_read)
 
-    def _have_read(self, reading: "asyncio.Future[Configuration]") -> None:
+    def _on_read(self, reading: "asyncio.Future[Configuration]") -> None:
         failed = None if reading.cancelled() else reading.exception()
         if not self._attached:
             return
@@ -234,10 +232,10 @@ class _MembershipLink(Connection):
         self._session.resume(self._cfg)
         self._unread = failed is not None
         before, self._configuration = self._configuration, now
-        if now.told != before.told:
-            self._session.tell(Configured(*now.told))
+        if now.event_fields != before.event_fields:
+            self._session.emit(Configured(*now.event_fields))
         self._watch_cuts()
-        self._ask_again()
+        self._retry()
 
     def _as_before(self, error: CorosyncError) -> Configuration:
         """Return the previous configuration with a warning, after a failed read. Reraises if corosync has exited.
@@ -245,23 +243,23 @@ class _MembershipLink(Connection):
         A corosync that is short of memory, or busy for a long time, still knows the membership, so no mount group needs
         to stop.
         """
-        if error.error in ENDED:
+        if error.error in EXITED:
             raise error
         notes = (each for each in self._configuration.notes if not each.startswith(_UNREAD))
         return replace(self._configuration, notes=(*notes, f"{_UNREAD}: {error.sentence()}"))
 
-    def _ask_again(self) -> None:
+    def _retry(self) -> None:
         """Schedule another read while a host name is unresolved or the last read has failed."""
         incomplete = self._configuration.unresolved or self._unread
-        self._ask_later(ASK_AGAIN if incomplete and self._attached else None)
+        self._schedule_retry(RETRY_SECONDS if incomplete and self._attached else None)
 
-    def _ask_later(self, seconds: float | None) -> None:
+    def _schedule_retry(self, seconds: float | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
         loop = asyncio.get_running_loop()
-        self._timer = None if seconds is None else loop.call_later(seconds, self._read_anew)
+        self._timer = None if seconds is None else loop.call_later(seconds, self._start_reread)
 
-    def _read_anew(self) -> None:
+    def _start_reread(self) -> None:
         self._session.pause(self._cmap)
         self._session.pause(self._cfg)
         self._reread()
@@ -270,27 +268,27 @@ class _MembershipLink(Connection):
         """Start or stop the link watch; a reload can add or remove a link."""
         wanted = self._attached and self._configuration.redundant
         if wanted and self._watch is None and self.of_cuts is not None:
-            self._watch = asyncio.create_task(cuts.watch(self._look_for_cuts, self.of_cuts), name="cuts")
+            self._watch = asyncio.create_task(link_monitor.watch(self._poll_links, self.of_cuts), name="cuts")
         elif not wanted and self._watch is not None:
             self._watch.cancel()
             self._watch = None
 
-    def _look_for_cuts(self) -> "asyncio.Future[frozenset[Cut]]":
+    def _poll_links(self) -> "asyncio.Future[frozenset[Cut]]":
         peers = [node for node in self._configuration.nodes if node.number not in {0, self._local}]
-        return self._call_cfg(lambda: cuts.find(self._cfg, peers))
+        return self._call_cfg(lambda: link_monitor.find(self._cfg, peers))
 
     def _call_cfg(self, function: Callable[[], T]) -> "asyncio.Future[T]":
         self._session.pause(self._cfg)
         call = self._session.worker.call(function)
-        call.add_done_callback(self._have_called)
+        call.add_done_callback(self._on_called)
         return call
 
-    def _have_called(self, call: "asyncio.Future[T]") -> None:
+    def _on_called(self, call: "asyncio.Future[T]") -> None:
         if not call.cancelled():
             call.exception()  # best effort: the descriptor shows if corosync is gone
         if self._attached:
             self._session.resume(self._cfg)
 
 
-def _nobody(_: object) -> None:
+def _ignore(_: object) -> None:
     """Do nothing: the handler for a source that has no events."""

@@ -15,11 +15,11 @@ A host name is never invented, because fencing acts on it:
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from libo2cb.engine.corosync.addresses import Entry, Whereabouts, is_host_name
+from libo2cb.engine.corosync.addresses import Entry, NodeAddress, is_host_name
 
 
-def call(
-    entries: Sequence[Entry], local: int, host: str, found: Mapping[int, Whereabouts]
+def name_nodes(
+    entries: Sequence[Entry], local: int, host: str, found: Mapping[int, NodeAddress]
 ) -> tuple[dict[int, str], tuple[str, ...]]:
     """Return unique node names by number, and warnings about them.
 
@@ -32,9 +32,9 @@ def call(
     wished = {e.number: e.name or e.host for e in entries}
     addresses = {e.number: _address(e, found[e.number]) for e in entries}
     wished = {number: name or addresses[number] for number, name in wished.items()}
-    twice = _twice(wished)
+    twice = _duplicates(wished)
     names = {number: addresses[number] if name.casefold() in twice else name for number, name in wished.items()}
-    still = _twice(names)
+    still = _duplicates(names)
     names = {number: f"nodeid {number}" if name.casefold() in still else name for number, name in names.items()}
     notes = [note for e in entries for note in _notes(e, names[e.number], local, host)]
     for folded, count in sorted(twice.items()):
@@ -43,13 +43,13 @@ def call(
     return names, tuple(notes)
 
 
-def _address(entry: Entry, place: Whereabouts) -> str:
+def _address(entry: Entry, place: NodeAddress) -> str:
     """Return a node's fallback name: its address, or "nodeid N" if it has none."""
     known = (a for a in (place.address, *entry.addresses) if a and not is_host_name(a))
     return next(known, f"nodeid {entry.number}")
 
 
-def _twice(names: Mapping[int, str]) -> dict[str, int]:
+def _duplicates(names: Mapping[int, str]) -> dict[str, int]:
     """Return the duplicate names with their counts. Case is ignored, as it is by host names and power switches."""
     return {name: count for name, count in Counter(n.casefold() for n in names.values()).items() if count > 1}
 
@@ -58,7 +58,7 @@ def _notes(entry: Entry, name: str, local: int, host: str) -> Iterator[str]:
     write = "write name: in its node section on all nodes"
     own = entry.number == local and bool(host)
     if entry.name:
-        if own and not _alike(entry.name, host):
+        if own and not _matches_host(entry.name, host):
             yield (
                 f"this node is called {entry.name} in corosync.conf, and its host name is {host}: tools that go by the "
                 "host name will not find it; make the two equal"
@@ -68,11 +68,11 @@ def _notes(entry: Entry, name: str, local: int, host: str) -> Iterator[str]:
             f"node {entry.number} has no name in corosync.conf and is called {name} after its address, towards other "
             f"programs too: {write}"
         )
-    elif own and not _alike(entry.host, host):
+    elif own and not _matches_host(entry.host, host):
         yield f"node {entry.number} has no name in corosync.conf and is called {name}, not {host}: {write}"
 
 
-def _alike(name: str, host: str) -> bool:
+def _matches_host(name: str, host: str) -> bool:
     """Return whether a node name matches a host name, in full or up to the first dot of one of them."""
     name, host = name.casefold(), host.casefold()
     return name == host or name == host.split(".", 1)[0] or name.split(".", 1)[0] == host

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from libo2cb.engine.corosync import votes
-from libo2cb.engine.corosync.addresses import Entry, Names, is_host_name, is_ipv4, is_outside, places
-from libo2cb.engine.corosync.names import call
-from libo2cb.engine.corosync.said import Value
+from libo2cb.engine.corosync.addresses import Entry, Names, choose_addresses, is_host_name, is_ipv4, is_outside
+from libo2cb.engine.corosync.callbacks import Value
+from libo2cb.engine.corosync.names import name_nodes
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from protocol.frozen import frozen
 
 _TIMEOUTS: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
@@ -26,7 +26,7 @@ PREFIXES: Final = ("nodelist.", "totem.cluster_name", votes.PREFIX, "runtime.vot
 """The cmap prefixes that are read."""
 TRACKED: Final = ("config.", "nodelist.", "runtime.votequorum.two_node")
 """The cmap prefixes that change on a reload."""
-SEATS: Final = 128
+MAX_RING_MEMBERS: Final = 128
 """The largest ring that libcpg supports (CPG_MEMBERS_MAX)."""
 TWO: Final = 2
 _KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|name|ring(\d+)_addr)")
@@ -53,13 +53,13 @@ class Configuration:
     two_node: bool
     notes: tuple[str, ...]
     unresolved: frozenset[str] = frozenset()
-    votes: Votes = ONE_EACH
+    votes: Votes = DEFAULT_VOTES
     renumbered: int = 0
     redundant: bool = False
     detection: float = 0.0
 
     @property
-    def told(self) -> tuple[tuple[ConfiguredNode, ...], bool, tuple[str, ...], Votes, int, float]:
+    def event_fields(self) -> tuple[tuple[ConfiguredNode, ...], bool, tuple[str, ...], Votes, int, float]:
         """The fields that EngineUp and Configured share, in their order."""
         return self.nodes, self.two_node, self.notes, self.votes, self.renumbered, self.detection
 
@@ -112,8 +112,8 @@ def read(
         if (other := entries.setdefault(entry.number, entry)) is not entry
     ]
     unresolved: set[str] = set()
-    found = places(tuple(entries.values()), local, used or {}, resolved, has)
-    names, more = call(tuple(entries.values()), local, host, found)
+    found = choose_addresses(tuple(entries.values()), local, used or {}, resolved, has)
+    names, more = name_nodes(tuple(entries.values()), local, host, found)
     notes.extend(more)
     nodes: dict[int, ConfiguredNode] = {}
     for number, entry in entries.items():
@@ -149,14 +149,14 @@ def _detection(keys: Mapping[str, Value]) -> float:
     return sum(int(each) for each in waits if str(each).isdecimal()) / 1000
 
 
-def seated(keys: Mapping[str, Value], local: int) -> bool:
+def can_join_cpg(keys: Mapping[str, Value], local: int) -> bool:
     """Return whether a process on this node can safely join a CPG group.
 
     For each new ring, libcpg copies all of the ring's nodes, in the group or not, into an array of SEATS entries. One
     node more would overwrite other memory of our process. So no process joins if more nodes are configured than fit.
     """
     entries = _entries(keys)
-    return len(entries) + all(e.number != local for e in entries) <= SEATS
+    return len(entries) + all(e.number != local for e in entries) <= MAX_RING_MEMBERS
 
 
 def _entries(keys: Mapping[str, Value]) -> list[Entry]:

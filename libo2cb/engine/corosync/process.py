@@ -22,13 +22,13 @@ _NAME: Final = "\0cmap".ljust(_SUN_PATH, "\0")
 """The abstract socket on which corosync listens for cmap; libqb pads the name with NULs."""
 
 
-def shows_the_end(fd: int) -> bool:
+def signals_exit(fd: int) -> bool:
     """Return whether a connection's descriptor becomes readable when corosync dies."""
     with socket.socket(fileno=os.dup(fd)) as connection:
         return connection.type == socket.SOCK_STREAM
 
 
-class ProcessEnd:
+class ProcessWatch:
     """Signals when the corosync that is listening now exits. It is a Source, like a Handle.
 
     A connection opened earlier belongs to the same process if a call on it still succeeds afterwards.

@@ -10,13 +10,13 @@ from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 from libo2cb.engine.corosync.errors import CorosyncError
 from libo2cb.engine.corosync.worker import Worker
 from libo2cb.errors import O2cbError
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 
 FIRST_PAUSE: Final = 0.02
-LONGEST_PAUSE: Final = 1.0
-SILENCE: Final = 5.0
+MAX_PAUSE: Final = 1.0
+CONNECT_SECONDS: Final = 5.0
 """Seconds after which a corosync that does not accept the connection is reported as not responding."""
-SILENT: Final = "corosync admits nobody: it hangs, or is still starting; this goes on by itself when it answers"
+NOT_RESPONDING: Final = "corosync admits nobody: it hangs, or is still starting; this goes on by itself when it answers"
 CLOSE_TIME: Final = 2.0
 """Seconds that close() waits for a corosync that accepts no messages, and again for the connections to close."""
 DRAIN_TIME: Final = 30.0
@@ -25,7 +25,7 @@ BATCH: Final = 100
 """Events to dispatch before yielding to the event loop."""
 
 E = TypeVar("E")
-Hear: TypeAlias = Callable[[Any], None]
+Handler: TypeAlias = Callable[[Any], None]
 
 
 class Source(Protocol):
@@ -59,7 +59,7 @@ class Connection(ABC):
         """
 
     @abstractmethod
-    def handles(self) -> tuple[tuple[Source, Hear], ...]:
+    def handles(self) -> tuple[tuple[Source, Handler], ...]:
         """Return the open handles, each with its event handler."""
 
     @abstractmethod
@@ -110,7 +110,7 @@ class Connector(Generic[E]):
         self._task: asyncio.Task[None] | None = None
         self._link: Connection | None = None
         self._lost: asyncio.Future[str] | None = None
-        self._readers: dict[Source, tuple[int, Hear]] = {}
+        self._readers: dict[Source, tuple[int, Handler]] = {}
         self._paused: dict[Source, int] = {}
         self._leave = False
 
@@ -125,7 +125,7 @@ class Connector(Generic[E]):
         self._sink = sink
         self._task = asyncio.create_task(self._run(), name=self._name)
 
-    def tell(self, event: E) -> None:
+    def emit(self, event: E) -> None:
         """Deliver an event to the sink.
 
         An exception from the sink is a bug in its owner. It goes to the loop's exception handler, and the port delivers
@@ -190,19 +190,19 @@ class Connector(Generic[E]):
         pause = FIRST_PAUSE
         while True:
             link = self._make()
-            reason, was_up, news = await self._live(link)
-            self._tell_down(reason, news=news)
-            pause = FIRST_PAUSE if was_up else min(2 * pause, LONGEST_PAUSE)
+            reason, was_up, news = await self._run_connection(link)
+            self._emit_down(reason, news=news)
+            pause = FIRST_PAUSE if was_up else min(2 * pause, MAX_PAUSE)
             await asyncio.sleep(pause)
 
-    async def _live(self, link: Connection) -> tuple[str, bool, bool]:
+    async def _run_connection(self, link: Connection) -> tuple[str, bool, bool]:
         """Run one connection until it ends.
 
         Returns:
             Why it ended, whether it was ever open, and whether the reason is more than corosync not running.
         """
         loop = asyncio.get_running_loop()
-        alarm = loop.call_later(SILENCE, partial(self._tell_down, SILENT, news=True))
+        alarm = loop.call_later(CONNECT_SECONDS, partial(self._emit_down, NOT_RESPONDING, news=True))
         try:
             await self.worker.call(link.open)
             alarm.cancel()
@@ -216,7 +216,7 @@ class Connector(Generic[E]):
             away = isinstance(error, CorosyncError) and error.away
             return error.sentence(), False, not away
         except OSError as error:
-            return f"this process cannot connect to corosync: {os_words(error)}", False, True
+            return f"this process cannot connect to corosync: {os_error_text(error)}", False, True
         except Exception as error:  # noqa: BLE001 (reported to the loop; the port reconnects)
             return self._bug(error), False, True
         finally:
@@ -233,9 +233,9 @@ class Connector(Generic[E]):
     def _listen(self, handle: Source) -> None:
         if handle in self._readers and not self._paused.get(handle):
             fd, hear = self._readers[handle]
-            asyncio.get_running_loop().add_reader(fd, self._hear, handle, hear)
+            asyncio.get_running_loop().add_reader(fd, self._dispatch, handle, hear)
 
-    def _hear(self, handle: Source, hear: Hear) -> None:
+    def _dispatch(self, handle: Source, hear: Handler) -> None:
         lost = self._lost
         if lost is None or lost.done():
             return
@@ -257,15 +257,11 @@ class Connector(Generic[E]):
             asyncio.get_running_loop().call_exception_handler(context)
         return reason
 
-    def _tell_down(self, reason: str, *, news: bool) -> None:
+    def _emit_down(self, reason: str, *, news: bool) -> None:
         """Report that corosync is unavailable: once, and again whenever the operator has something different to fix.
 
         Status shows the last reason reported, so "not running" is reported once more after any other reason.
         """
         if not self._is_down or (reason != self._reason and (news or self._news)):
-            self.tell(self._down(reason))
+            self.emit(self._down(reason))
             self._is_down, self._reason, self._news = True, reason, news
-
-
-# Names of older releases, for programs that import them.
-Session, Link = Connector, Connection

@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from libo2cb.engine.corosync.said import Value
+from libo2cb.engine.corosync.callbacks import Value
 from libo2cb.engine.votes import Votes
 
 PREFIX: Final = "quorum."

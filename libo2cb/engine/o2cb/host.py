@@ -18,7 +18,7 @@ from libo2cb.engine.o2cb.directory import VolumeDirectory
 from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS, Slot, Witness, observe
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.kernel.alive import DiskHeartbeat
+from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.processes import Process
 from libo2cb.wording import one_line
 

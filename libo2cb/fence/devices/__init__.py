@@ -32,7 +32,7 @@ def device_for(
         transcript: gets the agent's output, with secrets masked.
 
     Raises:
-        DeviceTrouble: the agent or its secrets cannot be used.
+        DeviceError: the agent or its secrets cannot be used.
     """
     agent = FenceAgent(table, fencing.timeout, transcript)
     return next(kind for kind in KINDS if kind.handles(agent))(agent, fencing, context)

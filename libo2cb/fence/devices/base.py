@@ -9,7 +9,7 @@ from libo2cb.fence.proof import Proof
 
 
 class Device(ABC):
-    """One device of one node. Every method may block, and raises DeviceTrouble when it fails.
+    """One device of one node. Every method may block, and raises DeviceError when it fails.
 
     Args:
         agent: its agent, set up for the node.

@@ -6,7 +6,7 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Device
 from libo2cb.fence.evidence import Evidence, Trust
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 
 _ALREADY_OFF = "Success: Already OFF"
 _SWITCHED_OFF = "Success: Powered OFF"
@@ -68,18 +68,18 @@ class PowerDevice(Device):
         """Recorded before we act, so that the retry of an interrupted call can believe "already off"."""
         try:
             on = self.agent.status(quiet=True) == "on"
-        except DeviceTrouble:
+        except DeviceError:
             return False  # the call that follows reports the fault
         if on:
             self.evidence.saw_on(forgive=self.off_at_boot)
         return on
 
-    def _unproven(self) -> DeviceTrouble:
+    def _unproven(self) -> DeviceError:
         node = self.agent.node
         doubted = self.evidence.read() is Trust.OFF_WHILE_RUNNING
         doubt = "it also said so while the node ran" if doubted else "it was never seen to report it on"
         do = f"make sure that {node} is off, then: ocfs2_ctl fence ack {node}"
-        return DeviceTrouble(f"{self.agent.name} says that {node} is already off, but {doubt}", do, urgent=True)
+        return DeviceError(f"{self.agent.name} says that {node} is already off, but {doubt}", do, urgent=True)
 
     def test(self, *, runs: bool) -> str:
         """`monitor`, then `status`. The answer is kept as evidence."""
@@ -91,7 +91,7 @@ class PowerDevice(Device):
         if status == "off" and runs:
             evidence.saw_off_while_running()
             why = f"{agent.name} says that {node} is off, but it runs: a fence would not stop it"
-            raise DeviceTrouble(why, self.off_while_running())
+            raise DeviceError(why, self.off_while_running())
         said = f"{agent.name} answers: {node} is {status}"
         if status == "on" and (error := evidence.saw_on(forgive=self.off_at_boot)):
             return f"{said}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack"

@@ -8,7 +8,7 @@ from contextlib import suppress
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.base import Device
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 
 UNTESTED = "gives no agent metadata, so it cannot be tested without fencing"
 
@@ -30,7 +30,7 @@ class PlainProgram(Device):
 
     def _still_on(self) -> bool:
         """Exit code 0 from `status` means "on" only if the program does not answer every action that way."""
-        with suppress(DeviceTrouble):
+        with suppress(DeviceError):
             if self.agent.status() == "on":
                 return not self.agent.ignores_action()
         return False

@@ -11,7 +11,7 @@ from libo2cb.fence.scsi import record, rules
 from libo2cb.fence.scsi.disk import Disk, agents_of, disks_of, named_disks, tool_of
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.request import ask_to_register
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 
 
 class ReservationDevice(Device):
@@ -30,7 +30,7 @@ class ReservationDevice(Device):
         for path in named_disks(self.agent.options):
             if Path(path).resolve() not in ours:
                 why = f"{path} is a disk of {self.agent.node} but not of {local}, which therefore has no key there"
-                raise DeviceTrouble(why, "give all nodes the same devices in controld.toml")
+                raise DeviceError(why, "give all nodes the same devices in controld.toml")
         return {disk.path: disk for disk in disks}
 
     def _target(self, cluster: rules.Cluster) -> rules.Node | None:
@@ -38,7 +38,7 @@ class ReservationDevice(Device):
 
     def _record(self) -> record.Record:
         if (found := record.load(self.context.run_dir)) is None:
-            raise DeviceTrouble("this node has not registered with the shared disks", "see ocfs2_ctl status")
+            raise DeviceError("this node has not registered with the shared disks", "see ocfs2_ctl status")
         return found
 
     def fence(self) -> Proof:
@@ -46,7 +46,7 @@ class ReservationDevice(Device):
         own, delay = self._record().own, self.agent.timing.delay
         readings: dict[str, rules.Reading] = {}
         due = list(self._disks)
-        tried: dict[rules.Preempt, DeviceTrouble | None] = {}
+        tried: dict[rules.Preempt, DeviceError | None] = {}
         while True:
             readings |= {path: self._disks[path].read() for path in due}
             own = rules.observe(own, list(readings.values()))
@@ -60,10 +60,10 @@ class ReservationDevice(Device):
                 case rules.Fenced():
                     return Proof.SELF_FENCED
                 case rules.Blocked():
-                    raise DeviceTrouble(step.why, step.do or "see ocfs2_ctl status", urgent=bool(step.do))
+                    raise DeviceError(step.why, step.do or "see ocfs2_ctl status", urgent=bool(step.do))
                 case rules.Preempt() if step in tried:
                     why = f"key {step.key:#x} is still on {step.disk}: {tried[step] or 'it was registered again'}"
-                    raise DeviceTrouble(why, "check that the storage supports PREEMPT AND ABORT")
+                    raise DeviceError(why, "check that the storage supports PREEMPT AND ABORT")
                 case rules.Preempt(disk, key):
                     time.sleep(0 if tried else delay)  # once, and not in each call of the agent
                     tried[step] = self._disks[disk].preempt(key, self.agent)
@@ -79,13 +79,13 @@ class ReservationDevice(Device):
         if not missing:
             return f"{name} answers: {node} is on, with key {key:#x}"
         if runs and target and target.mounted and not target.announced:  # a daemon of 0.1, which would not notice
-            raise DeviceTrouble(f"{node} runs, but its key {key:#x} is not on {missing[0]}", f"update or reboot {node}")
+            raise DeviceError(f"{node} runs, but its key {key:#x} is not on {missing[0]}", f"update or reboot {node}")
         return f"{name} answers: {node} is off, and registers key {key:#x} before it mounts"
 
     def _read(self) -> list[rules.Reading]:
         readings = [disk.read() for disk in self._disks.values()]
         if trouble := rules.unreadable(readings):
-            raise DeviceTrouble(trouble.why, trouble.do)
+            raise DeviceError(trouble.why, trouble.do)
         return readings
 
     def _derived_key(self) -> int:
@@ -100,7 +100,7 @@ class ReservationDevice(Device):
         own = known.own if known and known.own.disks else rules.Registration(self._derived_key())
         readings = self._read()
         if rules.observe(own, readings).fenced:
-            raise DeviceTrouble("this node has been fenced", "reboot it")
+            raise DeviceError("this node has been fenced", "reboot it")
         for each in readings:
             self._disks[each.disk].register(own.key, present=own.key in each.keys)
 

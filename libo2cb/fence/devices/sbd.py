@@ -13,7 +13,7 @@ from libo2cb.fence import sbd
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.power import PowerDevice
 from libo2cb.fence.proof import Proof
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.timing import MARGIN_SECONDS
 
 _SET_UP: Final = "systemctl start sbd; if that does not help: ocfs2_ctl fence setup sbd DEVICE"
@@ -45,7 +45,7 @@ class SbdDevice(PowerDevice):
     def _disks(self) -> list[str]:
         disks = [disk.strip() for disk in self.agent.option("devices").split(",") if disk.strip()]
         if not disks:
-            raise DeviceTrouble(f"{self.agent.name} has no disk", "set devices in its options in controld.toml")
+            raise DeviceError(f"{self.agent.name} has no disk", "set devices in its options in controld.toml")
         return disks
 
     @cached_property
@@ -55,14 +55,14 @@ class SbdDevice(PowerDevice):
         for disk in self._disks:
             try:
                 headers.append(self._sbd.header(disk))
-            except DeviceTrouble as trouble:
+            except DeviceError as trouble:
                 troubles.append(trouble)
         if not headers:
             raise troubles[0]
         msgwait, watchdog = max(each.msgwait for each in headers), max(each.watchdog for each in headers)
         if msgwait <= watchdog:
             why = f"sbd's msgwait, {msgwait} s, ends before its watchdog of {watchdog} s has reset a hung node"
-            raise DeviceTrouble(why, "create the sbd disk again, with a msgwait of twice the watchdog's time-out")
+            raise DeviceError(why, "create the sbd disk again, with a msgwait of twice the watchdog's time-out")
         return msgwait
 
     def fence(self) -> Proof:
@@ -99,17 +99,17 @@ class SbdDevice(PowerDevice):
         unfenceable = "so the other nodes could not fence this one"
         if self.context.simulated:  # no watchdog and no processes of its own; the slot is all there is to see
             if self.agent.status() != "on":
-                raise DeviceTrouble(f"sbd has not cleared the slot of {name}, {unfenceable}", _SET_UP)
+                raise DeviceError(f"sbd has not cleared the slot of {name}, {unfenceable}", _SET_UP)
             return
         watchers = {watcher.disk: watcher for watcher in sbd.watchers()}
         ours = [watchers[path] for disk in self._disks if (path := os.path.realpath(disk)) in watchers]
         if 2 * len(ours) <= len(self._disks):
-            raise DeviceTrouble(f"sbd is not watching {' and '.join(self._disks)}, {unfenceable}", _SET_UP)
+            raise DeviceError(f"sbd is not watching {' and '.join(self._disks)}, {unfenceable}", _SET_UP)
         if not sbd.feeds_watchdog():
-            raise DeviceTrouble(f"sbd runs without a watchdog, {unfenceable} if it hangs", _SET_UP)
+            raise DeviceError(f"sbd runs without a watchdog, {unfenceable} if it hangs", _SET_UP)
         for watcher in ours:
             if (watcher, name) not in _verified:
                 if (owner := self._sbd.slots(watcher.disk).get(watcher.slot, "")).casefold() != name.casefold():
                     do = f'set SBD_OPTS="-n {name}" in /etc/default/sbd, and reboot this node'
-                    raise DeviceTrouble(f"sbd reads the slot of {owner}, not of {name}, {unfenceable}", do)
+                    raise DeviceError(f"sbd reads the slot of {owner}, not of {name}, {unfenceable}", do)
                 _verified.add((watcher, name))

@@ -5,8 +5,8 @@ from functools import cached_property
 from libo2cb.fence import levels
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.method import FenceMethod, Target
-from libo2cb.fence.running import FenceResult
-from libo2cb.fence.trial import FenceTester
+from libo2cb.fence.runner import FenceResult
+from libo2cb.fence.tester import FenceTester
 from libo2cb.status.schema import FenceTest
 
 

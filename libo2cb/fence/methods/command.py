@@ -10,7 +10,7 @@ import os
 from dataclasses import replace
 
 from libo2cb.fence.method import FenceMethod, Target
-from libo2cb.fence.running import FenceResult, execute
+from libo2cb.fence.runner import FenceResult, execute
 
 
 class CommandMethod(FenceMethod):

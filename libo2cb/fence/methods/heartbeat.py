@@ -9,7 +9,7 @@ from typing import Final
 
 from libo2cb.engine.o2cb.roster import is_disarmed, why_no_fence
 from libo2cb.fence.method import FenceMethod, Target
-from libo2cb.fence.running import FenceResult
+from libo2cb.fence.runner import FenceResult
 
 POLL_SECONDS: Final = 0.2
 

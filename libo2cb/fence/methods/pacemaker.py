@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 
 from libo2cb.fence import pacemaker
 from libo2cb.fence.method import FenceMethod, Target
-from libo2cb.fence.running import FenceResult
-from libo2cb.fence.secret_file import DeviceTrouble
-from libo2cb.fence.trial import outcome
+from libo2cb.fence.runner import FenceResult
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.fence.tester import outcome
 from libo2cb.status.schema import FenceTest
 
 MIN_DEVICE_TIMEOUT: Final = 120.0
@@ -65,7 +65,7 @@ class PacemakerMethod(FenceMethod):
             if has_ended(self._baselines().get(target.name), target.boot, history):
                 return FenceResult(0, "already fenced by Pacemaker", time.monotonic() - begun)
             pacemaker.reboot(target.name, max(self.fencing.timeout, MIN_DEVICE_TIMEOUT))
-        except DeviceTrouble as trouble:
+        except DeviceError as trouble:
             return FenceResult(None, str(trouble), time.monotonic() - begun, "not fenced")
         return FenceResult(0, "fenced by Pacemaker", time.monotonic() - begun)
 
@@ -73,7 +73,7 @@ class PacemakerMethod(FenceMethod):
         """Ask the fencer which devices it has for the node."""
         try:
             devices = pacemaker.devices_for(node, self.fencing.timeout)
-        except DeviceTrouble as trouble:
+        except DeviceError as trouble:
             return [outcome(node, "pacemaker", str(trouble), trouble.do)]
         if not devices:
             return [outcome(node, "pacemaker", f"Pacemaker has no fence device for {node}", "add a stonith resource")]
@@ -88,7 +88,7 @@ class PacemakerMethod(FenceMethod):
         baselines = self._baselines()
         try:
             histories = pacemaker.history(self.fencing.timeout)
-        except DeviceTrouble:
+        except DeviceError:
             baselines = {}
         else:
             for name, boot in boots.items():

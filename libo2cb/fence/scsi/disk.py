@@ -15,10 +15,10 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
-from libo2cb.fence.running import TEXT_CHARACTERS, FenceResult, execute
+from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.wording import one_line
 from protocol.frozen import frozen
 
@@ -90,7 +90,7 @@ def _words(program: str) -> list[str]:
     try:
         return shlex.split(program)  # as the agents do
     except ValueError as error:
-        raise DeviceTrouble(f"{program} is no command line: {error}", "correct it in controld.toml") from None
+        raise DeviceError(f"{program} is no command line: {error}", "correct it in controld.toml") from None
 
 
 def parse(disk: str, reservation: str, keys: str) -> Reading:
@@ -118,7 +118,7 @@ def read(path: str, program: str, tool: Tool, timeout: float) -> Reading:
     for _ in range(MAX_ATTEMPTS):
         try:
             answers = [send(path, program, tool, f"{tool.read} {what}", timeout) for what in ("-r", "-k")]
-        except DeviceTrouble as trouble:
+        except DeviceError as trouble:
             return Reading(path, error=str(trouble))
         if not (reading := parse(path, *answers)).error:
             break
@@ -129,7 +129,7 @@ def send(path: str, program: str, tool: Tool, arguments: str, timeout: float) ->
     """Send a command that does no harm when it is repeated; returns the answer.
 
     Raises:
-        DeviceTrouble: it failed.
+        DeviceError: it failed.
     """
     command = (*_words(program), *arguments.split(), "-d", path)
     result = FenceResult(None, "", 0.0)
@@ -140,11 +140,9 @@ def send(path: str, program: str, tool: Tool, arguments: str, timeout: float) ->
         if result.code in {None, 126, 127} or not Path(path).exists():
             break
     if result.code in {126, 127}:
-        raise DeviceTrouble(
-            f"{command[0]} is not installed (package {tool.package})", f"apt-get install {tool.package}"
-        )
+        raise DeviceError(f"{command[0]} is not installed (package {tool.package})", f"apt-get install {tool.package}")
     why = result.text if Path(path).exists() else "there is no such device"
-    raise DeviceTrouble(why, "check this node's connection to the disk")
+    raise DeviceError(why, "check this node's connection to the disk")
 
 
 @frozen
@@ -181,7 +179,7 @@ class Disk:
             present: the disk lists it already, perhaps for a connection of the previous boot.
 
         Raises:
-            DeviceTrouble: it failed.
+            DeviceError: it failed.
         """
         failure = self._call(self.agent, "on", key, self.tool.registering)
         if present:
@@ -200,15 +198,15 @@ class Disk:
         """Reserve it.
 
         Raises:
-            DeviceTrouble: it failed, perhaps because another node was faster.
+            DeviceError: it failed, perhaps because another node was faster.
         """
         send(self.path, self._program, self.tool, self.tool.reserve.format(key=key), self.timeout)
 
-    def preempt(self, key: int, agent: FenceAgent) -> DeviceTrouble | None:
+    def preempt(self, key: int, agent: FenceAgent) -> DeviceError | None:
         """Remove a key, with the victim's agent if that is for the same tool. Only a reading tells if it has worked."""
         return self._call(agent if tool_of(agent) is self.tool else self.agent, "off", key, (self.tool.preempting,))
 
-    def _call(self, agent: FenceAgent, action: str, key: int, allowed: Sequence[str]) -> DeviceTrouble | None:
+    def _call(self, agent: FenceAgent, action: str, key: int, allowed: Sequence[str]) -> DeviceError | None:
         """Call an agent for this disk alone: with several it would go on after losing the first."""
         guarded = copy(agent)
         kept = {k: v for k, v in agent.options.items() if k not in {"plug", "port", "nodename", "delay"}}
@@ -218,9 +216,9 @@ class Disk:
             guarded.options = kept | {"devices": self.path, "key": f"{key:x}", self.tool.option: program}
             try:
                 guarded.call(action)
-            except DeviceTrouble as trouble:
+            except DeviceError as trouble:
                 cause = one_line(errors.read(TEXT_CHARACTERS))
-                return DeviceTrouble(f"{trouble}; {cause}", trouble.do) if cause else trouble
+                return DeviceError(f"{trouble}; {cause}", trouble.do) if cause else trouble
         return None
 
 
@@ -233,13 +231,13 @@ def agents_of(fencing: Fencing, node: str) -> list[FenceAgent]:
     """Those of a node's agents that fence by reservations.
 
     Raises:
-        DeviceTrouble: one of them cannot be used.
+        DeviceError: one of them cannot be used.
     """
     found = []
     for table in fencing.devices_of(node):
         try:
             agent = FenceAgent(table, fencing.timeout)
-        except DeviceTrouble:
+        except DeviceError:
             if topology.names_reservations(table):
                 raise
         else:
@@ -251,7 +249,7 @@ def disks_of(agents: Iterable[FenceAgent], timeout: float) -> list[Disk]:
     """The disks of this node's agents, in an order that is the same on all nodes.
 
     Raises:
-        DeviceTrouble: they cannot be listed.
+        DeviceError: they cannot be listed.
     """
     disks: dict[Path, Disk] = {}
     for agent in agents:

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.running import execute
+from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi.disk import MPATHPERSIST, tool_of
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 
 AGENT_KEY_FILE: Final = Path("/var/run/cluster.key")
 """Where `on` of fence_scsi notes the key that it has registered."""
@@ -59,12 +59,12 @@ class Keys:
         """The key of the node that these agents fence; 0 without agents.
 
         Raises:
-            DeviceTrouble: it cannot be derived.
+            DeviceError: it cannot be derived.
         """
         keys = {self._of(agent): agent.node for agent in agents}
         if len(keys) > 1:
             why = f"the tables for {next(iter(keys.values()))} give it different keys"
-            raise DeviceTrouble(why, "give it the same option key in all its tables in controld.toml")
+            raise DeviceError(why, "give it the same option key in all its tables in controld.toml")
         return next(iter(keys), 0)
 
     def _of(self, agent: FenceAgent) -> int:
@@ -77,7 +77,7 @@ class Keys:
         if key:
             if not _KEY.fullmatch(key):
                 why = f'the key "{key}" of {agent.node} is not a hexadecimal number of 1 to 16 digits other than 0'
-                raise DeviceTrouble(why, "correct it in controld.toml")
+                raise DeviceError(why, "correct it in controld.toml")
             return int(key, 16)
         if positional(agent):
             return int(f"{_digest(self._cluster)}{self._position(name):04d}", 16)
@@ -95,12 +95,10 @@ class Keys:
         for field in ("name", r"ring\d_addr"):
             if found := re.search(rf"(?m)\.(\d{{1,10}})\.{field} \(str\) = {re.escape(name)}$", self._nodelist):
                 return int(found[1])
-        raise DeviceTrouble(
-            f"{name} has no key, because the nodelist has no such name", "correct plug in controld.toml"
-        )
+        raise DeviceError(f"{name} has no key, because the nodelist has no such name", "correct plug in controld.toml")
 
     def _ask(self, prefix: str) -> str:
         result = execute("corosync-cmapctl", (*shlex.split(self._cmapctl), prefix), self._timeout, kept=_CMAP_BYTES)
         if not result.ok:
-            raise DeviceTrouble(f"corosync-cmapctl: {result.text}", "start corosync")
+            raise DeviceError(f"corosync-cmapctl: {result.text}", "start corosync")
         return result.output

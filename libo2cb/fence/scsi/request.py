@@ -6,7 +6,7 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 
 SOCKET: Final = "unfence.sock"
 """In the run directory. It exists only where this node is fenced by reservations."""
@@ -23,7 +23,7 @@ def ask_to_register(run_dir: Path, timeout: float) -> bool:
     """Have the daemon register this node, and wait for that. Returns False if no daemon listens.
 
     Raises:
-        DeviceTrouble: the daemon refuses, or does not answer.
+        DeviceError: the daemon refuses, or does not answer.
     """
     # Earlier manuals advised ExecStartPost=ocfs2_ctl --unfence. That runs at every boot, and is nobody's consent.
     from_unit = "MAINPID" in os.environ and "INVOCATION_ID" in os.environ
@@ -34,13 +34,13 @@ def ask_to_register(run_dir: Path, timeout: float) -> bool:
         except (FileNotFoundError, ConnectionRefusedError):
             return False
         except OSError as error:
-            raise DeviceTrouble(f"cannot ask ocfs2_controld: {error.strerror or error}", "run this as root") from None
+            raise DeviceError(f"cannot ask ocfs2_controld: {error.strerror or error}", "run this as root") from None
         try:
             daemon.sendall(b"unit\n" if from_unit else OPERATOR)
             with daemon.makefile("rb") as lines:
                 said = json.loads(lines.readline())
         except (OSError, ValueError):
-            raise DeviceTrouble("ocfs2_controld has not answered", "see ocfs2_ctl status") from None
+            raise DeviceError("ocfs2_controld has not answered", "see ocfs2_ctl status") from None
     if said["why"]:
-        raise DeviceTrouble(said["why"], said["do"] or "ocfs2_controld tries again by itself")
+        raise DeviceError(said["why"], said["do"] or "ocfs2_controld tries again by itself")
     return True

@@ -206,7 +206,7 @@ def unfence_step(
         cluster: the cluster.
         operator: an operator has asked for the registration.
     """
-    if trouble := _trouble(own, readings):
+    if trouble := _disk_problem(own, readings):
         return trouble
     if missing := [each for each in readings if each.disk not in own.disks or each.disk in own.lost]:
         refusal = _unsafe(own, missing, cluster) or (None if operator else _needs_operator(own, readings, cluster))
@@ -216,7 +216,7 @@ def unfence_step(
     return Done()
 
 
-def _trouble(own: Registration, readings: Sequence[Reading]) -> Fenced | Blocked | None:
+def _disk_problem(own: Registration, readings: Sequence[Reading]) -> Fenced | Blocked | None:
     if own.fenced:
         return Fenced(f"another node has removed this node's key {own.key:#x} from {own.fenced}")
     trouble = unreadable(readings)
@@ -298,7 +298,7 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
         readings: of all disks, in the order that all nodes share.
         cluster: the cluster.
     """
-    if trouble := _trouble(own, readings):
+    if trouble := _disk_problem(own, readings):
         return trouble
     if victim == cluster.local:
         return Blocked("a node cannot remove its own key")

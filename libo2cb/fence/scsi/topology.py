@@ -9,8 +9,8 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.config.fencing import FenceDevice
-from libo2cb.fence.running import execute
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.runner import execute
+from libo2cb.fence.secret_file import DeviceError
 
 BY_NUMBER: Final = Path("/sys/dev/block")
 _VGS_OUTPUT_BYTES: Final = 1 << 20
@@ -88,12 +88,12 @@ def shared_volumes(vgs: Sequence[str], timeout: float, groups: Collection[str] |
         groups: only of these.
 
     Raises:
-        DeviceTrouble: vgs failed.
+        DeviceError: vgs failed.
     """
     columns = ("--noheadings", "--nolocking", "--shared", "--separator", ":", "--options", "vg_attr,vg_name,pv_name")
     result = execute("vgs", (*vgs, *columns), timeout, kept=_VGS_OUTPUT_BYTES)
     if not result.ok:
-        raise DeviceTrouble(f"vgs cannot list the shared disks: {result.text}", "name them in the option devices")
+        raise DeviceError(f"vgs cannot list the shared disks: {result.text}", "name them in the option devices")
     rows = [line.strip().split(":", 2) for line in result.output.splitlines() if ":/" in line]
     shared = [row for row in rows if row[2:] and row[0][5:] in {"c", "s"}]
     return [volume for _, group, volume in shared if groups is None or group in groups]

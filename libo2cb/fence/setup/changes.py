@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 from libo2cb.config import parse
 from libo2cb.config.text import decode, plain
-from libo2cb.fence.running import execute
+from libo2cb.fence.runner import execute
 from libo2cb.fence.setup.config_edit import Table, with_device
 from libo2cb.status.human import clean
 from libo2cb.tools import common
@@ -105,9 +105,9 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
     """
     due = [each for each in changes if isinstance(each, Command) or each.text != each.old_text]
     for each in due:
-        common.answer("\n".join(_describe(each)) + "\n")
+        common.print_result("\n".join(_describe(each)) + "\n")
     if not due:
-        common.answer("Nothing needs to change on this node.")
+        common.print_result("Nothing needs to change on this node.")
     if dry_run:
         return False
     if due and not yes:
@@ -116,7 +116,7 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
         if isinstance(each, FileChange) and _content(each.path) != each.before:
             raise Failure(f"{each.path} has changed in the meantime, so nothing was done: run this again")
     for each in due:
-        common.answer(clean(_run(each) if isinstance(each, Command) else _write(each)))
+        common.print_result(clean(_run(each) if isinstance(each, Command) else _write(each)))
     return True
 
 

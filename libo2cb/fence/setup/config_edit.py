@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from libo2cb.config.text import Key, places, statements
+from libo2cb.config.text import Key, key_lines, statements
 from libo2cb.tools.common import Failure
 
 Table: TypeAlias = Mapping[str, Any]
@@ -70,7 +70,7 @@ def _at_level(device: Table, replaced: list[Table], tables: list[Table]) -> Tabl
 def _parts(text: str) -> Iterator[tuple[Key, str]]:
     """Each statement with the key that it sets or opens; () for a comment or an empty line."""
     keys: dict[int, list[Key]] = {}
-    for key, line in places(text):
+    for key, line in key_lines(text):
         keys.setdefault(line, []).append(key)
     for line, part in statements(text.removesuffix("\n")):
         found = keys.get(line, [()])

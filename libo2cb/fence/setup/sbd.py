@@ -11,8 +11,8 @@ from typing import Final
 
 from libo2cb.config import Fencing
 from libo2cb.fence import sbd
-from libo2cb.fence.running import execute
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.runner import execute
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.tools.common import Failure
 
@@ -184,7 +184,7 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
         raise Failure(
             f"sbd and fence_sbd cannot use the path {disk}: name the disk by one without spaces or punctuation"
         )
-    with suppress(DeviceTrouble):
+    with suppress(DeviceError):
         return sbd.Sbd(sbd.PROGRAM).header(disk)
     try:
         with open(disk, "rb", opener=lambda path, flags: os.open(path, flags | os.O_EXCL | os.O_NONBLOCK)) as file:

@@ -12,9 +12,9 @@ from libo2cb.config.fencing import FenceDevice
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.running import execute
+from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.fence.setup.config_edit import Table
 from libo2cb.kernel.superblock import read_superblock
@@ -55,7 +55,7 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
         engine: the cluster; None if corosync does not run.
 
     Raises:
-        Failure, DeviceTrouble: reservations cannot be used here.
+        Failure, DeviceError: reservations cannot be used here.
     """
     fencing = config.fencing
     old = [table for table in fencing.device if topology.names_reservations(table)]
@@ -132,7 +132,7 @@ def _capabilities(path: str, agent: FenceAgent, timeout: float) -> str:
     tool = disk.tool_of(agent) or disk.SG_PERSIST
     try:
         answer = disk.send(path, agent.option(tool.option), tool, f"{tool.read} -c", timeout)
-    except DeviceTrouble as trouble:
+    except DeviceError as trouble:
         if trouble.do.startswith("apt-get"):
             raise
         answer, why = "", str(trouble)
@@ -182,7 +182,7 @@ def _shared_volumes(timeout: float) -> Iterator[str]:
         for kind, source in re.findall(r'^FSTYPE="(\w+)" SOURCE=(".+")$', result.output, re.MULTILINE):
             if _is_clustered(kind, path := shlex.split(source)[0]):
                 yield path
-    with suppress(DeviceTrouble):  # there may be no LVM
+    with suppress(DeviceError):  # there may be no LVM
         yield from topology.shared_volumes(("vgs",), timeout)
 
 

@@ -8,7 +8,7 @@ from typing import Final, Protocol, TypeVar
 
 from libo2cb.errors import KernelRefusal, Kind, NotThere
 from libo2cb.kernel.dlm.port import DlmNode
-from libo2cb.kernel.tree import Listed, What, path_to, run
+from libo2cb.kernel.tree import DirectoryEntry, EntryType, path_to, run
 from libo2cb.kernel.verbose import Scope
 
 CLUSTERS: Final = ("kernel", "config", "dlm")
@@ -60,7 +60,7 @@ class DlmFs(Protocol):
     def write(self, path: str, value: bytes) -> None:
         """Write an attribute in one write."""
 
-    def listdir(self, path: str) -> list[Listed]:
+    def listdir(self, path: str) -> list[DirectoryEntry]:
         """List a directory, in arbitrary order."""
 
     def open_monitor(self) -> int:
@@ -115,7 +115,7 @@ class Calls:
             entries = self.run("listdir", Kind.OTHER, path, lambda: self.fs.listdir(path))
         except NotThere:
             return []
-        return sorted(entry.name for entry in entries if entry.what is What.DIRECTORY)
+        return sorted(entry.name for entry in entries if entry.what is EntryType.DIRECTORY)
 
     def run(self, call: str, kind: Kind, path: str, do: Callable[[], R], *more: object) -> R:
         """Make a call that has no method of its own."""

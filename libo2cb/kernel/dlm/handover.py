@@ -9,7 +9,7 @@ import os
 from typing import Final
 
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.kernel.dlm.told import ACTIONS, Event
+from libo2cb.kernel.dlm.tracker import ACTIONS, Event
 
 SOCKET: Final = "dlm-uevents"
 NOTE: Final = "dlm-event"

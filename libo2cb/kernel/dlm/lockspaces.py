@@ -16,16 +16,16 @@ from libo2cb.errors import AlreadyThere, BadValue, KernelRefusal, Kind, NotEmpty
 from libo2cb.kernel.dlm.calls import GFS2, LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.handover import NOTE, SOCKET, EventNote
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
-from libo2cb.kernel.dlm.told import ACTIONS, Told
+from libo2cb.kernel.dlm.tracker import ACTIONS, LockspaceTracker
 from libo2cb.kernel.tree import path_to
 
 DONE: Final = 0x40
 """Bit in recover_status: this node has finished recovery."""
-TAKEN_UP: Final = 10.0
+START_SECONDS: Final = 10.0
 """Seconds to wait for the kernel thread to act on a START. It takes a millisecond on an idle machine."""
-LOG_PACE: Final = 0.5
+LOG_INTERVAL: Final = 0.5
 """Seconds for which the kernel log may stay unread."""
-STEP: Final = 0.002
+POLL_SECONDS: Final = 0.002
 """Polling interval in seconds, in case another thread consumes the awaited log line."""
 
 
@@ -45,9 +45,9 @@ class DlmLockspaces:
     def __init__(self, fs: DlmFs, kept: Mapping[str, int] | None = None) -> None:
         kept = kept or {}
         self._calls = Calls(fs)
-        self._told = Told()
+        self._tracker = LockspaceTracker()
         self._lock = threading.RLock()
-        """Protects `_told`. Never block while holding it."""
+        """Protects `_tracker`. Never block while holding it."""
         self._events = self._calls.run("open", Kind.OTHER, "uevents", partial(fs.open_events, kept.get(SOCKET)))
         self._log = self._calls.run("open", Kind.OTHER, "kmsg", fs.open_log)
         self._made: dict[tuple[str, int], DlmNode] = {}
@@ -73,7 +73,7 @@ class DlmLockspaces:
             return
         # A release that does not use the stored socket may have run meanwhile and answered the queued events.
         if event == self._note.event or event[1] is Waits.LEAVE or not self._id(event[0]):
-            self._told.expect(event)
+            self._tracker.expect(event)
             self._note.set(event)
 
     # Queries.
@@ -94,13 +94,13 @@ class DlmLockspaces:
         """Return the lockspace name and kind of the pending event. Does not read sysfs."""
         with self._lock:
             self._listen()
-            return self._told.waits
+            return self._tracker.waits
 
     def leaves_cleanly(self, lockspace: str) -> bool:
         """Return whether the pending leave is known not to be a GFS2 withdraw."""
         with self._lock:
             self._listen()
-            return self._told.leaves_cleanly(lockspace)
+            return self._tracker.leaves_cleanly(lockspace)
 
     def _links(self, name: str) -> tuple[int, ...]:
         return tuple(sorted(int(node) for node in self._calls.directories(*SPACES, name, "nodes") if node.isdecimal()))
@@ -113,12 +113,12 @@ class DlmLockspaces:
 
     def _waits(self, name: str) -> Waits | None:
         with self._lock:
-            event = self._told.waits
+            event = self._tracker.waits
         return event[1] if event is not None and event[0] == name else None
 
     def _running(self, name: str) -> Running:
         with self._lock:
-            ending, recovering = self._told.ending(name), self._told.recovering(name)
+            ending, recovering = self._tracker.ending(name), self._tracker.recovering(name)
         try:
             status = int(self._calls.read(*LOCKSPACES, name, "recover_status"), 16)
         except NotThere:
@@ -139,20 +139,20 @@ class DlmLockspaces:
         with self._lock:
             self._listen()
             self._changed = lambda name: loop.call_soon_threadsafe(changed, name)
-            if self._told.waits is not None:
-                self._changed(self._told.waits[0])
+            if self._tracker.waits is not None:
+                self._changed(self._tracker.waits[0])
         loop.add_reader(self._events.fileno(), self._listen)
         self._watch_log(loop)
 
     def _watch_log(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Read the log at most every LOG_PACE.
+        """Read the log at most every LOG_INTERVAL.
 
         Events and calls read it anyway, and waking for each line would slow recovery down.
         """
 
         def later() -> None:
             loop.remove_reader(self._log.fileno())
-            loop.call_later(LOG_PACE, self._watch_log, loop)
+            loop.call_later(LOG_INTERVAL, self._watch_log, loop)
 
         if self._loop is loop:  # otherwise it was closed meanwhile
             loop.add_reader(self._log.fileno(), later)
@@ -162,15 +162,15 @@ class DlmLockspaces:
         """Read new uevents and log lines, and notify the watcher. Any thread may call this."""
         with self._lock:
             events, all_events = self._events.read()
-            heard = [self._told.heard(*event) for event in events]
-            self._told.heard_all()
+            heard = [self._tracker.note_uevent(*event) for event in events]
+            self._tracker.end_uevents()
             texts, all_texts = self._log.read()
-            heard += [self._told.logged(text) for text in texts]
-            self._note.set(self._told.waits)
+            heard += [self._tracker.logged(text) for text in texts]
+            self._note.set(self._tracker.waits)
             names = [event[0] for event in heard if event is not None]
             if not (all_events and all_texts):
                 names = self._calls.directories(*LOCKSPACES)
-                self._told.lost(set(names))
+                self._tracker.lost(set(names))
             if self._changed is not None:
                 for name in dict.fromkeys(names):
                     self._changed(name)
@@ -241,37 +241,37 @@ class DlmLockspaces:
             self._refuse(lockspace, "control", errnos.EBUSY, "its leave was answered: the kernel would never return")
         self._calls.write(0, *LOCKSPACES, lockspace, "control")
         with self._lock:
-            self._told.stopped(lockspace)
+            self._tracker.stopped(lockspace)
 
     def start(self, lockspace: str) -> None:
         """START the lockspace with its member entries. Returns once the kernel has begun recovery."""
         self._listen()
         if (running := self._running(lockspace)) is not Running.STOPPED:
             self._refuse(lockspace, "control", errnos.EBUSY, f"it is {running.value}, not stopped")
-        if why := self._unfit(lockspace):
+        if why := self._why_unsafe(lockspace):
             self._refuse(lockspace, "control", errnos.EINVAL, why)
         with self._lock:
-            taken, unused = self._told.taken(lockspace), self._told.unused(lockspace)
+            taken, unused = self._tracker.taken(lockspace), self._tracker.unused(lockspace)
         self._calls.write(1, *LOCKSPACES, lockspace, "control")
-        until = time.monotonic() + TAKEN_UP
+        until = time.monotonic() + START_SECONDS
         log = select.poll()
         log.register(self._log.fileno(), select.POLLIN)
         while self._taken(lockspace) == taken and self._running(lockspace) is Running.STOPPED:
             if time.monotonic() > until:
-                why = f"the kernel has not begun after {TAKEN_UP:.0f} s, and says nothing"
+                why = f"the kernel has not begun after {START_SECONDS:.0f} s, and says nothing"
                 self._refuse(lockspace, "control", errnos.EIO, why)
-            log.poll(STEP * 1000)
+            log.poll(POLL_SECONDS * 1000)
         with self._lock:
-            if self._told.unused(lockspace) != unused:
+            if self._tracker.unused(lockspace) != unused:
                 why = "the START before was never taken up, and with it the kernel has lost who left"
                 self._refuse(lockspace, "control", errnos.EIO, why)
 
     def _taken(self, lockspace: str) -> int:
         self._listen()
         with self._lock:
-            return self._told.taken(lockspace)
+            return self._tracker.taken(lockspace)
 
-    def _unfit(self, lockspace: str) -> str:
+    def _why_unsafe(self, lockspace: str) -> str:
         """Return why a START would do nothing or hang, or "" if it is safe."""
         links = self._links(lockspace)
         found = (self._made.get((lockspace, number)) or self._calls.node(number) for number in links)
@@ -297,7 +297,7 @@ class DlmLockspaces:
                 self._refuse(lockspace, "event_done", errnos.EALREADY, "no event of it waits for an answer")
             # A recovery that fails immediately leaves the lockspace stopped. The kernel still needs the answer, and
             # then leaves.
-            if waits is Waits.JOIN and errno == 0 and not stands and not self._told.taken(lockspace):
+            if waits is Waits.JOIN and errno == 0 and not stands and not self._tracker.taken(lockspace):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, "mount(2) would hang: START it first")
             if stands and (waits is Waits.LEAVE or errno):
                 self._refuse(lockspace, "event_done", errnos.EBUSY, f"it is {running.value}: STOP it first")
@@ -307,7 +307,7 @@ class DlmLockspaces:
             # Clear the note first: a forgotten event can still be found in the log, but a second answer does harm.
             self._note.set(None)
             self._calls.write(-errno, *LOCKSPACES, lockspace, "event_done")
-            self._told.answered(-errno)
+            self._tracker.answered(-errno)
 
     @staticmethod
     def _refuse(lockspace: str, attribute: str, errno: int, why: str) -> None:

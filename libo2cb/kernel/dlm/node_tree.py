@@ -11,8 +11,8 @@ from libo2cb.errors import Kind
 from libo2cb.kernel.dlm.calls import LOCKSPACES, SPACES, Calls, DlmFs
 from libo2cb.kernel.dlm.nodes import DlmNodes
 from libo2cb.kernel.dlm.port import DlmNode
-from libo2cb.kernel.node_tree import Pins, StandingTree
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.node_tree import ExistingTree, Pins
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.wording import shown
 from protocol.identity import NodeIdentity
 
@@ -37,10 +37,10 @@ class DlmTree:
         self._nodes = DlmNodes(fs)
         self._port = port
 
-    def read(self, cluster: str) -> StandingTree:
+    def read(self, cluster: str) -> ExistingTree:
         """Set the kernel up for this cluster, then return its nodes."""
         self.create_cluster(cluster)
-        return StandingTree((cluster,), tuple(sorted(map(self._standing, self._nodes.nodes()))))
+        return ExistingTree((cluster,), tuple(sorted(map(self._standing, self._nodes.nodes()))))
 
     def create_cluster(self, cluster: str) -> None:
         """Create or adopt the cluster, and select a cluster stack that uses fs/dlm."""
@@ -94,6 +94,6 @@ class DlmTree:
         linking = (name for name in self._calls.directories(*SPACES) if self._calls.directories(*SPACES, name, "nodes"))
         return sorted({*self._calls.directories(*LOCKSPACES), *linking})
 
-    def _standing(self, node: DlmNode) -> StandingNode:
+    def _standing(self, node: DlmNode) -> NodeEntry:
         address, port = (node.addresses[0], self._port) if node.complete else (_UNSET, 0)
-        return StandingNode(str(node.number), node.number, address, port, node.local)
+        return NodeEntry(str(node.number), node.number, address, port, node.local)

@@ -13,8 +13,8 @@ from libo2cb.kernel.dlm.port import DlmNode, Transport
 from libo2cb.kernel.limits import check_cluster_name
 from libo2cb.kernel.tree import path_to
 
-LAST_NUMBER: Final = 2**31 - 1
-MOST_ADDRESSES: Final = 3
+MAX_NODE_NUMBER: Final = 2**31 - 1
+MAX_ADDRESSES: Final = 3
 _SOCKADDR_BYTES: Final = 128
 
 
@@ -79,13 +79,13 @@ class DlmNodes:
         """Create a node entry, completely or not at all. An incomplete entry is replaced."""
         place = (*COMMS, str(number))
         packed = [_sockaddr(number, address) for address in addresses]
-        if not 1 <= number <= LAST_NUMBER or not 1 <= len(packed) <= MOST_ADDRESSES:
-            why = f"a node has a number from 1 to {LAST_NUMBER}, and 1 to {MOST_ADDRESSES} addresses"
+        if not 1 <= number <= MAX_NODE_NUMBER or not 1 <= len(packed) <= MAX_ADDRESSES:
+            why = f"a node has a number from 1 to {MAX_NODE_NUMBER}, and 1 to {MAX_ADDRESSES} addresses"
             raise KernelRefusal("mkdir", path_to("mkdir", *place), errno.EINVAL, kind=Kind.NODE, why=why)
         for other in self.nodes():
             if other.number == number and (not other.complete or (local and not other.local)):
                 self.remove_node(number)
-            elif why := _in_the_way(other, number, addresses, local=local):
+            elif why := _conflict(other, number, addresses, local=local):
                 raise AlreadyThere("mkdir", path_to("mkdir", *place), errno.EEXIST, kind=Kind.NODE, why=why)
         self._calls.mkdir(Kind.NODE, *place)
         try:
@@ -147,7 +147,7 @@ class DlmNodes:
             self._calls.write(label, *STACK)
 
 
-def _in_the_way(other: DlmNode, number: int, addresses: Sequence[str], *, local: bool) -> str:
+def _conflict(other: DlmNode, number: int, addresses: Sequence[str], *, local: bool) -> str:
     """Return how a new node conflicts with an existing one, or "" if it does not. The kernel does not check this."""
     if other.number == number:
         return "it stands"

@@ -7,7 +7,7 @@ import socket
 from typing import Final
 
 from libo2cb.kernel.configfs import RealFs
-from libo2cb.kernel.dlm.told import WITHDRAW
+from libo2cb.kernel.dlm.tracker import WITHDRAW
 
 SYS: Final = "/sys"
 MONITOR: Final = "/dev/dlm-monitor"

@@ -37,12 +37,9 @@ from libo2cb.sandbox.engine.values import (
     ModelError,
     Port,
     Question,
-    Queued,
+    QueuedEvent,
     ShutdownVerdict,
-    State,
     Stream,
-    Underway,
-    Verdict,
 )
 from protocol.frozen import replace
 from protocol.identity import Ring
@@ -56,12 +53,9 @@ __all__ = [
     "ModelError",
     "Port",
     "Question",
-    "Queued",
+    "QueuedEvent",
     "ShutdownVerdict",
-    "State",
     "Stream",
-    "Underway",
-    "Verdict",
 ]
 
 SEQUENCE_STEP = 4  # as in corosync; any positive step would do
@@ -226,7 +220,7 @@ class Cluster(Switchboard):
         """
         engine = self._need(node, Activity.HUNG)
         self.engines[node] = replace(engine, state=Activity.UP)
-        self._say_held(node)
+        self._multicast_held(node)
         if engine.configuration != self.nodes:
             self._reread(node)
         if singleton and engine.members != (node,):
@@ -267,8 +261,6 @@ class Cluster(Switchboard):
         by, engine = self._engine(node), self.engines.get(target, Engine())
         if by.state is engine.state is Activity.UP and by.ring == engine.ring:
             self.crash(target)
-
-    put_out = evict  # the name in older releases
 
     # Listeners.
 
@@ -315,7 +307,7 @@ class Cluster(Switchboard):
         if engine.state is Activity.HUNG and port.attached:
             self.ports[key] = replace(port, outbox=(*port.outbox, payload))
         elif engine.state is Activity.UP:
-            self._say(key, payload)
+            self._multicast(key, payload)
 
     # Shutdown requests.
 
@@ -329,7 +321,7 @@ class Cluster(Switchboard):
         question = Question(number, frozenset(k.listener for k in keys))
         self.engines[node] = replace(engine, question=question, asked=number)
         for key in keys:
-            self._queue(key, Underway(ShutdownAsked(number)))
+            self._queue(key, QueuedEvent(ShutdownAsked(number)))
         return number
 
     def answer_shutdown(self, node: int, listener: str, question: int, *, allow: bool, reason: str = "") -> None:
@@ -408,9 +400,9 @@ class Cluster(Switchboard):
             joined = tuple(m for m in here if m not in together)
             left = tuple(m for m in was.members if m not in together)
             for key in self._ports(n, Stream.MEMBERSHIP):
-                self._queue(key, Underway(Members(ring, quorate, here, joined, left)))
+                self._queue(key, QueuedEvent(Members(ring, quorate, here, joined, left)))
             for key in self._ports(n, Stream.CHANNEL):
-                self._reseat(key, ring, joined, left)
+                self._report_ring(key, ring, joined, left)
 
     def _quorate(self, here: Collection[int]) -> bool:
         if self._either_of_two:
@@ -425,7 +417,7 @@ class Cluster(Switchboard):
             if engine.ring and quorate != engine.quorate:
                 self.engines[n] = replace(engine, quorate=quorate)
                 for key in self._ports(n, Stream.MEMBERSHIP):
-                    self._queue(key, Underway(Members(engine.ring, quorate, engine.members, (), ())))
+                    self._queue(key, QueuedEvent(Members(engine.ring, quorate, engine.members, (), ())))
 
 
 def _checked(nodes: Iterable[ConfiguredNode]) -> tuple[ConfiguredNode, ...]:

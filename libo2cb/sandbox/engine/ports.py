@@ -11,10 +11,10 @@ from typing import Final, Generic, TypeVar
 from libo2cb.engine.port import ChannelDown, ChannelEvent, EngineDown, MembershipEvent
 from libo2cb.kernel.processes import peer_credentials, socket_address
 from libo2cb.sandbox.engine.wire import MAX_LINE, MAX_PAYLOAD, Json, channel_event, decode, encode, membership_event
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 
 FIRST_PAUSE: Final = 0.02
-LONGEST_PAUSE: Final = 1.0
+MAX_PAUSE: Final = 1.0
 MAX_UNSENT: Final = 32 * 1024 * 1024
 """Limit on the bytes buffered for a hub that is not reading. Beyond it the connection is aborted."""
 LEAVE_TIME: Final = 2.0
@@ -51,7 +51,7 @@ class _Client(Generic[E]):
         self._task = asyncio.create_task(self._run(), name=f"hub {self._hub}")
         self._task.add_done_callback(_report)
 
-    def say(self, message: Json) -> None:
+    def send(self, message: Json) -> None:
         """Send a message. It is dropped if there is no connection."""
         writer = self._writer
         if writer is None or writer.is_closing():
@@ -66,20 +66,20 @@ class _Client(Generic[E]):
         if task is None or task.done():
             return
         if last is not None and self._writer is not None:
-            self.say(last)
+            self.send(last)
             await asyncio.wait({task}, timeout=LEAVE_TIME)
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await task
 
-    def _tell(self, event: E) -> None:
+    def _emit(self, event: E) -> None:
         self._is_down = isinstance(event, EngineDown | ChannelDown)
         if self._sink is not None:
             self._sink(event)
 
-    def _tell_down(self, reason: str) -> None:
+    def _emit_down(self, reason: str) -> None:
         if not self._is_down:
-            self._tell(self._down(reason))
+            self._emit(self._down(reason))
 
     async def _run(self) -> None:
         pause = FIRST_PAUSE
@@ -87,8 +87,8 @@ class _Client(Generic[E]):
             reason, heard = await self._session()
             if self._sink is None:
                 return
-            self._tell_down(reason)
-            pause = FIRST_PAUSE if heard else min(2 * pause, LONGEST_PAUSE)
+            self._emit_down(reason)
+            pause = FIRST_PAUSE if heard else min(2 * pause, MAX_PAUSE)
             await asyncio.sleep(pause)
 
     async def _session(self) -> tuple[str, bool]:
@@ -96,7 +96,7 @@ class _Client(Generic[E]):
         try:
             sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         except OSError as error:
-            return f"this process cannot connect to the sandbox's hub: {os_words(error)}", False
+            return f"this process cannot connect to the sandbox's hub: {os_error_text(error)}", False
         try:
             await asyncio.get_running_loop().sock_connect(sock, socket_address(self._hub))
             uid = peer_credentials(sock)[1]
@@ -106,21 +106,21 @@ class _Client(Generic[E]):
             reader, writer = await asyncio.open_unix_connection(sock=sock, limit=MAX_LINE)
         except OSError as error:
             sock.close()
-            return f"the sandbox's hub at {self._hub} does not answer: {os_words(error)}", False
+            return f"the sandbox's hub at {self._hub} does not answer: {os_error_text(error)}", False
         except BaseException:
             sock.close()
             raise
         self._writer = writer
         try:
-            self.say(self._hello)
-            return await self._hear(reader)
+            self.send(self._hello)
+            return await self._receive(reader)
         finally:
             self._writer = None
             writer.transport.abort()
             with contextlib.suppress(OSError):
                 await writer.wait_closed()
 
-    async def _hear(self, reader: asyncio.StreamReader) -> tuple[str, bool]:
+    async def _receive(self, reader: asyncio.StreamReader) -> tuple[str, bool]:
         count = 0
         while True:
             try:
@@ -135,13 +135,13 @@ class _Client(Generic[E]):
                 return f"the connection to the sandbox's hub broke: {error.strerror or error}", count > 0
             except (ValueError, KeyError, TypeError) as error:
                 return f"the sandbox's hub says what this version does not understand: {error}", False
-            self._tell_once(event)
+            self._emit_once(event)
             count += 1
-            self.say({"op": "ack", "count": count})
+            self.send({"op": "ack", "count": count})
 
-    def _tell_once(self, event: E) -> None:
+    def _emit_once(self, event: E) -> None:
         if not (self._is_down and isinstance(event, EngineDown | ChannelDown)):
-            self._tell(event)
+            self._emit(event)
 
 
 def _report(task: asyncio.Task[None]) -> None:
@@ -169,13 +169,11 @@ class SandboxMembership:
 
     def answer_shutdown(self, question: int, allow: bool, reason: str) -> None:
         """Answer a ShutdownAsked. A late answer is ignored."""
-        self._client.say({"op": "answer", "question": question, "allow": allow, "reason": reason})
+        self._client.send({"op": "answer", "question": question, "allow": allow, "reason": reason})
 
     def evict(self, node: int, reason: str) -> None:
         """Ask corosync to evict a node. Never counts as fencing; best effort, never blocks."""
-        self._client.say({"op": "put_out", "node": node, "reason": reason})
-
-    put_out = evict  # the name in older releases
+        self._client.send({"op": "put_out", "node": node, "reason": reason})
 
     async def close(self) -> None:
         """Stop; nothing more is delivered."""
@@ -207,7 +205,7 @@ class SandboxChannel:
         """
         if len(payload) > MAX_PAYLOAD:
             raise ValueError(f"a message has {MAX_PAYLOAD} bytes at most, this one has {len(payload)}")
-        self._client.say({"op": "send", "payload": base64.b64encode(payload).decode("ascii")})
+        self._client.send({"op": "send", "payload": base64.b64encode(payload).decode("ascii")})
 
     async def close(self) -> None:
         """Leave the group once all pending messages have been sent, and stop."""

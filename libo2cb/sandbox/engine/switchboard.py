@@ -15,7 +15,7 @@ from libo2cb.engine.port import (
     Members,
     Reason,
 )
-from libo2cb.sandbox.engine.values import Activity, Engine, Event, Key, ModelError, Port, Stream, Underway
+from libo2cb.sandbox.engine.values import Activity, Engine, Event, Key, ModelError, Port, QueuedEvent, Stream
 from protocol.frozen import replace
 from protocol.identity import Ring
 
@@ -45,13 +45,13 @@ class Switchboard:
 
     def _channel(self, listener: str, engine: Engine) -> list[Key]:
         """Return a CPG group's members in an engine's ring, except those on hung engines, which receive nothing."""
-        keys = (Key(n, listener, Stream.CHANNEL) for n in engine.members if self._hears(n, engine.ring))
+        keys = (Key(n, listener, Stream.CHANNEL) for n in engine.members if self._receives(n, engine.ring))
         return [k for k in keys if k in self.ports and self.ports[k].attached]
 
-    def _hears(self, node: int, ring: Ring | None) -> bool:
+    def _receives(self, node: int, ring: Ring | None) -> bool:
         return self.engines[node].ring == ring and self.engines[node].state is not Activity.HUNG
 
-    def _queue(self, key: Key, queued: Underway) -> None:
+    def _queue(self, key: Key, queued: QueuedEvent) -> None:
         port = self.ports[key]
         self.ports[key] = replace(port, queue=(*port.queue, queued))
 
@@ -63,7 +63,7 @@ class Switchboard:
         if engine.state is Activity.UP:
             self._attach(key.node)
         elif engine.state is not Activity.HUNG:
-            self._queue(key, Underway(down))
+            self._queue(key, QueuedEvent(down))
 
     def _attach(self, node: int) -> None:
         """Attach the ports that are waiting for this node's engine."""
@@ -74,36 +74,36 @@ class Switchboard:
             if not port.attached:
                 self.ports[key] = replace(port, attached=True)
                 if key.stream is Stream.CHANNEL:
-                    self._seat(key, engine, engine.ring)
+                    self._add_member(key, engine, engine.ring)
                 else:
                     local = EngineUp(self.name, node, self.nodes, self._either_of_two)
                     members = Members(engine.ring, engine.quorate, engine.members, engine.members, ())
-                    self._queue(key, Underway(local))
-                    self._queue(key, Underway(members))
+                    self._queue(key, QueuedEvent(local))
+                    self._queue(key, QueuedEvent(members))
 
-    def _say_held(self, node: int) -> None:
+    def _multicast_held(self, node: int) -> None:
         """Send the messages that a node's processes multicast while its engine was hung."""
         for key in self._ports(node, Stream.CHANNEL):
             held = self.ports[key].outbox
             self.ports[key] = replace(self.ports[key], outbox=())
             for payload in held:
-                self._say(key, payload)
+                self._multicast(key, payload)
 
-    def _seat(self, key: Key, engine: Engine, ring: Ring) -> None:
+    def _add_member(self, key: Key, engine: Engine, ring: Ring) -> None:
         ring_first = self.ports[key].ring_first
         me = ChannelMember(key.node, self.ports[key].pid)
         keys = self._channel(key.listener, engine)
         view = tuple(sorted(ChannelMember(k.node, self.ports[k].pid) for k in keys))
-        seated = Underway(ChannelRing(ring, engine.members))
+        seated = QueuedEvent(ChannelRing(ring, engine.members))
         if ring_first:
             self._queue(key, seated)
         for k in keys:
             self.ports[k] = replace(self.ports[k], view=view)
-            self._queue(k, Underway(ChannelMembers(view, ((me, Reason.JOIN),), ())))
+            self._queue(k, QueuedEvent(ChannelMembers(view, ((me, Reason.JOIN),), ())))
         if not ring_first:
             self._queue(key, seated)
 
-    def _say(self, key: Key, payload: bytes) -> None:
+    def _multicast(self, key: Key, payload: bytes) -> None:
         """Append a message to the total order of the sender's ring."""
         engine = self.engines[key.node]
         said = Delivered(ChannelMember(key.node, self.ports[key].pid), payload)
@@ -112,7 +112,7 @@ class Switchboard:
             if other.ring == engine.ring:
                 self.engines[n] = replace(other, spoken=place)
         for k in self._channel(key.listener, engine):
-            self._queue(k, Underway(said, engine.ring, place))
+            self._queue(k, QueuedEvent(said, engine.ring, place))
 
     def _gone(self, key: Key, reason: Reason) -> None:
         """Remove a process and its port from the CPG group, and notify the remaining members."""
@@ -123,16 +123,16 @@ class Switchboard:
         for k in self._channel(key.listener, engine):
             view = tuple(m for m in self.ports[k].view if m != gone)
             self.ports[k] = replace(self.ports[k], view=view)
-            self._queue(k, Underway(ChannelMembers(view, (), ((gone, reason),))))
+            self._queue(k, QueuedEvent(ChannelMembers(view, (), ((gone, reason),))))
 
     def _lose_ports(self, node: int, reason: str) -> None:
         """Detach the listeners of an engine that exits. Their undelivered events are lost, as with corosync."""
         for key in [k for k in self.ports if k.node == node]:
             down: Event = ChannelDown(reason) if key.stream is Stream.CHANNEL else EngineDown(reason)
             old = self.ports[key]
-            self.ports[key] = Port(old.pid, queue=(Underway(down),), ring_first=old.ring_first)
+            self.ports[key] = Port(old.pid, queue=(QueuedEvent(down),), ring_first=old.ring_first)
 
-    def _reseat(self, key: Key, ring: Ring, joined: tuple[int, ...], left: tuple[int, ...]) -> None:
+    def _report_ring(self, key: Key, ring: Ring, joined: tuple[int, ...], left: tuple[int, ...]) -> None:
         """Report a new ring to one CPG member: the members that left, those that joined, and then the ring."""
         engine, port = self.engines[key.node], self.ports[key]
         gone = tuple((m, Reason.NODEDOWN) for m in port.view if m.node in left)
@@ -145,17 +145,17 @@ class Switchboard:
         view = tuple(sorted((*stay, *(m for m, _ in new))))
         self.ports[key] = replace(port, view=view)
         if gone:
-            self._queue(key, Underway(ChannelMembers(stay, (), gone)))
+            self._queue(key, QueuedEvent(ChannelMembers(stay, (), gone)))
         if new:
-            self._queue(key, Underway(ChannelMembers(view, new, ())))
-        self._queue(key, Underway(ChannelRing(ring, engine.members)))
+            self._queue(key, QueuedEvent(ChannelMembers(view, new, ())))
+        self._queue(key, QueuedEvent(ChannelRing(ring, engine.members)))
 
     def _forget(self, ring: Ring, together: list[int], unreceived: Collection[int]) -> None:
         """Drop the queued messages that none of the nodes that stay together will ever receive."""
         keys = [k for k in self.ports if k.node in together and k.stream is Stream.CHANNEL]
         known = max(self.engines[n].heard for n in together)
 
-        def from_departed(q: Underway) -> bool:
+        def from_departed(q: QueuedEvent) -> bool:
             event = q.event
             return (
                 q.ring == ring
@@ -179,7 +179,7 @@ class Switchboard:
     def _reread(self, node: int) -> None:
         self.engines[node] = replace(self.engines[node], configuration=self.nodes)
         for key in self._ports(node, Stream.MEMBERSHIP):
-            self._queue(key, Underway(Configured(self.nodes, self._either_of_two)))
+            self._queue(key, QueuedEvent(Configured(self.nodes, self._either_of_two)))
 
     @property
     def _either_of_two(self) -> bool:

@@ -106,7 +106,7 @@ class Engine:
 
 
 @frozen
-class Underway:
+class QueuedEvent:
     """A queued event. A message also has the ring it was sent in and its position in that ring's order, from 1."""
 
     event: Event
@@ -129,11 +129,7 @@ class Port:
 
     pid: int
     attached: bool = False
-    queue: tuple[Underway, ...] = ()
+    queue: tuple[QueuedEvent, ...] = ()
     view: tuple[ChannelMember, ...] = ()
     outbox: tuple[bytes, ...] = ()
     ring_first: bool = False
-
-
-# Names of older releases, for programs that import them.
-State, Queued, Verdict = Activity, Underway, ShutdownVerdict

@@ -62,10 +62,10 @@ class SandboxHome:
     def settle(self, journal: Journal) -> None:
         """Mark the journal's last line as undone if its effect is missing."""
         last = journal.last
-        if last and last["errno"] == 0 and not self._stands(last):
+        if last and last["errno"] == 0 and not self._took_effect(last):
             journal.append({"call": "undone", "path": last["path"], "errno": 0, "undoes": last["seq"]})
 
-    def _stands(self, entry: Entry) -> bool:
+    def _took_effect(self, entry: Entry) -> bool:
         """Return whether the last journal line took effect."""
         path = f"{self.root}/{entry['path']}"
         match entry["call"]:

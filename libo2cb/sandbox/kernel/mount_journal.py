@@ -69,7 +69,7 @@ class MountJournal:
                 tail = file.read()
                 whole = tail[: tail.rfind(b"\n") + 1]
                 last = whole[whole[:-1].rfind(b"\n") + 1 :]
-                kept = len(whole) - (0 if _has_come(last, mounted) else len(last))
+                kept = len(whole) - (0 if _took_effect(last, mounted) else len(last))
                 if kept != len(tail):
                     file.truncate(start + kept)
         except FileNotFoundError:
@@ -78,7 +78,7 @@ class MountJournal:
             raise ServiceUnavailable(f"the journal {self._path}", says="cannot be settled") from error
 
 
-def _has_come(line: bytes, mounted: Collection[str]) -> bool:
+def _took_effect(line: bytes, mounted: Collection[str]) -> bool:
     """Return whether the table reflects this line. An unrecognized line counts as reflected, so that it is kept."""
     try:
         entry = json.loads(line)

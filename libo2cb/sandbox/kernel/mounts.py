@@ -28,7 +28,7 @@ from protocol.frozen import frozen
 
 TABLE = "mounts"
 LOCK = "mounts.lock"
-ASIDE = "mounts.new"
+NEW_TABLE = "mounts.new"
 FSTYPE = "ocfs2"
 
 
@@ -66,7 +66,7 @@ class Hold:
     holder: Process | None = None
 
     @property
-    def lasts(self) -> bool:
+    def is_active(self) -> bool:
         """Whether the hold is still in effect."""
         return self.holder is None or self.holder.alive()
 
@@ -97,7 +97,7 @@ class SandboxMounts:
 
     def holds(self) -> list[Hold]:
         """Return the holds, except those of processes that have exited."""
-        return [h for h in self._read().held if h.lasts]
+        return [h for h in self._read().held if h.is_active]
 
     def mounts(self) -> list[Mount]:
         """Return all mounts, in mount order."""
@@ -123,7 +123,7 @@ class SandboxMounts:
                 error = KernelRefusal(
                     "mount", mount_point, errnos.EBUSY, why="something is mounted there", do="unmount it first"
                 )
-            elif clustered and not self._region_stands(uuid):
+            elif clustered and not self._region_exists(uuid):
                 error = KernelRefusal(
                     "mount",
                     mount_point,
@@ -205,7 +205,7 @@ class SandboxMounts:
             return Busy.UNKNOWN
         table = self._read()
         used = any(e.identity == found for e in table.mounts) or any(
-            h.identity == found and h.lasts for h in table.held
+            h.identity == found and h.is_active for h in table.held
         )
         return Busy.BUSY if used else Busy.FREE
 
@@ -245,7 +245,7 @@ class SandboxMounts:
             self._watch.close()
         self._watch = self._loop = None
 
-    def _region_stands(self, uuid: str) -> bool:
+    def _region_exists(self, uuid: str) -> bool:
         clusters = SandboxHome(self.directory.parent).tree
         return any((cluster / "heartbeat" / uuid).is_dir() for cluster in clusters.glob("*"))
 
@@ -281,7 +281,7 @@ class SandboxMounts:
             os.close(fd)
 
     def _write(self, table: _Table) -> None:
-        aside = self.directory / ASIDE  # written only under the lock; a leftover file is overwritten
+        aside = self.directory / NEW_TABLE  # written only under the lock; a leftover file is overwritten
         try:
             aside.write_bytes(json.dumps(_plain(table), indent=1).encode("ascii"))
             aside.replace(self.directory / TABLE)

@@ -21,10 +21,10 @@ NODE_NUMBERS = 255
 PORT_BEYOND = 0xFFFF
 UNSIGNED_BEYOND = 0xFFFFFFFF
 UNSIGNED_LONG_BEYOND = 2**64
-LARGEST_OCTET = 255
+MAX_OCTET = 255
 MIN_DEAD_THRESHOLD = 2
-SMALLEST_BLOCK = 512
-LARGEST_BLOCK = 4096
+MIN_BLOCK = 512
+MAX_BLOCK = 4096
 VALUE_BYTES = 4095
 """Longer values are truncated to fit a page, as in configfs."""
 
@@ -154,7 +154,7 @@ def address(text: bytes) -> str:
     if not found:
         raise refuse(errno.EINVAL)
     octets = [int(octet) for octet in found.groups()]
-    if max(octets) > LARGEST_OCTET:
+    if max(octets) > MAX_OCTET:
         raise refuse(errno.ERANGE)
     return ".".join(str(octet) for octet in octets)
 
@@ -254,7 +254,7 @@ def write_region(attribute: str, value: bytes) -> bytes:
             return b"%d\n" % strict_number(value)
         case "block_bytes":
             wanted = number(value)
-            if not SMALLEST_BLOCK <= wanted <= LARGEST_BLOCK:
+            if not MIN_BLOCK <= wanted <= MAX_BLOCK:
                 raise refuse(errno.ERANGE)
             if wanted.bit_count() != 1:
                 raise refuse(errno.EINVAL)

@@ -32,7 +32,7 @@ import stat
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
-from libo2cb.kernel.tree import Listed, What
+from libo2cb.kernel.tree import DirectoryEntry, EntryType
 from libo2cb.sandbox.kernel import rules
 from libo2cb.sandbox.kernel.home import (
     SandboxHome,
@@ -96,13 +96,16 @@ class SandboxFs:
         self._fault("read", names)
         return _content(self._full(names))
 
-    def listdir(self, path: str) -> list[Listed]:
+    def listdir(self, path: str) -> list[DirectoryEntry]:
         """List a directory."""
         names = _names(path)
         self._fault("listdir", names)
         with os.scandir(self._full(names)) as found:
             return [
-                Listed(e.name, What.LINK if e.is_symlink() else What.DIRECTORY if e.is_dir() else What.ATTRIBUTE)
+                DirectoryEntry(
+                    e.name,
+                    EntryType.LINK if e.is_symlink() else EntryType.DIRECTORY if e.is_dir() else EntryType.ATTRIBUTE,
+                )
                 for e in found
             ]
 

@@ -14,7 +14,7 @@ from errno import ESHUTDOWN
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon import parking
+from libo2cb.daemon import fd_store
 from libo2cb.daemon.threads import in_thread
 from libo2cb.errors import KernelRefusal, ModuleNotLoaded, NotThere
 from libo2cb.events import Event, Log, log
@@ -65,15 +65,15 @@ class Monitor:
         except NotThere as refusal:
             do = "modprobe dlm (Debian's cloud kernel has none)"
             raise ModuleNotLoaded("/dev/dlm-monitor", says="is not there", do=do) from refusal
-        parked = parking.handed_back()
+        parked = fd_store.inherited_descriptors()
         for name, descriptor in ((CLAIM, self._claim), (SERVICE, service.fileno()), (MONITOR, monitor)):
             if name in parked:
                 os.close(parked[name])  # the service manager keeps its own copy
             else:
-                await in_thread(partial(parking.park, name, descriptor), "park")
+                await in_thread(partial(fd_store.store_descriptor, name, descriptor), "park")
         for name, descriptor in self._spaces.to_keep().items():
             if name not in parked:
-                await in_thread(partial(parking.park, name, descriptor), "park")
+                await in_thread(partial(fd_store.store_descriptor, name, descriptor), "park")
 
         def changed(_: str) -> None:
             self._has_uevent = True
@@ -111,7 +111,7 @@ class Monitor:
     def _withdraw(self) -> None:
         try:
             if all(space.waits is Waits.JOIN and not space.links for space in self._spaces.lockspaces()):
-                parking.unpark(MONITOR, SERVICE, CLAIM, *self._spaces.to_keep())
+                fd_store.remove_descriptors(MONITOR, SERVICE, CLAIM, *self._spaces.to_keep())
                 self._spaces.close_monitor()
         finally:
             if (event := self._spaces.waiting()) is not None and event[1] is Waits.JOIN:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 
 from libo2cb.choose import choose_dlm
 from libo2cb.config import Config
-from libo2cb.daemon import parking
+from libo2cb.daemon import fd_store
 from libo2cb.events import Log
 from libo2cb.kernel.dlm.lockspaces import DlmLockspaces
 from libo2cb.kernel.dlm.nodes import DlmNodes
@@ -36,7 +36,7 @@ class DlmPort(DriverPort):
         self, config: Config, kernel: KernelPort, locks: LockDirectory, write_log: Callable[[Log], None], claim: int
     ) -> None:
         fs = choose_dlm(config)
-        lockspaces = DlmLockspaces(fs, parking.handed_back())
+        lockspaces = DlmLockspaces(fs, fd_store.inherited_descriptors())
         self.kernel = kernel
         self._monitor = Monitor(lockspaces, locks, write_log, claim)
         self._calls = LockspaceCalls(lockspaces, DlmNodes(fs), config.cluster.port, self._monitor.pause)

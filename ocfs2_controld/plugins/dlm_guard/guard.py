@@ -11,7 +11,7 @@ from typing import TypeAlias
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
 from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.core.state import State
-from protocol.dlm_controld import OURS, running_version
+from protocol.dlm_controld import UNSUPPORTED_MAJOR, running_version
 from protocol.frozen import frozen
 
 
@@ -69,7 +69,7 @@ def handle_event(known: GuardState, event: ChannelEvent) -> GuardState:
             return GuardState(known.joined, now, *kept, known.migrating)
         case Delivered(sender, payload) if running_version(payload) == 0:
             return replace(known, starting=known.starting | {sender})
-        case Delivered(sender, payload) if running_version(payload) not in {None, OURS}:
+        case Delivered(sender, payload) if running_version(payload) not in {None, UNSUPPORTED_MAJOR}:
             return replace(known, starting=known.starting - {sender}, running=known.running | {sender})
         case _:
             return known

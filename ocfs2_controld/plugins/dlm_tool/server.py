@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from libo2cb.config import Config
-from libo2cb.daemon import parking
+from libo2cb.daemon import fd_store
 from libo2cb.daemon.threads import in_thread
 from libo2cb.daemon.throttle import Throttle
 from libo2cb.events import Event, log
@@ -74,16 +74,16 @@ class DlmToolServer(Plugin):
         """Without a lockspace dlm_controld may take over, and it needs these names."""
         self._throttle.close()
         if self._has_state.is_set() and not any(local.region for local in self._state.locals.values()):
-            await in_thread(partial(parking.unpark, *map(_label, wire.SOCKETS)), "unpark")
+            await in_thread(partial(fd_store.remove_descriptors, *map(_label, wire.SOCKETS)), "unpark")
 
     async def _listen(self, name: str) -> None:
-        inherited = parking.inherited_listener(_label(name), name)
+        inherited = fd_store.inherited_listener(_label(name), name)
         with inherited or socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as listener:
             if not inherited:
                 await self._bind(listener, name)
             listener.listen()
             if not inherited:
-                await in_thread(partial(parking.park, _label(name), listener.fileno()), "park")
+                await in_thread(partial(fd_store.store_descriptor, _label(name), listener.fileno()), "park")
             await self._has_state.wait()
             while True:
                 try:
@@ -202,13 +202,13 @@ def _lock_lines(locks: Iterable[ListedLock], silent: Iterable[int]) -> Iterator[
 
 
 def _tail(text: bytes) -> bytes:
-    return text if len(text) <= wire.MOST_TEXT else text[-wire.MOST_TEXT :].partition(b"\n")[2]
+    return text if len(text) <= wire.MAX_TEXT else text[-wire.MAX_TEXT :].partition(b"\n")[2]
 
 
 def _head(lines: Iterable[str]) -> bytes:
     text = bytearray()
     for line in map(to_bytes, lines):
-        if len(text) + len(line) + len(_TRUNCATED) >= wire.MOST_TEXT:
+        if len(text) + len(line) + len(_TRUNCATED) >= wire.MAX_TEXT:
             return bytes(text) + _TRUNCATED
         text += line + b"\n"
     return bytes(text)

@@ -64,7 +64,7 @@ class NodeTimes:
         # If not all nodes fit, those in trouble come first.
         nodes = sorted({*self._times, *unseen}, key=lambda node: (node not in unfenced, node in self._present, node))
         records = [wire.status(StatusKind.DAEMON, engine.local, daemon)]
-        for node in sorted(nodes[: wire.MOST_NODES]):
+        for node in sorted(nodes[: wire.MAX_NODES]):
             fields = self._fields(state, node, booted)
             records.append(wire.status(StatusKind.NODE, node, fields))
             if node in unseen and not fields["add_time"]:

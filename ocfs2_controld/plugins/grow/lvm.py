@@ -6,12 +6,12 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 from protocol.grow import Refresh
 
 BLOCK: Final = Path("/sys/block")
 _SECTOR: Final = 512
-# Through the shell, because the daemon is suspended until the exec: see libo2cb/fence/running.py.
+# Through the shell, because the daemon is suspended until the exec: see libo2cb/fence/runner.py.
 _REFRESH: Final = ("/bin/sh", "-c", 'PATH="$PATH:/usr/sbin:/sbin"; exec lvm lvchange --refresh "$1"', "sh")
 
 
@@ -36,7 +36,7 @@ def refresh(request: Refresh, *, mounted: bool) -> str:
             return f"lvchange --refresh: {stderr}"
         size = int((device / "size").read_bytes()) * _SECTOR
     except OSError as error:
-        return os_words(error)
+        return os_error_text(error)
     return "" if size >= request.size else f"after lvchange --refresh it has {size} bytes there, not {request.size}"
 
 

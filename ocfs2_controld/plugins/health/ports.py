@@ -14,7 +14,7 @@ from typing import Final
 
 from libo2cb.check.syn_probe import SynProbe
 from libo2cb.engine.port import ChannelMember
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 from ocfs2_controld.plugins.health.problems import PortProbe, Reach
 from ocfs2_controld.plugins.health.sample import Endpoints
 from protocol.health import Message, Ping, Probed, ProbeMe
@@ -82,7 +82,7 @@ class PortTester:
                     return PortProbe(Reach.OPEN)
                 return PortProbe(Reach.BLOCKED if delivers else Reach.SILENT)
         except OSError as error:
-            return PortProbe(Reach.BLOCKED, os_words(error)) if error.errno in _NO_WAY else PortProbe(Reach.OPEN)
+            return PortProbe(Reach.BLOCKED, os_error_text(error)) if error.errno in _NO_WAY else PortProbe(Reach.OPEN)
 
     async def ask_for_probe(self, peer: int) -> bool:
         """Have another node probe this one; whether it finds the port blocked. Waits until it answers or leaves."""

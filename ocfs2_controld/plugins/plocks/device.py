@@ -11,7 +11,7 @@ from math import inf
 from typing import Final
 
 from libo2cb.errors import IoError
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 from ocfs2_controld.plugins.plocks.journal import Journal, JournalDamaged
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.quota import Quota
@@ -41,7 +41,7 @@ def open_device() -> FileIO:
     try:
         return FileIO(os.open(DEVICE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC), "r+")
     except OSError as error:
-        says = f"cannot be opened: {os_words(error)}"
+        says = f"cannot be opened: {os_error_text(error)}"
         raise IoError(DEVICE, says=says, do="run this daemon as root, after modprobe dlm") from error
 
 
@@ -194,7 +194,7 @@ class LockDevice:
                 try:
                     journal.resize(min(slots, self._max_slots))
                 except OSError as error:
-                    why = os_words(error)
+                    why = os_error_text(error)
         self.no_room = "" if journal.slots >= needed else f"{journal.path} cannot grow: {why}"
         self._grow_failed_at = now if self.no_room else -inf
 

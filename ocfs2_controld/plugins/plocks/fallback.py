@@ -13,7 +13,7 @@ from typing import Final
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered
 from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, RECORD, UNLOCK, LocalRequest
 from ocfs2_controld.plugins.plocks.table import MAX_BATCH
-from protocol.plocks import LAST_BYTE, BadLockMessage, LockWord, Verb, decode, encode
+from protocol.plocks import LAST_BYTE, BadLockMessage, LockRecord, Verb, decode, encode
 
 MAX_READS: Final = 64
 """Requests that are answered in one turn of the event loop."""
@@ -27,11 +27,11 @@ def refusal(request: LocalRequest) -> bytes:
     return request.result(-errno.ENOENT if request.operation in (UNLOCK, CANCEL) else -errno.ENOLCK)
 
 
-def answer_ask(node: int, ask: LockWord, *, may_hold: bool) -> LockWord:
+def answer_ask(node: int, ask: LockRecord, *, may_hold: bool) -> LockRecord:
     """Return the answer to another node's ASK."""
     if may_hold:
-        return LockWord(Verb.BUSY, node, ask.fsid, ask.serial, ask.number, ask.start, ask.end, exclusive=True)
-    return LockWord(Verb.GIVE, node, ask.fsid, ask.serial, ask.number, 0, LAST_BYTE, exclusive=True)
+        return LockRecord(Verb.BUSY, node, ask.fsid, ask.serial, ask.number, ask.start, ask.end, exclusive=True)
+    return LockRecord(Verb.GIVE, node, ask.fsid, ask.serial, ask.number, 0, LAST_BYTE, exclusive=True)
 
 
 class Fallback:
@@ -81,7 +81,7 @@ class Fallback:
     def _on_channel_event(self, event: ChannelEvent) -> None:
         words = []
         if isinstance(event, ChannelMembers | ChannelRing):
-            words = [LockWord(Verb.HELLO)]
+            words = [LockRecord(Verb.HELLO)]
         elif isinstance(event, Delivered):
             try:
                 asks = [w for w in decode(event.payload) if w.verb == Verb.ASK and w.to == self._local_node]

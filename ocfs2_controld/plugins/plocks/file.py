@@ -12,7 +12,7 @@ from ocfs2_controld.plugins.plocks.records import GET, LOCK, LocalRequest, Remot
 from ocfs2_controld.plugins.plocks.spans import Spans
 from ocfs2_controld.plugins.plocks.table import LockTable
 from ocfs2_controld.plugins.plocks.wait_queue import WaitQueue
-from protocol.plocks import LAST_BYTE, LockWord, Verb
+from protocol.plocks import LAST_BYTE, LockRecord, Verb
 
 TURN: Final = 0.05
 """Seconds for which a node that keeps relocking a file may go on while F_SETLKW waits on another node.
@@ -113,9 +113,9 @@ class LockedFile:
         if node in request.asked:
             serial = self._close_ask(request, node)
             if request.wait:
-                self._out.add(LockWord(Verb.DROP, node, request.fsid, serial, self.number))
+                self._out.add(LockRecord(Verb.DROP, node, request.fsid, serial, self.number))
 
-    def handle_word(self, node: int, word: LockWord) -> None:
+    def handle_word(self, node: int, word: LockRecord) -> None:
         """Handle ASK, GIVE, BUSY or DROP."""
         if word.verb == Verb.ASK:
             self._own_queue().add_remote(RemoteRequest(node, word), self.locks)
@@ -217,7 +217,7 @@ class LockedFile:
         if not r.told_busy:
             r.told_busy, asking = True, self.queue.asking
             can_wait = r.wait and self._peers.nodes == (r.node,) and len(asking) <= MAX_COMPARED
-            busy = LockWord(Verb.BUSY, r.node, self._peers.fsid, r.serial, self.number, *holder[:3], pid=holder.pid)
+            busy = LockRecord(Verb.BUSY, r.node, self._peers.fsid, r.serial, self.number, *holder[:3], pid=holder.pid)
             self._out.add(busy, urgent=not can_wait or any(ours.conflicts_with(r) for ours in asking))
 
     def _give(self, r: RemoteRequest, rivals: list[LocalRequest]) -> None:
@@ -232,7 +232,7 @@ class LockedFile:
         elif self.last_range[0] > r.end:
             end = min(end, self.last_range[0] - 1)
         self._lose(r.node, start, end, reading=r.exclusive)
-        self._out.add(LockWord(Verb.GIVE, r.node, self._peers.fsid, r.serial, self.number, start, end, r.exclusive))
+        self._out.add(LockRecord(Verb.GIVE, r.node, self._peers.fsid, r.serial, self.number, start, end, r.exclusive))
         for ours in rivals:
             self.withdraw(ours, r.node)
             self.queue.schedule(ours)
@@ -243,7 +243,7 @@ class LockedFile:
         self.queue.asking[r] = None
         self._peers.asks.setdefault(node, {})[serial] = r
         what = (r.number, r.start, r.end, r.exclusive, r.wait, r.place[0])
-        self._out.add(LockWord(Verb.ASK, node, r.fsid, serial, *what))
+        self._out.add(LockRecord(Verb.ASK, node, r.fsid, serial, *what))
 
     def _close_ask(self, request: LocalRequest, node: int) -> int:
         """Forget an ASK, have the request examined again, and return the serial."""
@@ -258,7 +258,7 @@ class LockedFile:
         self.queue.schedule(request)
         return serial
 
-    def _receive_right(self, request: LocalRequest, node: int, word: LockWord) -> None:
+    def _receive_right(self, request: LocalRequest, node: int, word: LockRecord) -> None:
         self._gain(node, word.start, word.end, exclusive=word.exclusive)
         if request.blocked_by == (node,):
             # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other again, so A is first.

@@ -8,7 +8,7 @@ from typing import Final
 from libo2cb.status.schema import PosixLocks
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import Steps
-from protocol.plocks import LockWord, Verb
+from protocol.plocks import LockRecord, Verb
 
 MAX_LISTED: Final = 20_000
 """Locks of a lockspace that one node lists: more than dlm_tool can show."""
@@ -63,17 +63,19 @@ def local_locks(manager: LockManager, fsid: int) -> Iterator[ListedLock]:
     return islice(locks, MAX_LISTED)
 
 
-def answer_list(manager: LockManager, node: int, question: LockWord) -> Steps:
+def answer_list(manager: LockManager, node: int, question: LockRecord) -> Steps:
     """Answer another node's LIST."""
     head, count = (node, question.fsid, question.serial), 0
     for x in local_locks(manager, question.fsid):
-        manager.out.add(LockWord(Verb.LISTED, *head, x.number, x.start, x.end, x.exclusive, x.waiting, x.owner, x.pid))
+        manager.out.add(
+            LockRecord(Verb.LISTED, *head, x.number, x.start, x.end, x.exclusive, x.waiting, x.owner, x.pid)
+        )
         count += 1
         yield
-    manager.out.add(LockWord(Verb.LIST_END, *head, value=count))
+    manager.out.add(LockRecord(Verb.LIST_END, *head, value=count))
 
 
-def from_word(node: int, word: LockWord) -> ListedLock:
+def from_word(node: int, word: LockRecord) -> ListedLock:
     """Return the lock that a LISTED describes."""
     return ListedLock(word.number, word.start, word.end, word.exclusive, node, word.pid, word.value, word.wait)
 

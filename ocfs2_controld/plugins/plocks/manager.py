@@ -25,7 +25,7 @@ from ocfs2_controld.plugins.plocks.outbox import Outbox
 from ocfs2_controld.plugins.plocks.peers import Peers
 from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, GET, LOCK, REQUEST, UNLOCK, LocalRequest, Steps
 from ocfs2_controld.plugins.plocks.table import LockTable
-from protocol.plocks import EVERYBODY, LAST_BYTE, LockWord, Verb
+from protocol.plocks import ALL_NODES, LAST_BYTE, LockRecord, Verb
 
 IDLE_FILES: Final = 4096
 """Files of a lockspace whose rights are kept, at least, while nobody locks them."""
@@ -232,18 +232,18 @@ class LockManager:
 
     def resync(self, now: float) -> Steps:
         """Have every node ask again, because words may have been lost."""
-        self.out.add(LockWord(Verb.HELLO))
+        self.out.add(LockRecord(Verb.HELLO))
         for volume, file in self._contended():
             yield from self._void_asks(file, None)
             yield from self._run_queue(volume, file, now)
 
-    def handle_message(self, node: int, words: Iterable[LockWord], now: float) -> Steps:
+    def handle_message(self, node: int, words: Iterable[LockRecord], now: float) -> Steps:
         """Handle another node's message."""
         touched: dict[LockedFile, Volume] = {}
         for word in words:
             if word.verb == Verb.ASK:
                 self._clock = max(self._clock, word.value)
-            if word.to not in (self.local_node, EVERYBODY):
+            if word.to not in (self.local_node, ALL_NODES):
                 continue
             if word.verb in _FILE_VERBS:
                 self._handle_file_word(node, word, touched)
@@ -255,7 +255,7 @@ class LockManager:
         for file, volume in touched.items():
             yield from self._run_queue(volume, file, now)
 
-    def _handle_file_word(self, node: int, word: LockWord, touched: dict[LockedFile, Volume]) -> None:
+    def _handle_file_word(self, node: int, word: LockRecord, touched: dict[LockedFile, Volume]) -> None:
         volume = self.volumes.get(word.fsid)
         if volume and word.verb == Verb.ASK:
             volume.peers.record_use(node, word.number)
@@ -263,7 +263,7 @@ class LockManager:
             file.handle_word(node, word)
             touched[file] = volume
         elif word.verb == Verb.ASK:
-            self.out.add(LockWord(Verb.GIVE, node, word.fsid, word.serial, word.number, 0, LAST_BYTE, True))
+            self.out.add(LockRecord(Verb.GIVE, node, word.fsid, word.serial, word.number, 0, LAST_BYTE, True))
 
     def _handle_hello(self, node: int, touched: dict[LockedFile, Volume]) -> Steps:
         for volume in self.volumes.values():
@@ -311,7 +311,7 @@ class LockManager:
         for file in sorted(idle, key=attrgetter("released_at"), reverse=True)[IDLE_FILES:]:
             del volume.files[file.number], self.table.locks[fsid][file.number]
             if volume.peers.nodes:
-                self.out.add(LockWord(Verb.UNUSED, EVERYBODY, fsid, number=file.number))
+                self.out.add(LockRecord(Verb.UNUSED, ALL_NODES, fsid, number=file.number))
             yield
 
     def _run_queue(self, volume: Volume, file: LockedFile, now: float) -> Steps:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from protocol.plocks import LockWord
+from protocol.plocks import LockRecord
 
 MAX_DELAYED: Final = 64
 """Words that may wait for a message to travel with."""
@@ -20,7 +20,7 @@ class Outbox:
 
     def __init__(self, serial: int) -> None:
         self.due = False
-        self._words: list[LockWord] = []
+        self._words: list[LockRecord] = []
         self._serial = serial
 
     def next_serial(self) -> int:
@@ -28,12 +28,12 @@ class Outbox:
         self._serial += 1
         return self._serial
 
-    def add(self, word: LockWord, *, urgent: bool = True) -> None:
+    def add(self, word: LockRecord, *, urgent: bool = True) -> None:
         """Queue a word. One that is not urgent is sent with the next that is."""
         self._words.append(word)
         self.due = self.due or urgent or len(self._words) > MAX_DELAYED
 
-    def take(self) -> list[LockWord]:
+    def take(self) -> list[LockRecord]:
         """Remove and return all words."""
         words, self._words, self.due = self._words, [], False
         return words

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from ocfs2_controld.plugins.plocks.outbox import Outbox
 from ocfs2_controld.plugins.plocks.records import LocalRequest, Steps
-from protocol.plocks import LockWord, Verb
+from protocol.plocks import LockRecord, Verb
 
 
 @dataclass(slots=True)
@@ -62,7 +62,7 @@ class Peers:
         known = self._uses.get(node)
         if node in (self.nodes or ()) and (known is None or not known.complete):
             uses = self._uses[node] = FilesInUse(self._out.next_serial())
-            self._out.add(LockWord(Verb.WHICH, node, self.fsid, uses.serial))
+            self._out.add(LockRecord(Verb.WHICH, node, self.fsid, uses.serial))
 
     def daemon_ended(self, node: int) -> None:
         """Record that a node's daemon has left the channel, and that all its messages were received."""
@@ -83,7 +83,7 @@ class Peers:
         if node in self._uses:
             self._uses[node].numbers.add(number)
 
-    def handle_word(self, node: int, word: LockWord, files: Collection[int]) -> Steps:
+    def handle_word(self, node: int, word: LockRecord, files: Collection[int]) -> Steps:
         """Handle WHICH, USES, USES_END or UNUSED."""
         uses = self._uses.get(node)
         if word.verb == Verb.WHICH:
@@ -92,7 +92,7 @@ class Peers:
             if uses is not None and not uses.complete and not word.wait:
                 # Our own question may have arrived before that node knew the lockspace. `wait` marks the repeat.
                 uses = self._uses[node] = FilesInUse(self._out.next_serial())
-                self._out.add(LockWord(Verb.WHICH, node, self.fsid, uses.serial, wait=True))
+                self._out.add(LockRecord(Verb.WHICH, node, self.fsid, uses.serial, wait=True))
         elif uses is None:
             return
         elif word.verb == Verb.UNUSED:
@@ -108,6 +108,6 @@ class Peers:
         if node in self._unanswered and node in (self.nodes or ()):
             serial = self._unanswered.pop(node)
             for number in files:
-                self._out.add(LockWord(Verb.USES, node, self.fsid, serial, number))
+                self._out.add(LockRecord(Verb.USES, node, self.fsid, serial, number))
                 yield
-            self._out.add(LockWord(Verb.USES_END, node, self.fsid, serial, value=len(files)))
+            self._out.add(LockRecord(Verb.USES_END, node, self.fsid, serial, value=len(files)))

@@ -20,7 +20,7 @@ from typing import Final
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.status.schema import FailedPlugin, Ocfs2Report, Wait
-from libo2cb.wording import os_words
+from libo2cb.wording import os_error_text
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.plocks import listing
@@ -173,7 +173,7 @@ class PlockPlugin(Plugin):
         while True:
             error, table = await self._serve(fresh=fresh, refusing=False)
             if fresh and isinstance(error, OSError) and not self._journal.path.exists() and not table.usage:
-                why = f"{self._journal.path} cannot be created: {os_words(error)}"
+                why = f"{self._journal.path} cannot be created: {os_error_text(error)}"
                 self._report_failure(why, _REFUSED, f"make room in {self._journal.path.parent}")
                 await self._wait_for_room()
                 continue

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Final, TypeAlias
 
 from ocfs2_controld.plugins.plocks.held import REMOTE, HeldLock
-from protocol.plocks import LockWord
+from protocol.plocks import LockRecord
 
 LOCK, UNLOCK, GET, CANCEL = 1, 2, 3, 4
 CLOSE: Final = 1
@@ -67,7 +67,7 @@ class RemoteRequest(Waiter):
 
     __slots__ = ("node", "serial", "told_busy")
 
-    def __init__(self, node: int, ask: LockWord) -> None:
+    def __init__(self, node: int, ask: LockRecord) -> None:
         super().__init__((ask.value, node))
         self.start, self.end, self.exclusive, self.wait = ask.start, ask.end, ask.exclusive, ask.wait
         self.owner, self.node, self.serial, self.told_busy = REMOTE, node, ask.serial, False

@@ -19,7 +19,7 @@ from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.listing import ListedLock
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import Steps
-from protocol.plocks import BadLockMessage, LockWord, Verb, decode, encode
+from protocol.plocks import BadLockMessage, LockRecord, Verb, decode, encode
 
 LIST_SECONDS: Final = 2.0
 """How long to wait for the lists of other nodes."""
@@ -126,7 +126,7 @@ class LockService:
             serial = self.manager.out.next_serial()
             self._listings[serial] = result
             for node in asked:
-                self.manager.out.add(LockWord(Verb.LIST, node, fsid, serial))
+                self.manager.out.add(LockRecord(Verb.LIST, node, fsid, serial))
             self.poll()
             try:
                 with suppress(TimeoutError):
@@ -160,7 +160,7 @@ class LockService:
         if table.undecided or manager.out.due or device.no_room or table.quota.exceeded:
             self._on_wait()
 
-    def _send(self, words: list[LockWord]) -> Steps:
+    def _send(self, words: list[LockRecord]) -> Steps:
         for at in range(0, len(words) if self.present else 0, WORDS_PER_MESSAGE):  # else `resync` will repeat them
             for message in encode(words[at : at + WORDS_PER_MESSAGE]):
                 self._channel.send(message)
@@ -251,7 +251,7 @@ class LockService:
             if word.verb >= Verb.LIST and word.to == manager.local_node:
                 yield from self._handle_list_word(manager, node, word)
 
-    def _handle_list_word(self, manager: LockManager, node: int, word: LockWord) -> Steps:
+    def _handle_list_word(self, manager: LockManager, node: int, word: LockRecord) -> Steps:
         if word.verb == Verb.LIST:
             yield from listing.answer_list(manager, node, word)
         elif result := self._listings.get(word.serial):

@@ -16,8 +16,8 @@ from libo2cb.events import Event, log
 from libo2cb.fence.scsi import record, request, rules
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.topology import names_reservations
-from libo2cb.fence.secret_file import DeviceTrouble
-from libo2cb.fence.trial import outcome
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.fence.tester import outcome
 from libo2cb.status.schema import Ocfs2Report
 from ocfs2_controld.core.events import FencingReadiness, KeysRead, SelfFenced
 from ocfs2_controld.core.plugin import Plugin, PluginContext
@@ -159,7 +159,7 @@ class Reservations(Plugin):
         try:
             found = await self._look_around(state)
             return await self._unfence(found, operator=operator) if found else rules.Done()
-        except DeviceTrouble as trouble:
+        except DeviceError as trouble:
             step = rules.Blocked(str(trouble), trouble.do)
         except (O2cbError, OSError) as error:
             step = rules.Blocked(f"cannot watch the reservations: {error}", "free space or memory on this node")
@@ -171,7 +171,7 @@ class Reservations(Plugin):
         if old is None or not settled or self._surveyed[0] != inputs(state):
             try:
                 self._survey = await in_thread(partial(survey, self._fencing, state), "reservations")
-            except DeviceTrouble:
+            except DeviceError:
                 if old is None:
                     raise
                 # corosync or LVM is away for now, and our key must be watched all the same.
@@ -186,14 +186,14 @@ class Reservations(Plugin):
         cluster = self._cluster()
         if not self._own.disks:  # once it is registered, a key stays for the rest of the boot
             self._own = rules.Registration((cluster.mounted and found.noted) or found.keys[cluster.local])
-        tried: dict[rules.UnfenceStep, DeviceTrouble | None] = {}
+        tried: dict[rules.UnfenceStep, DeviceError | None] = {}
         while True:
             readings = await self._read(found)
             step = rules.unfence_step(self._own, readings, self._cluster(), operator=operator)
             if not isinstance(step, rules.Register | rules.Reserve):
                 return step
             if step in tried:
-                raise tried[step] or DeviceTrouble(f"{step.disks[0]} ignores our key", "see the log of the storage")
+                raise tried[step] or DeviceError(f"{step.disks[0]} ignores our key", "see the log of the storage")
             disks = [(found.disks[each.disk], each) for each in readings if each.disk in step.disks]
             tried[step] = await self._carry_out(step, disks)
 
@@ -216,7 +216,7 @@ class Reservations(Plugin):
 
     async def _carry_out(
         self, step: rules.Register | rules.Reserve, disks: Sequence[tuple[Disk, rules.Reading]]
-    ) -> DeviceTrouble | None:
+    ) -> DeviceError | None:
         key, verb = self._own.key, "register with" if isinstance(step, rules.Register) else "reserve"
         for disk, reading in disks:
             try:
@@ -225,8 +225,8 @@ class Reservations(Plugin):
                 else:
                     await in_thread(partial(disk.register, key, present=key in reading.keys), "reservations")
                     self._own = rules.registered(self._own, [await in_thread(disk.read, "reservations")])
-            except DeviceTrouble as trouble:
-                return DeviceTrouble(f"cannot {verb} {disk.path}: {trouble}", trouble.do)
+            except DeviceError as trouble:
+                return DeviceError(f"cannot {verb} {disk.path}: {trouble}", trouble.do)
             action = type(step).__name__.lower()
             self.context.logger.write(log(Event.RESERVATION, action=action, device=disk.path, key=f"{key:#x}"))
         return None

@@ -9,7 +9,7 @@ from libo2cb.config import Fencing
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.disk import SG_PERSIST, Disk, agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.wording import shown
 from ocfs2_controld.core.state import State
@@ -49,7 +49,7 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
     """Survey this node; None if it is not fenced by reservations.
 
     Raises:
-        DeviceTrouble: its agents cannot be used, or its disks or its key cannot be found.
+        DeviceError: its agents cannot be used, or its disks or its key cannot be found.
     """
     engine = state.engine
     local = engine.name(engine.local)
@@ -58,7 +58,7 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
     derive = Keys(agents[0], engine.cluster, fencing.timeout)
     keys = {engine.local: derive.of(agents)}
     for node in engine.nodes:
-        with suppress(DeviceTrouble):  # that node reports it
+        with suppress(DeviceError):  # that node reports it
             keys[node.number] = derive.of(agents_of(fencing, node.name))
     disks = {disk.path: disk for disk in disks_of(agents, fencing.timeout)}
     noted = noted_by_agent() if any(disk.tool is SG_PERSIST for disk in disks.values()) else 0
@@ -81,7 +81,7 @@ def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:
         if volume.name.partition(":")[2] in spaces:
             yield f"GFS2 {shown(volume.name)}", (volume / "device").resolve()
     if groups := {name.removeprefix(_VOLUME_GROUP) for name in spaces if name.startswith(_VOLUME_GROUP)} - {"global"}:
-        with suppress(DeviceTrouble):
+        with suppress(DeviceError):
             for path in topology.shared_volumes(("/sbin/vgs",), timeout, groups):
                 if device := topology.in_sysfs(path):
                     yield "a shared volume group", device

@@ -5,7 +5,7 @@ from errno import ENOENT
 from socket import inet_aton, inet_ntoa
 
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.dlm.parts import Monitor
 from protocol.identity import NodeIdentity
@@ -101,7 +101,7 @@ class StockKernel(KernelModel):
         return self.having(self.dlm.remove_comm(name))
 
 
-def _standing(dlm: DlmKernel, name: str) -> StandingNode:
+def _standing(dlm: DlmKernel, name: str) -> NodeEntry:
     comm = dlm.comms[name]
     address, port = (inet_ntoa(comm.addresses[0]), PORT) if comm.addresses else (UNSET, 0)
-    return StandingNode(name, int(name), address, port, bool(comm.local))
+    return NodeEntry(name, int(name), address, port, bool(comm.local))

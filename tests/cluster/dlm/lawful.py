@@ -82,7 +82,7 @@ class DlmLawful(Lawful, DlmWorld):
         self.truth = replace(self.truth, outlived=self.truth.outlived - {(node.number, number)})
         try:
             node.kernel.remove_node(str(number))
-        except model.Broken as rule:
+        except model.UnsafeCall as rule:
             raise Broken(f"law {21 if number == node.number else 1}: on n{node.number} {rule}") from None
         if str(number) == node.kernel.dlm.ours and node.kernel.dlm.monitor is Monitor.HELD:
             raise Broken(f"law 21: on n{number} the local comms entry goes while a lockspace can be made")
@@ -97,7 +97,7 @@ class DlmLawful(Lawful, DlmWorld):
             self._starting(node, call.fs)
         try:
             return super()._carry_out(node, call)
-        except model.Broken as rule:
+        except model.UnsafeCall as rule:
             law = {Call.ANSWER: 20, Call.STOP: 21}.get(call.call, 19)
             raise Broken(f"law {law}: in {short(call.fs)} on n{node.number} {rule}") from None
 

@@ -10,7 +10,7 @@ from errno import EEXIST, ENOENT
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.dlm.port import DlmNode, Lockspace, Running, Waits
-from libo2cb.sandbox.kernel.dlm.model import Broken, DlmKernel
+from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import Space
 from protocol.frozen import EMPTY
 from tests.cluster.machines import SimNode
@@ -65,7 +65,7 @@ class ModelPort:
     def unlink(self, lockspace: str, number: int, *, recover: bool = False) -> None:
         self._may("UNLINK", f"n{number}")
         if self._node.kernel.runs(lockspace):
-            raise Broken("a node is unlinked from a lockspace that runs", None)
+            raise UnsafeCall("a node is unlinked from a lockspace that runs", None)
         if str(number) not in self.dlm.links.get(lockspace, EMPTY):
             raise KernelRefusal("rmdir", lockspace, ENOENT)
         del recover  # DlmLawful judges it at the call
@@ -86,9 +86,9 @@ class ModelPort:
         self._may("START")
         space = self._space(lockspace)
         if space.running:
-            raise Broken("control=1 on a running lockspace", None)
+            raise UnsafeCall("control=1 on a running lockspace", None)
         if not space.id or self._node.number not in self._node.linked(lockspace):
-            raise Broken("control=1 without an id, or without this node", None)
+            raise UnsafeCall("control=1 without an id, or without this node", None)
         self.dlm = self.dlm.start(lockspace)
 
     def answer(self, lockspace: str, errno: int = 0) -> None:
@@ -97,7 +97,7 @@ class ModelPort:
         self._node.kernel = replace(self._node.kernel, uevent=False)
         if space.running != (space.waits is Waits.JOIN and not errno):
             wrong = "ends a lockspace that runs" if space.running else "lets in a join that is not started"
-            raise Broken(f"event_done {wrong}", None)
+            raise UnsafeCall(f"event_done {wrong}", None)
 
     def _space(self, name: str) -> Space:
         if name not in self.dlm.spaces:

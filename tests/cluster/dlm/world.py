@@ -11,10 +11,10 @@ from errno import ESHUTDOWN
 from errno import errorcode as errno_names
 from typing import Any
 
-from libo2cb.daemon.making_way import MADE_WAY
+from libo2cb.daemon.replacement import EXIT_REPLACED
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.sandbox.engine.model import State
+from libo2cb.sandbox.engine.model import Activity
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.events import Call
@@ -75,7 +75,7 @@ class DlmWorld(World):
     def read_all(self, number: int) -> bool:
         """ocfs2_controld takes all that waits for it in one step, as a busy one does; whether it could."""
         node = self.nodes[number]
-        hung = self.engine.engines[number].state is State.HUNG
+        hung = self.engine.engines[number].state is Activity.HUNG
         if node.ocfs2 is None or OCFS2 in node.paused or node.ocfs2_todo or hung:
             return False
         node.paused.add(OCFS2)
@@ -262,7 +262,7 @@ class DlmWorld(World):
             results = sum(isinstance(event, told.KernelDone) for event in node.ocfs2_inbox)
             node.ocfs2_inbox[results:results] = self._carry_out(node, action)
             return
-        if isinstance(action, ocdo.Exit) and action.code != MADE_WAY:
+        if isinstance(action, ocdo.Exit) and action.code != EXIT_REPLACED:
             self._withdraw(node)
         super()._ocfs2_act(node)
 

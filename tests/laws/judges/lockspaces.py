@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from libo2cb.sandbox.kernel.dlm.barrier import Barrier
-from libo2cb.sandbox.kernel.dlm.model import Broken
+from libo2cb.sandbox.kernel.dlm.model import UnsafeCall
 from protocol.identity import Life
 from tests.laws.history import OCFS2, Fact, Kernel, Source
 from tests.laws.state import Lockspace, Node
@@ -63,7 +63,7 @@ class DeathBeforeLocks(Rule):
         self._inside.add((node.life, fs))
         try:
             self._barriers[fs] = self._of(fs).start(node.number, node.linked(fs))
-        except Broken:
+        except UnsafeCall:
             yield self.breach(f"{node.name} starts {fs} before all other members have stopped", fact.order)
         yield from self._unforgotten(node, node.lockspaces[fs], fact)
 

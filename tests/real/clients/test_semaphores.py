@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from libo2cb.errors import BadSem, NoSem, RegionInUse
-from libo2cb.kernel.semaphores import LARGEST, NoRefs, RegionSemaphores, key_of
+from libo2cb.kernel.semaphores import MAX_VALUE, NoRefs, RegionSemaphores, key_of
 from tests.process.lab import Volume
 from tests.process.node import DEADLINE, until
 from tests.real.clients.lab import ClientLab, ClientNode
@@ -82,13 +82,13 @@ def test_a_reference_that_does_not_persist_ends_with_its_process(refs: RegionSem
 
 
 def test_what_no_semaphore_holds_is_refused(refs: RegionSemaphores) -> None:
-    refs.keep(REGION, LARGEST)
-    for wrong in (LARGEST + 1, -1):
+    refs.keep(REGION, MAX_VALUE)
+    for wrong in (MAX_VALUE + 1, -1):
         with pytest.raises(BadSem, match=f"cannot become {wrong}"):
             refs.keep(REGION, wrong)
     with pytest.raises(BadSem):
         refs.get(REGION)
-    assert refs.count(REGION) == LARGEST
+    assert refs.count(REGION) == MAX_VALUE
 
 
 def test_a_set_that_somebody_removes_unlocked_is_an_error_and_then_made_anew(

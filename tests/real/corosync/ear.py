@@ -24,9 +24,9 @@ import time
 from collections import deque
 from typing import Final
 
+from libo2cb.engine.corosync.callbacks import Confchg, Message, TotemConfchg
 from libo2cb.engine.corosync.errors import CorosyncError
 from libo2cb.engine.corosync.handles import Cpg
-from libo2cb.engine.corosync.said import Confchg, Message, TotemConfchg
 
 _KEPT: Final = 256
 _BATCH: Final = 64

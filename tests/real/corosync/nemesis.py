@@ -27,8 +27,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from libo2cb.sandbox.ask import HubError
 from libo2cb.sandbox.homes import SandboxError
+from libo2cb.sandbox.hub_client import HubError
 from tests.process.lab import DAEMONS, Tool, Volume, until
 from tests.real.corosync.cluster import NETWORK
 from tests.real.corosync.cluster import Settings as Corosync

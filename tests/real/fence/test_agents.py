@@ -7,7 +7,7 @@ import pytest
 from libo2cb.config import parse
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.levels import fence
-from libo2cb.fence.trial import FenceTester
+from libo2cb.fence.tester import FenceTester
 from tests.real.fence.agents import agent, device, plug, script
 
 pytestmark = pytest.mark.slow

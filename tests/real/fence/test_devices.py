@@ -5,7 +5,7 @@ import stat
 
 import pytest
 
-from libo2cb.check.fencing import of_cut, of_kind
+from libo2cb.check.fencing import check_kind, check_partition
 from libo2cb.check.line import Grade
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence import sbd
@@ -13,7 +13,7 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from tests.real.fence.agents import agent, device, plug, script
 from tests.real.fence.test_agents import fencing, secrets
 
@@ -115,7 +115,7 @@ def test_the_output_of_a_plain_program_is_for_the_log_alone(tmp_path):
 )
 def test_two_nodes_that_share_a_controller_or_a_plug_are_found(agents, name, ours, theirs, shared):
     tables = fencing(device("n1", agents[name], **ours), device("n2", agents[name], **theirs)).device
-    one, other = (FenceAgent(table, 60).aim for table in tables)
+    one, other = (FenceAgent(table, 60).outlet for table in tables)
     assert one.overlaps(other) is shared
 
 
@@ -142,13 +142,13 @@ def test_options_reach_the_agent_in_its_spelling_and_never_make_it_log_secrets(t
     table = device("n2", script(tmp_path / "own", text), file, resourceGroup="g")
     assert trial(tmp_path, table).ok
     assert "resourceGroup=g\ntenantId=t\nplug=n2\naction=status\n" in (tmp_path / "input").read_text()
-    assert ["verbose is ignored" in line.what for line in of_kind(fencing(table))] == [True]
+    assert ["verbose is ignored" in line.what for line in check_kind(fencing(table))] == [True]
 
 
 @pytest.mark.parametrize("name", ["community", "client_secret", "snmp_auth_passwd"])
 def test_a_password_that_a_release_accepted_in_options_is_a_warning_and_is_masked(tmp_path, name):
     table = device("n2", script(tmp_path / "own", "cat; exit 1"), **{name: "hush"})
-    (line,) = of_kind(fencing(table))
+    (line,) = check_kind(fencing(table))
     assert (line.grade, name in line.what, "hush" in str(line)) == (Grade.NOTE, True, False)
     assert f"{name}=***" in fence(tmp_path, table).output
 
@@ -177,7 +177,7 @@ def test_an_option_of_pacemaker_gets_the_name_of_ours(agents, tmp_path, option, 
 )
 def test_the_check_verifies_that_one_of_two_nodes_survives(agents, *, keys, of_n1, of_n2, grade, said):
     table = fencing(keys, device("n1", agents["dummy"], **of_n1), device("n2", agents["dummy"], **of_n2))
-    (line,) = of_cut(table, EngineUp("demo", 1, NODES, two_node=True))
+    (line,) = check_partition(table, EngineUp("demo", 1, NODES, two_node=True))
     assert line.grade is grade
     assert said in str(line)
 
@@ -228,7 +228,7 @@ def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_
         (sbd.PROC / str(pid) / "cmdline").write_text(title)
 
     def refused(said):
-        with pytest.raises(DeviceTrouble, match=said):
+        with pytest.raises(DeviceError, match=said):
             ours.check_ready()
 
     process(7, "sbd: inquisitor")

@@ -16,7 +16,7 @@ from libo2cb.fence.scsi import record
 from libo2cb.fence.scsi.disk import agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.rules import Cluster, Node, Registration
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Storage
 
@@ -76,7 +76,7 @@ def test_a_fence_needs_a_reservation_and_its_victim_cannot_fence_back(tmp_path, 
     assert n2.disks[0].preempt(1, n2.disks[0].agent)
     assert n2.fence().proved is Proof.SELF_FENCED
     assert (storage.writers(NODES), storage.luns[0]["log"]) == ([["n1"]], log)
-    with pytest.raises(DeviceTrouble, match="has been fenced"):
+    with pytest.raises(DeviceError, match="has been fenced"):
         method_for(n2.fencing, n2.context).unfence()
 
 
@@ -156,6 +156,6 @@ def test_an_existing_configuration_keeps_the_key_that_its_agent_registers(tmp_pa
     (agent,) = agents_of(fencing, "n1")
     try:
         agent.call("on")
-    except DeviceTrouble:
+    except DeviceError:
         assert "key" in options  # the agent compares keys as text, and does not find one in capitals
     assert storage.luns[0]["keys"] == {"n1": Keys(agent, "", 60).of([agent])}

@@ -67,7 +67,7 @@ def test_all_shared_disks_get_one_table_with_stable_names_in_one_order(machine, 
     (table,) = fencing.devices_of("any node")
     names = [f"{machine.by_id}/wwn-0x{wwn}" for wwn in "123"]
     assert dict(table.options) == {"devices": ",".join(names), "key_value": "hash", "aptpl": "1"}
-    assert (table.agent, fencing.head_start) == ("fence_scsi", 0)
+    assert (table.agent, fencing.survivor_delay) == ("fence_scsi", 0)
     assert f"fence setup scsi {' '.join(names)}" in capsys.readouterr().out
     assert [lun["log"] for lun in luns] == [[], [], []]
 

@@ -35,8 +35,8 @@ from libo2cb.kernel.processes import Process
 from libo2cb.kernel.superblock import INCOMPAT_LOCAL_MOUNT, INCOMPAT_USERSPACE_STACK, read_superblock
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
-from libo2cb.sandbox.ask import ask
 from libo2cb.sandbox.homes import NodeHome, NodeSettings, write_record
+from libo2cb.sandbox.hub_client import ask
 from libo2cb.sandbox.kernel.mount_journal import MOUNT, UMOUNT, MountJournal
 from libo2cb.sandbox.plan import Plan
 from libo2cb.status.schema import Ocfs2Report

@@ -1,17 +1,20 @@
 """Old names of modules: a program that was written against an earlier release finds what it imports."""
 
+import ast
 import importlib
 import subprocess
 import sys
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
 
-from libo2cb.moved import MOVED, RENAMED
+from libo2cb.moved import MOVED, RENAMED, SPLIT
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.step import Step
 
-IMPORTABLE = Path(__file__).parents[2] / "data" / "importable.txt"
+ROOT = Path(__file__).parents[3]
+IMPORTABLE = ROOT / "tests" / "data" / "importable.txt"
 """A line for each module of a release: its name, then the public names that are promised."""
 
 FRESH = """
@@ -83,4 +86,50 @@ def test_an_old_public_name_is_the_new_object(tmp_path, monkeypatch):
 def test_every_renamed_name_resolves():
     for module, names in RENAMED.items():
         for old in names:
-            assert hasattr(importlib.import_module(module), old), (module, old)
+            assert attrgetter(old)(importlib.import_module(module)) is not None
+
+
+def test_an_old_method_name_is_the_new_method():
+    from libo2cb.engine.votes import Votes  # noqa: PLC0415
+
+    assert Votes.suffice is Votes.has_quorum
+
+
+def old_names_in(source):
+    """The old modules and old module-level names that a source text imports or accesses.
+
+    Old method names need types to be found. In the four packages mypy does that, because it does not see the aliases.
+    """
+    old = {*MOVED, *SPLIT, *(f"{module}.{name}" for module, names in RENAMED.items() for name in names)}
+    nodes = list(ast.walk(ast.parse(source)))
+    used, bound = set(), {}
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            used.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            used.update({node.module, *(f"{node.module}.{alias.name}" for alias in node.names)})
+            bound.update({alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names})
+    for node in nodes:
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id in bound:
+            used.add(f"{bound[node.value.id]}.{node.attr}")
+    return used & old
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import libo2cb.service.cli",
+        "from libo2cb.status import of_groups",
+        "from protocol.group import MOST",
+        "from libo2cb.kernel import verbose as v\nv.told",
+    ],
+)
+def test_the_use_of_an_old_name_is_found(source):
+    assert old_names_in(source)
+
+
+@pytest.mark.slow
+def test_our_own_code_uses_no_old_name():
+    folders = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld", "tests")
+    paths = [path for folder in folders for path in (ROOT / folder).rglob("*.py") if path != Path(__file__)]
+    assert {str(path): found for path in paths if (found := old_names_in(path.read_text()))} == {}

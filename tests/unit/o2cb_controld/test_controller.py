@@ -9,9 +9,9 @@ from errno import EBUSY, EEXIST, EIO, ENOTEMPTY
 
 import pytest
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from o2cb_controld.controller import step
@@ -25,7 +25,7 @@ CONNECTIONS = (7, 8)
 STEPS = 400
 
 
-def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -> told.ControllerEvent | None:
+def answer(r: random.Random, action: do.Action, tree: dict[str, NodeEntry]) -> told.ControllerEvent | None:
     """What the shell says to an action: mostly that it is done, and at times that it cannot be."""
     fails = r.random() < 0.15
     match action:
@@ -42,7 +42,7 @@ def answer(r: random.Random, action: do.Action, tree: dict[str, StandingNode]) -
         case do.MakeNode(i) | do.RemoveNode(i) if fails:
             return told.CallFailed(i.number if isinstance(i, NodeIdentity) else i, r.choice((EBUSY, EIO)))
         case do.MakeNode(i, local):
-            tree[i.name] = StandingNode(i.name, i.number, i.address, i.port, local)
+            tree[i.name] = NodeEntry(i.name, i.number, i.address, i.port, local)
             return told.NodeMade(i.number, i, local)
         case do.RemoveNode(number, name):
             tree.pop(name, None)
@@ -78,7 +78,7 @@ def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
             told.ConnectionClosed(connection),
             told.LockTaken(number),
             told.NodeMade(number, replace(asked, name=str(number)) if driver == "dlm" else asked, False),
-            r.choice((told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(request))),
+            r.choice((told.Signal("SIGTERM"), told.Signal(replacement.SIGNAL), ShutdownAsked(request))),
             *[told.Tick()] * 4,
         )
     )
@@ -92,7 +92,7 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
         state, now, tree = (
             State(driver, 7777, entry_boots=DRIVERS[driver].initial_entry_boots()),
             0.0,
-            dict[str, StandingNode](),
+            dict[str, NodeEntry](),
         )
         told_next: deque[told.ControllerEvent] = deque([EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))])
         for _ in range(STEPS):

@@ -5,10 +5,10 @@ from errno import EBUSY, EINVAL, ENOENT, ENOSPC, ESHUTDOWN
 
 import pytest
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.events import Event, Log
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.status import facts as status
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.verdict import Verdict, findings
@@ -30,8 +30,8 @@ CONFIGURED = tuple(ConfiguredNode(i.number, i.name, i.address) for i in (N1, N2)
 FACTS = Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 1.0)
 
 
-def standing(i: NodeIdentity, *, local: bool = False) -> StandingNode:
-    return StandingNode(i.name, i.number, i.address, i.port, local)
+def standing(i: NodeIdentity, *, local: bool = False) -> NodeEntry:
+    return NodeEntry(i.name, i.number, i.address, i.port, local)
 
 
 def run(state: State, *events: told.ControllerEvent, now: float = 0.0) -> tuple[State, list[do.Action]]:
@@ -62,7 +62,7 @@ def without_logs(actions: list[do.Action]) -> list[do.Action]:
 
 @pytest.mark.parametrize("table", [changes.NODE, lock_requests.REQUEST, shutdown.SHUTDOWN], ids=lambda t: t.name)
 def test_every_pair_is_decided_and_can_be_drawn(table: object) -> None:
-    drawing = table.drawing()  # type: ignore[attr-defined]
+    drawing = table.markdown()  # type: ignore[attr-defined]
     assert all(f"| **{s.name}** |" in drawing for s in table.states)  # type: ignore[attr-defined]
 
 
@@ -113,7 +113,7 @@ def test_a_node_that_others_do_not_reach_is_named_in_log_and_status() -> None:
     assert [dict(n.fields)["cause"] for n in logged(actions, Event.NOTE)] == [
         f"other nodes do not reach n1: {why}; {todo}"
     ]
-    there = StandingNode("n1", 1, "127.0.1.1", 7777, local=True)
+    there = NodeEntry("n1", 1, "127.0.1.1", 7777, local=True)
     read, members = told.KernelRead(("prod",), (there, standing(N2))), Members(Ring(4, 1), True, (1, 2), (1, 2), ())
     state, actions = run(state, read, members, Configured((lost, CONFIGURED[1])))
     assert not logged(actions, Event.NOTE), "once"
@@ -274,7 +274,7 @@ def test_while_it_ends_locks_are_refused_and_it_gives_up_in_time() -> None:
 
 @pytest.mark.parametrize("when", ["group is live", "something is mounted", "node is held"])
 def test_the_service_managers_stop_of_a_daemon_that_is_needed_makes_way_for_a_successor(when: str) -> None:
-    stop: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.Signal(making_way.SIGNAL), ShutdownAsked(4)]
+    stop: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.Signal(replacement.SIGNAL), ShutdownAsked(4)]
     match when:
         case "group is live":
             state, actions = run(settled(), *stop, told.ServiceLockResult(False))
@@ -285,7 +285,7 @@ def test_the_service_managers_stop_of_a_daemon_that_is_needed_makes_way_for_a_su
             state, _ = run(settled(), *stop, told.ServiceLockResult(True), told.UsersFound(()))
             state, actions = run(state, told.LockTaken(2), told.LinksListed(2, ()), told.CallFailed(2, EBUSY))
             state, actions = run(state, told.Tick(), now=shutdown.TIMEOUT_SECONDS)
-    assert [a for a in actions if isinstance(a, do.Exit)] == [do.Exit(making_way.MADE_WAY)]
+    assert [a for a in actions if isinstance(a, do.Exit)] == [do.Exit(replacement.EXIT_REPLACED)]
     assert [a.allow for a in actions if isinstance(a, do.AnswerShutdown)] in ([False], [])
     assert logged(actions, Event.REPLACED)
     assert state.shutdown is ShutdownPhase.ENDED

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from libo2cb.engine.port import ConfiguredNode
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.topology import (
     NOTHING,
@@ -30,13 +30,13 @@ def ident(number: int, name: str = "", address: str = "") -> NodeIdentity:
     return NodeIdentity(number, address or f"10.0.0.{number}", PORT, name or f"n{number}")
 
 
-def stands(number: int, name: str = "", address: str = "", *, local: bool = False) -> StandingNode:
+def stands(number: int, name: str = "", address: str = "", *, local: bool = False) -> NodeEntry:
     i = ident(number, name, address)
-    return StandingNode(i.name, i.number, i.address, i.port, local)
+    return NodeEntry(i.name, i.number, i.address, i.port, local)
 
 
-def bare(name: str) -> StandingNode:
-    return StandingNode(name, 0, UNSET, 0, local=False)
+def bare(name: str) -> NodeEntry:
+    return NodeEntry(name, 0, UNSET, 0, local=False)
 
 
 def test_only_fit_members_of_the_configuration_are_wanted() -> None:
@@ -73,10 +73,10 @@ def test_what_stands_as_wanted_needs_nothing() -> None:
         stands(2, address="10.0.0.99"),
         stands(2, name="other"),
         stands(2, local=True),
-        StandingNode("n2", 2, "10.0.0.2", 7778, local=False),
+        NodeEntry("n2", 2, "10.0.0.2", 7778, local=False),
     ],
 )
-def test_another_identity_is_removed_before_the_wanted_one_is_made(standing: StandingNode) -> None:
+def test_another_identity_is_removed_before_the_wanted_one_is_made(standing: NodeEntry) -> None:
     assert Difference([ident(2)], [standing], 1).need(2) == Remove(standing.name, ident(2))
 
 
@@ -145,7 +145,7 @@ def alone(items: list[NodeIdentity]) -> list[NodeIdentity]:
 def test_from_any_tree_the_steps_lead_to_what_is_wanted(
     wanted: list[NodeIdentity], old: list[NodeIdentity], bares: set[str]
 ) -> None:
-    tree = {i.name: StandingNode(i.name, i.number, i.address, i.port, local=False) for i in old}
+    tree = {i.name: NodeEntry(i.name, i.number, i.address, i.port, local=False) for i in old}
     tree |= {name: bare(name) for name in bares if name not in tree}
     for _ in range(30):
         d = Difference(wanted, tree.values(), None)
@@ -162,5 +162,5 @@ def test_from_any_tree_the_steps_lead_to_what_is_wanted(
             case Make(i):
                 assert i.name not in tree
                 assert all(s.number != i.number and s.address != i.address for s in tree.values())
-                tree[i.name] = StandingNode(i.name, i.number, i.address, i.port, local=False)
+                tree[i.name] = NodeEntry(i.name, i.number, i.address, i.port, local=False)
     assert sorted(s.identity for s in tree.values()) == sorted(wanted)

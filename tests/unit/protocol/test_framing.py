@@ -107,13 +107,13 @@ def test_too_few_or_unwanted_arguments_are_no_message(text: bytes, arity: int) -
 @given(st.lists(st.text("ab\n\u00e9", max_size=5), max_size=4), st.text(" ab", max_size=9))
 def test_what_is_spelled_is_split_again(inner: list[str], last: str) -> None:
     arguments = [*inner, last]
-    word, got = framing.words(framing.spell("WORD", *arguments), len(arguments))
+    word, got = framing.words(framing.join_words("WORD", *arguments), len(arguments))
     assert (word, [framing.to_text(raw) for raw in got]) == (b"WORD", arguments)
 
 
 def test_a_blank_before_the_last_argument_cannot_be_spelled() -> None:
     with pytest.raises(BadMessage, match='MOUNT cannot carry "a b"'):
-        framing.spell("MOUNT", "ocfs2", "a b", "c")
+        framing.join_words("MOUNT", "ocfs2", "a b", "c")
 
 
 @settings(deadline=None)

@@ -131,7 +131,7 @@ def test_a_table_is_drawn() -> None:
             (Light.GREEN, Push.NOTHING): Move(_stay, ()),
         },
     )
-    assert "| **RED** | switch → GREEN | stay |" in table.drawing()
+    assert "| **RED** | switch → GREEN | stay |" in table.markdown()
     assert len(list(table)) == 4
 
 

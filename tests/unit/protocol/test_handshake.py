@@ -62,7 +62,7 @@ def test_only_with_the_driver_dlm_a_block_tells_of_the_lock_manager() -> None:
     ("one", "other"), [(DLM, DLM), (LINKS, LINKS), (LINKS, USED)], ids=["dlm", "links", "links-cd970a4"]
 )
 def test_nodes_with_one_lock_manager_fit(one: bytes, other: bytes) -> None:
-    assert standard(7777).judge(one, other, "A", "B") is None
+    assert standard(7777).compare_nodes(one, other, "A", "B") is None
 
 
 EVERYWHERE = "; it must be the same on every node of the cluster"
@@ -87,8 +87,8 @@ HAS = "lock manager: node A has dlm tcp 7777, but node B has "
 )
 def test_a_node_with_the_driver_dlm_refuses_who_locks_otherwise(other: bytes, says: str) -> None:
     for judge in (standard(7777), standard(7777, dlm="tcp")):
-        assert str(judge.judge(DLM, other, "A", "B")) == says
-        assert str(judge.judge(other, DLM, "B", "A")) == says
+        assert str(judge.compare_nodes(DLM, other, "A", "B")) == says
+        assert str(judge.compare_nodes(other, DLM, "B", "A")) == says
 
 
 def test_the_daemons_of_cd970a4_come_to_the_same_verdict(tmp_path: Path) -> None:
@@ -172,7 +172,7 @@ def test_garbage_is_blocks_or_a_bad_message_and_always_a_verdict(raw: bytes) -> 
     except BadMessage:
         readable = False
     ours = standard(7777)
-    verdict = ours.judge(ours.blocks(), raw, "A", "B")
+    verdict = ours.compare_nodes(ours.blocks(), raw, "A", "B")
     assert verdict is not None
     assert "B" in str(verdict)
     if not readable:
@@ -181,14 +181,14 @@ def test_garbage_is_blocks_or_a_bad_message_and_always_a_verdict(raw: bytes) -> 
 
 def test_equal_blocks_agree() -> None:
     ours = standard(7777)
-    assert ours.judge(ours.blocks(), standard(7777).blocks(), "A", "B") is None
+    assert ours.compare_nodes(ours.blocks(), standard(7777).blocks(), "A", "B") is None
     assert ours.first_refusal([]) is None
     assert ours.first_refusal([("A", ours.blocks())]) is None
 
 
 def test_a_refusal_names_key_values_and_nodes() -> None:
     ours = standard(7777)
-    verdict = ours.judge(ours.blocks(), standard(7778).blocks(), "db1", "db3")
+    verdict = ours.compare_nodes(ours.blocks(), standard(7778).blocks(), "db1", "db3")
     assert verdict == Refusal(
         "o2cb port", "db1", "7777", "db3", "7778", "it must be the same on every node of the cluster"
     )
@@ -217,9 +217,9 @@ def test_what_does_not_fit_is_refused_by_either_side_in_the_same_words(
 ) -> None:
     ours = standard(7777)
     mine, theirs = ours.blocks(), changed(ours.blocks(), changes)
-    verdict = ours.judge(mine, theirs, "A", "B")
+    verdict = ours.compare_nodes(mine, theirs, "A", "B")
     assert says in sentence(verdict)
-    assert ours.judge(theirs, mine, "B", "A") == verdict
+    assert ours.compare_nodes(theirs, mine, "B", "A") == verdict
 
 
 @pytest.mark.parametrize(
@@ -229,8 +229,8 @@ def test_what_does_not_fit_is_refused_by_either_side_in_the_same_words(
 def test_optional_blocks_and_minor_versions_never_refuse(changes: dict[int, bytes | None]) -> None:
     ours = standard(7777)
     theirs = changed(ours.blocks(), changes)
-    assert ours.judge(ours.blocks(), theirs, "A", "B") is None
-    assert ours.judge(changed(ours.blocks(), {OPTIONAL: b"other"}), theirs, "A", "B") is None
+    assert ours.compare_nodes(ours.blocks(), theirs, "A", "B") is None
+    assert ours.compare_nodes(changed(ours.blocks(), {OPTIONAL: b"other"}), theirs, "A", "B") is None
 
 
 def test_a_node_alone_is_refused_for_a_version_that_cannot_be_read() -> None:
@@ -279,10 +279,10 @@ def test_a_comparison_of_its_own_sees_only_data_of_the_registered_length() -> No
         ]
     )
     near, far = (handshake.encode({MUST: struct.pack("<I", idle)}) for idle in (30_009, 30_010))
-    assert ours.judge(ours.blocks(), near, "A", "B") is None
-    assert "node A has 30004 ms, but node B has 30010 ms" in sentence(ours.judge(ours.blocks(), far, "A", "B"))
+    assert ours.compare_nodes(ours.blocks(), near, "A", "B") is None
+    assert "node A has 30004 ms, but node B has 30010 ms" in sentence(ours.compare_nodes(ours.blocks(), far, "A", "B"))
     short = handshake.encode({MUST: b"\x01"})
-    assert "node B has 0x01" in sentence(ours.judge(ours.blocks(), short, "A", "B"))
+    assert "node B has 0x01" in sentence(ours.compare_nodes(ours.blocks(), short, "A", "B"))
 
 
 def test_who_does_not_know_a_block_blames_the_same_nodes_as_who_does() -> None:
@@ -311,7 +311,7 @@ some_blocks = st.one_of(
 def test_nobody_is_refused_exactly_when_each_two_fit(raw: Sequence[bytes]) -> None:
     ours = standard(7777)
     nodes = [(f"n{index}", blocks) for index, blocks in enumerate(raw)]
-    pairs = [ours.judge(a, b, m, n) for (m, a), (n, b) in itertools.combinations(nodes, 2)]
+    pairs = [ours.compare_nodes(a, b, m, n) for (m, a), (n, b) in itertools.combinations(nodes, 2)]
     alone = [ours.first_refusal([node]) for node in nodes]
     assert (ours.first_refusal(nodes) is None) == (not any(pairs) and not any(alone))
     if nodes and ours.first_refusal(nodes) is None and all(GROUP in handshake.decode(blocks) for blocks in raw):
@@ -322,17 +322,17 @@ def test_nobody_is_refused_exactly_when_each_two_fit(raw: Sequence[bytes]) -> No
 @given(some_blocks, some_blocks)
 def test_either_of_two_and_a_third_with_another_registry_refuse_alike(a: bytes, b: bytes) -> None:
     ours, other = standard(7777), Handshake([])
-    verdict = ours.judge(a, b, "A", "B")
-    assert ours.judge(b, a, "B", "A") == verdict
-    assert (other.judge(a, b, "A", "B") is None) == (verdict is None)
+    verdict = ours.compare_nodes(a, b, "A", "B")
+    assert ours.compare_nodes(b, a, "B", "A") == verdict
+    assert (other.compare_nodes(a, b, "A", "B") is None) == (verdict is None)
 
 
 def test_the_programs_version_is_told_and_refuses_nobody() -> None:
     ours = standard(7777, "0.1.0")
     assert program_of(ours.blocks()) == "0.1.0"
     for other in (standard(7777), standard(7777, "9.9"), standard(7777, "x" * 100)):
-        assert ours.judge(ours.blocks(), other.blocks(), "A", "B") is None
-        assert other.judge(ours.blocks(), other.blocks(), "A", "B") is None
+        assert ours.compare_nodes(ours.blocks(), other.blocks(), "A", "B") is None
+        assert other.compare_nodes(ours.blocks(), other.blocks(), "A", "B") is None
     assert program_of(standard(7777).blocks()) == ""
     assert program_of(standard(7777, "x" * 100).blocks()) == "x" * 32
     assert program_of(handshake.encode({PROGRAM: b"\x1b[2J\xff"})) == "?[2J\ufffd", (

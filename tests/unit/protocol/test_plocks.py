@@ -2,9 +2,9 @@
 
 import pytest
 
-from protocol.plocks import LAST_BYTE, BadLockMessage, LockWord, Verb, decode, encode
+from protocol.plocks import LAST_BYTE, BadLockMessage, LockRecord, Verb, decode, encode
 
-WORD = LockWord(Verb.ASK, 3, 4, 5, 6, 7, LAST_BYTE, exclusive=True, wait=False, value=8, pid=9)
+WORD = LockRecord(Verb.ASK, 3, 4, 5, 6, 7, LAST_BYTE, exclusive=True, wait=False, value=8, pid=9)
 BYTES = b"o2pl\1\0" + bytes.fromhex(
     "0200 03000000 04000000 0500000000000000 0600000000000000 0700000000000000 ffffffffffffff7f 01 00"
     "0800000000000000 09000000"

@@ -2,7 +2,7 @@
 
 from collections.abc import Container
 
-from libo2cb.sandbox.kernel.dlm.model import Broken
+from libo2cb.sandbox.kernel.dlm.model import UnsafeCall
 from protocol.frozen import frozen
 
 
@@ -36,7 +36,7 @@ class Barrier:
             Broken: a member has not stopped.
         """
         if any(a == node and (members is None or b in members) for a, b in self.awaited):
-            raise Broken("a member starts before all survivors have stopped", None)
+            raise UnsafeCall("a member starts before all survivors have stopped", None)
         return Barrier(self.running | {node}, frozenset(pair for pair in self.awaited if pair[0] != node))
 
     def leave(self, node: int) -> "Barrier":

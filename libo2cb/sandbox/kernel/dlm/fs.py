@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final, Generic, TypeVar
 
 from libo2cb.kernel.inotify import DirectoryWatch
-from libo2cb.kernel.tree import Listed, What
+from libo2cb.kernel.tree import DirectoryEntry, EntryType
 from libo2cb.sandbox.kernel.dlm import lease, tree
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.journal import effects, read_from
@@ -42,15 +42,18 @@ class SandboxDlm:
 
     def read(self, path: str) -> bytes:
         """Return an attribute's content, including the newline."""
-        content = tree.read(self._home.look(), _names(path))
+        content = tree.read(self._home.current(), _names(path))
         self._home.fault("read", path)
         return content
 
-    def listdir(self, path: str) -> list[Listed]:
+    def listdir(self, path: str) -> list[DirectoryEntry]:
         """List a directory."""
-        files = tree.directory(self._home.look(), _names(path))
+        files = tree.directory(self._home.current(), _names(path))
         self._home.fault("listdir", path)
-        return [Listed(name, What.DIRECTORY if text is None else What.ATTRIBUTE) for name, text in files.items()]
+        return [
+            DirectoryEntry(name, EntryType.DIRECTORY if text is None else EntryType.ATTRIBUTE)
+            for name, text in files.items()
+        ]
 
     def open_monitor(self) -> int:
         """Open the simulated /dev/dlm-monitor and return the descriptor."""

@@ -29,9 +29,9 @@ from typing import Any
 from libo2cb.kernel.dlm.calls import CLUSTERS, LOCKSPACES, STACK
 from libo2cb.kernel.processes import Process
 from libo2cb.sandbox.kernel.dlm import lease, tree
-from libo2cb.sandbox.kernel.dlm.model import Broken, DlmKernel
+from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import Monitor
-from libo2cb.sandbox.kernel.dlm.state import carry_out, from_text, said, to_text
+from libo2cb.sandbox.kernel.dlm.state import execute, from_text, kernel_output, to_text
 from libo2cb.sandbox.kernel.home import SandboxHome, read_faults, read_stops
 from libo2cb.sandbox.kernel.journal import Entry, Journal
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
@@ -81,7 +81,7 @@ class DlmHome(SandboxHome):
         """Return whether the lockspace's volume is in the mount table."""
         return any(entry.uuid == lockspace for entry in self._mounts.entries())
 
-    def look(self) -> DlmKernel:
+    def current(self) -> DlmKernel:
         """Return the current kernel state, after applying anything that is overdue."""
         state = self.load()
         if self._overdue(state):
@@ -162,14 +162,14 @@ class DlmHome(SandboxHome):
             journal.append({"call": "boot", "path": "", "errno": 0, "boot": state.boot})
             state = replace(state, begin=_number(journal))
         try:
-            after = carry_out(state.kernel, entry["call"], entry["path"], entry)
-        except Broken as broken:
+            after = execute(state.kernel, entry["call"], entry["path"], entry)
+        except UnsafeCall as broken:
             entry["breaks"] = str(broken)
             if broken.after is None:
                 raise refuse(errno.EDEADLK) from broken
             after = broken.after
         self.fault(entry["call"], entry["path"])
-        events, log = said(state.kernel, after)
+        events, log = kernel_output(state.kernel, after)
         journal.append(entry | ({"events": events} if events else {}) | ({"log": log} if log else {}))
         programs = _programs(state.programs, entry, after)
         new = StoredKernel(state.boot, _number(journal), state.begin, after, programs)

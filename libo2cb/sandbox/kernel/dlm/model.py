@@ -14,15 +14,25 @@ import errno
 from typing import Final
 
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.sandbox.kernel.dlm.parts import LEAST, MOST, SETTINGS, Comm, Fate, Link, Monitor, Space, same_address
+from libo2cb.sandbox.kernel.dlm.parts import (
+    MAX_VALUES,
+    MIN_VALUES,
+    SETTINGS,
+    Comm,
+    Fate,
+    Link,
+    Monitor,
+    Space,
+    same_address,
+)
 from libo2cb.sandbox.kernel.rules import refuse
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
 
-MOST_ADDRESSES: Final = 3
+MAX_ADDRESSES: Final = 3
 NAME_BYTES: Final = 64
 
 
-class Broken(Exception):
+class UnsafeCall(Exception):
     """A real kernel would accept this call, and it would break the cluster.
 
     Attributes:
@@ -71,7 +81,7 @@ class DlmKernel:
         if name == self.cluster:
             raise refuse(errno.EEXIST)
         if self.cluster:
-            raise Broken("a second cluster takes over from the first", None)
+            raise UnsafeCall("a second cluster takes over from the first", None)
         return replace(self, cluster=name, settings=self.settings.put("mark", 0))
 
     def remove_cluster(self) -> "DlmKernel":
@@ -82,7 +92,7 @@ class DlmKernel:
 
     def set_setting(self, setting: str, value: int) -> "DlmKernel":
         """Set a cluster attribute. EINVAL if out of range; EBUSY for protocol and tcp_port while a lockspace exists."""
-        if not LEAST.get(setting, 0) <= value <= MOST.get(setting, value):
+        if not MIN_VALUES.get(setting, 0) <= value <= MAX_VALUES.get(setting, value):
             raise refuse(errno.EINVAL)
         if setting in {"protocol", "tcp_port"} and self.spaces:
             raise refuse(errno.EBUSY)
@@ -103,11 +113,11 @@ class DlmKernel:
         """Add an address. ENOSPC for the fourth of an entry or node number; EEXIST if the number already has it."""
         comm = self.comms[name]
         known = self.peers.get(comm.number, ())
-        if len(comm.addresses) >= MOST_ADDRESSES:
+        if len(comm.addresses) >= MAX_ADDRESSES:
             raise refuse(errno.ENOSPC)
         if any(same_address(old, address) for old in known):
             raise refuse(errno.EEXIST)
-        if len(known) >= MOST_ADDRESSES:
+        if len(known) >= MAX_ADDRESSES:
             raise refuse(errno.ENOSPC)
         after = replace(self, peers=self.peers.put(comm.number, (*known, address)))
         return after._put(name, replace(comm, addresses=(*comm.addresses, address)))  # noqa: SLF001 (same class)
@@ -143,9 +153,9 @@ class DlmKernel:
         if number != after.number and number in self.peers:
             after = replace(after, peers=self.peers.without(number))
         if name == self.ours and self.spaces:
-            raise Broken("the local comms entry goes while a lockspace stands", after)
+            raise UnsafeCall("the local comms entry goes while a lockspace stands", after)
         if any(space.running and number in _numbers(space.members) for space in self.spaces.values()):
-            raise Broken("a node's comms entry goes while a running lockspace has it", after)
+            raise UnsafeCall("a node's comms entry goes while a running lockspace has it", after)
         return after
 
     def _put(self, name: str, comm: Comm) -> "DlmKernel":
@@ -201,7 +211,7 @@ class DlmKernel:
         if link.release_recover and (old := self.spaces.get(space)):
             after = replace(after, spaces=self.spaces.put(space, replace(old, to_replay=(*old.to_replay, link.number))))
         if link.fate is Fate.LOST:
-            raise Broken("a lost life is unlinked before its fence", after)
+            raise UnsafeCall("a lost life is unlinked before its fence", after)
         return after
 
     def _link(self, space: str, name: str, link: Link) -> "DlmKernel":
@@ -212,32 +222,32 @@ class DlmKernel:
     def stop(self, name: str) -> "DlmKernel":
         """Stop a lockspace (control=0)."""
         if self.spaces[name].ending:
-            raise Broken("control=0 comes after an answered leave", None)
+            raise UnsafeCall("control=0 comes after an answered leave", None)
         return self._space(name, replace(self.spaces[name], running=False))
 
     def start(self, name: str) -> "DlmKernel":
         """Start a lockspace (control=1). Silently starts nothing if it has no member entries or is already running."""
         space, links = self.spaces[name], self.links.get(name, EMPTY)
         if space.ending:
-            raise Broken("control=1 comes after an answered leave", None)
+            raise UnsafeCall("control=1 comes after an answered leave", None)
         if not links:
             return self
         read = FrozenMap({at: replace(link, new=False) for at, link in links.items()})
         after = replace(self, links=self.links.put(name, read))
         if space.running:
             if any(link.new for link in links.values()):
-                raise Broken("control=1 on a running lockspace: it will not be seen who came back", after)
+                raise UnsafeCall("control=1 on a running lockspace: it will not be seen who came back", after)
             return after
         members = tuple(sorted(read.values(), key=lambda link: link.number))
         joined = space.joined or space.waits is None
         after = after._space(name, replace(space, running=True, members=members, joined=joined))  # noqa: SLF001 (same class)
         if not all(self.has(link.number) for link in members):
-            raise Broken("a lockspace starts with a node that the kernel cannot reach", None)
+            raise UnsafeCall("a lockspace starts with a node that the kernel cannot reach", None)
         stay = _numbers(tuple(link for link in links.values() if not link.new))
         failed = any(m.fate is not Fate.WELL and m.known for m in space.members if m.number not in stay)
         # While a uevent is pending, nothing is mounted here, and a mount checks all journals by itself.
         if failed and space.waits is None:
-            raise Broken("control=1 after a failure while the old comms entry stands", after)
+            raise UnsafeCall("control=1 after a failure while the old comms entry stands", after)
         return after
 
     def set_id(self, name: str, number: int) -> "DlmKernel":
@@ -252,7 +262,7 @@ class DlmKernel:
         """Write event_done. If no uevent is pending, the result is kept for the next one."""
         space = self.spaces[name]
         if space.waits is None:
-            raise Broken("event_done is written twice", self._space(name, replace(space, spare=result)))
+            raise UnsafeCall("event_done is written twice", self._space(name, replace(space, spare=result)))
         return self._space(name, _answered(space, result))
 
     def _space(self, name: str, space: Space) -> "DlmKernel":

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from libo2cb.kernel.superblock import Superblock
-from libo2cb.sandbox.homes import STEP
+from libo2cb.sandbox.homes import POLL_SECONDS
 from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.mounts import SandboxMount, SandboxMounts
@@ -27,7 +27,7 @@ def mount(home: Path, device: str, directory: str, volume: Superblock) -> None:
         O2cbError: the mount table rejected the mount.
     """
     kernel, table = DlmHome(home), SandboxMounts(home / "mounts")
-    with _alone(kernel, volume.uuid):
+    with _volume_lock(kernel, volume.uuid):
         if kernel.mounted(volume.uuid):
             table.enter(device, directory, volume.uuid)
             return
@@ -45,9 +45,9 @@ def umount(home: Path, directory: str) -> SandboxMount:
     """
     kernel, table = DlmHome(home), SandboxMounts(home / "mounts")
     uuid = next((entry.uuid for entry in table.entries() if entry.mount_point == directory), "")
-    with _alone(kernel, uuid):
+    with _volume_lock(kernel, uuid):
         points = [entry.mount_point for entry in table.entries() if entry.uuid == uuid]
-        if points != [directory] or uuid not in kernel.look().spaces:
+        if points != [directory] or uuid not in kernel.current().spaces:
             return table.leave(directory, hold=True)
         with programs.leaving(home, uuid):
             return table.leave(directory, hold=True)
@@ -58,17 +58,17 @@ def _recovered(home: Path, uuid: str) -> int:
     ours = DlmHome(home)
     homes = [DlmHome(config.parents[1]) for config in home.parent.glob("*/config/controld.toml")]
     while True:
-        kernel = ours.look()
+        kernel = ours.current()
         members = {member.number for member in kernel.spaces[uuid].members}
         kernels = (kernel, *(each.load().kernel for each in homes if each.number()))
         spaces = (each.spaces.get(uuid) for each in kernels if each.number in members)
         if all(space and space.running and {member.number for member in space.members} == members for space in spaces):
             return len(members)
-        time.sleep(4 * STEP)
+        time.sleep(4 * POLL_SECONDS)
 
 
 @contextmanager
-def _alone(kernel: DlmHome, uuid: str) -> Iterator[None]:
+def _volume_lock(kernel: DlmHome, uuid: str) -> Iterator[None]:
     """Serialize the mounts and unmounts of a volume, as the superblock lock does."""
     kernel.make()
     with (kernel.kernel / f"volume-{uuid}.lock").open("a") as lock:

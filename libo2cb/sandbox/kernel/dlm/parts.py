@@ -23,7 +23,7 @@ SETTINGS: Final[FrozenMap[str, int]] = FrozenMap(
         "recover_callbacks": 0,
     }
 )
-LEAST: Final = {
+MIN_VALUES: Final = {
     "tcp_port": 1,
     "buffer_size": 4096,
     "rsbtbl_size": 1,
@@ -31,7 +31,7 @@ LEAST: Final = {
     "toss_secs": 1,
     "scan_secs": 1,
 }
-MOST: Final = {"protocol": 1}
+MAX_VALUES: Final = {"protocol": 1}
 UNSET: Final = -1
 """The nodeid of a comms or member entry before it is written."""
 

@@ -21,7 +21,7 @@ from libo2cb.sandbox.kernel.dlm.model import NAME_BYTES, DlmKernel
 from libo2cb.sandbox.kernel.rules import refuse
 from libo2cb.wording import shown
 
-LOOK: Final = 1000
+POLL_MILLISECONDS: Final = 1000
 """Polling interval in milliseconds, needed because a program's death causes no notification."""
 
 
@@ -60,7 +60,7 @@ def joining(
     name = lockspace.replace("/", "!")
     _call(at, "join", name, cluster=cluster, stack=stack, new_only=new_only, **({"gfs2": True} if gfs2 else {}))
     _until(at, lambda kernel: name not in kernel.spaces or kernel.spaces[name].ending or kernel.spaces[name].joined)
-    space = at.look().spaces.get(name)
+    space = at.current().spaces.get(name)
     if space is None:
         raise refuse(errno.ENODEV)  # the node was powered off, and this process is about to be killed
     if space.ending:
@@ -95,7 +95,7 @@ def leave(home: Path, lockspace: str, *, withdraw: bool = False) -> None:
     name = lockspace.replace("/", "!")
     _call(at, "leave", name, **({"withdraw": True} if withdraw else {}))
     _until(at, lambda kernel: name not in kernel.spaces or not kernel.spaces[name].waits)
-    space = at.look().spaces.get(name)
+    space = at.current().spaces.get(name)
     if space and space.ending:
         at.change("end", name)
 
@@ -145,8 +145,8 @@ def _until(home: DlmHome, true: Callable[[DlmKernel], bool]) -> None:
     try:
         poll = select.poll()
         poll.register(watch.fileno(), select.POLLIN)
-        while not true(home.look()):
-            poll.poll(LOOK)
+        while not true(home.current()):
+            poll.poll(POLL_MILLISECONDS)
             watch.changed()
     finally:
         watch.close()

@@ -8,14 +8,14 @@ from functools import lru_cache
 from typing import Any, Final
 
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.kernel.dlm.told import WITHDRAW
+from libo2cb.kernel.dlm.tracker import WITHDRAW
 from libo2cb.sandbox.kernel.dlm import tree
 from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.dlm.parts import Comm, Fate, Link, Monitor, Space
 from libo2cb.sandbox.kernel.rules import refuse
 from protocol.frozen import FrozenMap, replace
 
-Said = tuple[list[tuple[str, str]], list[str]]
+KernelOutput = tuple[list[tuple[str, str]], list[str]]
 """Lockspace uevents and kernel log lines."""
 
 _TEXT: Final = "latin-1"  # maps every byte to a character
@@ -106,7 +106,7 @@ def _space(text: str) -> Space:
     return replace(space, to_replay=tuple(space.to_replay))
 
 
-def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> DlmKernel:
+def execute(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> DlmKernel:
     """Apply a call in the form that the journal records, so that journals can be replayed. Returns the new state.
 
     Raises:
@@ -138,7 +138,7 @@ def carry_out(kernel: DlmKernel, call: str, path: str, more: dict[str, Any]) -> 
     return kernel  # "took" and "unmounting" only record which program is working on the lockspace
 
 
-def said(before: DlmKernel, after: DlmKernel) -> Said:
+def kernel_output(before: DlmKernel, after: DlmKernel) -> KernelOutput:
     """Return the uevents and log lines that the kernel emits for the change made by one call."""
     events: list[tuple[str, str]] = []
     log: list[str] = []

@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.check.stacks import in_the_way
+from libo2cb.check.stacks import check_other_stacks
 
 
 @pytest.mark.parametrize("link", ["etc/rc2.d/S01o2cb", "etc/systemd/system/multi-user.target.wants/o2cb.service"])
@@ -10,10 +10,10 @@ from libo2cb.check.stacks import in_the_way
 def test_the_service_o2cb(tmp_path, link, enabled, found):
     (tmp_path / "etc/default").mkdir(parents=True)
     (tmp_path / "etc/default/o2cb").write_text(f"# O2CB_ENABLED=true\nO2CB_ENABLED={enabled}\n")
-    assert not in_the_way("classic", tmp_path)
+    assert not check_other_stacks("classic", tmp_path)
     (tmp_path / link).parent.mkdir(parents=True)
     (tmp_path / link).symlink_to("elsewhere")
-    assert len(in_the_way("classic", tmp_path)) == found
+    assert len(check_other_stacks("classic", tmp_path)) == found
 
 
 @pytest.mark.parametrize(("kind", "found"), [('class="ocf" provider="heartbeat"', True), ('class="systemd"', False)])
@@ -21,4 +21,4 @@ def test_the_agent_for_lvmlockd_is_found_and_its_unit_is_not(tmp_path, kind, fou
     cib = tmp_path / "var/lib/pacemaker/cib/cib.xml"
     cib.parent.mkdir(parents=True)
     cib.write_text(f'<cib><clone><primitive id="locks" {kind} type="lvmlockd"/></clone></cib>')
-    assert any("resource locks" in line.what for line in in_the_way("dlm", tmp_path)) == found
+    assert any("resource locks" in line.what for line in check_other_stacks("dlm", tmp_path)) == found

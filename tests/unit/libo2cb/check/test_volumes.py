@@ -10,7 +10,7 @@ from tempfile import NamedTemporaryFile
 import pytest
 
 from libo2cb.check import fstab
-from libo2cb.check.volumes import identities, of_volumes, parse_fstab, read_all
+from libo2cb.check.volumes import check_volumes, identities, parse_fstab, read_all
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import NotOcfs2, Superblock
@@ -39,7 +39,9 @@ LINE = "/m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster.service"
     ],
 )
 def test_beside_a_good_volume(second, text, found):
-    lines = of_volumes({"/dev/a": VM, "/dev/b": second}, parse_fstab(text), (), driver="dlm", cluster="prod", nodes=3)
+    lines = check_volumes(
+        {"/dev/a": VM, "/dev/b": second}, parse_fstab(text), (), driver="dlm", cluster="prod", nodes=3
+    )
     assert [f"{line.grade} {line.topic}" for line in lines if line.grade != "fine"] == found
 
 
@@ -51,7 +53,7 @@ VM_UUID = "abababab-abab-abab-abab-abababababab"
 
 def complaints(text, seen=(), driver="dlm", **more):
     seen = {"/dev/a": VM, "/dev/g": WEB, "/dev/my-vg/lv": NotOcfs2("lv"), "/dev/x": NotOcfs2("x"), **dict(seen)}
-    lines = of_volumes(seen, fstab.parse(text), (), driver=driver, cluster="prod", nodes=3, **more)
+    lines = check_volumes(seen, fstab.parse(text), (), driver=driver, cluster="prod", nodes=3, **more)
     return [f"{line.grade} {line.what}; {line.do}" for line in lines if line.grade != "fine"]
 
 

@@ -49,7 +49,7 @@ def test_status_finds_the_daemons_while_a_device_has_a_mistake(tmp_path):
 def test_a_command_has_no_delay_unless_it_is_asked_for():
     command = HEAD + 'kind = "command"\ncommand = ["x"]\n'
     texts = (AGENTS, command, command + 'survivor = "n2"', command + "delay = 3", HEAD + "delay = 3")
-    assert [parse(text).fencing.head_start for text in texts] == [20, 0, 20, 3, 0]
+    assert [parse(text).fencing.survivor_delay for text in texts] == [20, 0, 20, 3, 0]
 
 
 def test_one_table_serves_all_nodes_unless_a_node_has_its_own():

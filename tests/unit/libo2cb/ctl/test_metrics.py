@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from libo2cb.ctl.__main__ import main
-from libo2cb.status.facts import Facts, Silent
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.metrics import StatusCollector
 from libo2cb.status.schema import FenceTest, PosixLocks
 from libo2cb.status.schema_counters import Counters, LockspaceCounters
@@ -132,7 +132,7 @@ def scenarios():
     frozen = changed(dead, groups=(dead.groups[0].model_copy(update={"stopped_for": 600.0}),))
     alone = samples.engine(1, 3)
     isolated = Facts(samples.o2cb(engine=alone), samples.ocfs2(engine=alone))
-    silent = Facts(healthy.o2cb, silent=(Silent("ocfs2_controld", "it has crashed", "start it"),))
+    silent = Facts(healthy.o2cb, silent=(NoAnswer("ocfs2_controld", "it has crashed", "start it"),))
     return healthy, [
         (healthy, []),
         (frozen, ["VolumeFrozen", "NodeNotFenced", "NeedsAction", "Degraded"]),

@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 
 from libo2cb.daemon import cli
 from libo2cb.daemon.logs import LineRing, Logger, Origin
-from libo2cb.daemon.signals import ASKED, watch
+from libo2cb.daemon.signals import HANDLED, watch
 from libo2cb.events import Event, Log, log
 
 ORIGIN = Origin("ocfs2_controld", "i1", "b1", "n1")
@@ -261,7 +261,7 @@ def test_signals_become_events_and_segv_keeps_its_meaning() -> None:
         try:
             assert signal.getsignal(signal.SIGSEGV) is before
             assert signal.getsignal(signal.SIGPIPE) is signal.SIG_IGN
-            for count, each in enumerate(ASKED, 1):
+            for count, each in enumerate(HANDLED, 1):
                 os.kill(os.getpid(), each)
                 async with asyncio.timeout(60):
                     while len(seen) < count:  # noqa: ASYNC110 (the event is the callback itself)

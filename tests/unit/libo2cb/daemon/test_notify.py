@@ -19,7 +19,7 @@ PATIENCE = 20.0
 @pytest.fixture
 def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
     """A service manager's socket."""
-    monkeypatch.setattr(notify, "PACE", 0.01)
+    monkeypatch.setattr(notify, "MIN_INTERVAL", 0.01)
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
         sock.bind(str(tmp_path / "notify"))
@@ -57,12 +57,12 @@ def test_ready_and_the_line_arrive_once_however_busy_the_manager_was(manager: so
         ours = ServiceManager(lambda: "OK")
         fill(os.environ["NOTIFY_SOCKET"])
         ours.ready()
-        ours.stir()
+        ours.schedule_update()
         await asyncio.sleep(0.05)
         assert heard(manager) == [], "there was no room"
         await until(manager, "READY=1", "STATUS=OK")
         ours.ready()
-        ours.stir()
+        ours.schedule_update()
         await asyncio.sleep(0.05)
         assert heard(manager) == [], "each is said once"
         ours.close()
@@ -73,17 +73,17 @@ def test_ready_and_the_line_arrive_once_however_busy_the_manager_was(manager: so
 def test_a_line_waits_while_more_happens_and_not_for_ever(manager: socket.socket, monkeypatch) -> None:
     async def run() -> None:
         ours, loop = ServiceManager(iter(("OK", "CHANGING")).__next__), asyncio.get_running_loop()
-        ours.stir()
+        ours.schedule_update()
         await until(manager, "STATUS=OK")
         began = loop.time()
         async with asyncio.timeout(PATIENCE):
             while not heard(manager):
-                ours.stir()
+                ours.schedule_update()
                 await asyncio.sleep(0)
-        assert loop.time() - began > 10 * notify.PACE
+        assert loop.time() - began > 10 * notify.MIN_INTERVAL
         ours.close()
 
-    monkeypatch.setattr(notify, "LONGEST_PACE", 20 * notify.PACE)
+    monkeypatch.setattr(notify, "MAX_INTERVAL", 20 * notify.MIN_INTERVAL)
     asyncio.run(run())
 
 
@@ -119,7 +119,7 @@ def test_without_a_manager_nothing_is_said_and_nothing_waits(monkeypatch: pytest
     async def run() -> None:
         ours = ServiceManager(lambda: pytest.fail("nobody reads a line"))
         ours.ready()
-        ours.stir()
+        ours.schedule_update()
         await asyncio.sleep(0.05)
         ours.close()
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.daemon.program import trouble
+from libo2cb.daemon.program import why_not_runnable
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def fence(tmp_path: Path) -> Path:
 
 
 def said(*command: str) -> str:
-    return trouble("fencing.command", command)
+    return why_not_runnable("fencing.command", command)
 
 
 def test_a_program_that_can_be_run_is_no_trouble(fence: Path) -> None:

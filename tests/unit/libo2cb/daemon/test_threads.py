@@ -67,7 +67,7 @@ def test_a_call_under_way_is_named_and_what_waits_can_be_given_up() -> None:
         first = worker.do(stuck, "rmdir of node n3")
         begun.wait(DEADLINE)
         dropped = worker.do(lambda: 1)
-        under_way = worker.under_way
+        under_way = worker.in_progress
         assert under_way is not None
         assert under_way[0] == "rmdir of node n3"
         worker.clear()

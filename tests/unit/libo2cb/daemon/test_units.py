@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.daemon.making_way import MADE_WAY, SIGNAL
+from libo2cb.daemon.replacement import EXIT_REPLACED, SIGNAL
 from libo2cb.daemon.units import PACKAGED, UNITS, install, text
 from libo2cb.daemon.units.__main__ import main
 from ocfs2_controld.__main__ import NOT_NEEDED
@@ -44,11 +44,11 @@ def test_a_unit_starts_its_daemon_where_it_is_for_as_long_as_it_takes(unit: str)
 def test_a_unit_has_a_daemon_started_again_that_a_stop_ended_though_it_is_needed(unit: str) -> None:
     service = read(unit)["Service"]
     assert service["KillSignal"] == SIGNAL
-    assert {str(MADE_WAY), SIGNAL} <= set(service["SuccessExitStatus"].split())
+    assert {str(EXIT_REPLACED), SIGNAL} <= set(service["SuccessExitStatus"].split())
     again = re.search(r" in (\S+)\) exec systemctl --no-block start %n;", service["ExecStopPost"])
     assert again is not None
     # Also one that knew the signal not yet, or did not answer.
-    assert again[1].split("|") == [str(MADE_WAY), SIGNAL.removeprefix("SIG"), "KILL"]
+    assert again[1].split("|") == [str(EXIT_REPLACED), SIGNAL.removeprefix("SIG"), "KILL"]
 
 
 @pytest.mark.parametrize("unit", UNITS)

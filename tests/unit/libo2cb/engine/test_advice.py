@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.engine.advice import NOT_ALONE, UNSAFE, advice
+from libo2cb.engine.advice import MANUAL_FENCING, UNSAFE, advice
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, MembershipEvent
 from libo2cb.events import Event, Log
 from libo2cb.status import screens
@@ -73,7 +73,7 @@ def test_status_shows_notes_and_the_classic_driver() -> None:
 
 @pytest.mark.parametrize(
     ("kind", "warning"),
-    [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, f"; {NOT_ALONE}"), (FencingKind.NONE, f"; {UNSAFE}")],
+    [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, f"; {MANUAL_FENCING}"), (FencingKind.NONE, f"; {UNSAFE}")],
 )
 def test_every_mount_hears_that_the_cluster_will_not_recover_alone(kind: FencingKind, warning: str) -> None:
     desk = Desk(fencing=kind)

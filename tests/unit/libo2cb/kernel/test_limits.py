@@ -16,7 +16,7 @@ from libo2cb.errors import (
     InvalidNodeNum,
     O2cbError,
 )
-from libo2cb.kernel.limits import REMEDIES, about_names, check_cluster_name, check_identities, check_identity
+from libo2cb.kernel.limits import REMEDIES, check_cluster_name, check_identities, check_identity, name_warnings
 from protocol.identity import NodeIdentity
 
 GOOD = NodeIdentity(3, "10.0.0.3", 7777, "n3")
@@ -159,12 +159,12 @@ def test_a_name_that_the_programs_refuse_is_told(tmp_path: Path, driver: str, st
     if not made:
         assert works("mkfs.ocfs2", "-F", "-q", "-x", *sizes, f"--cluster-stack={stack}", "--cluster-name=x")
     relabelled = works("o2cluster", "-y", f"--update={stack},{name},{flag}")
-    assert ([*about_names(name, driver, ["n1"])] == []) == (made and relabelled)
+    assert ([*name_warnings(name, driver, ["n1"])] == []) == (made and relabelled)
 
 
 def test_a_name_with_something_in_it_that_nobody_sees_is_told() -> None:
-    assert [*about_names("shop", "links", ["n1", "Knoten 2"])] == []
-    (cluster, node) = about_names("shop\u00a0", "links", ["n1", "n2\u200b"])
+    assert [*name_warnings("shop", "links", ["n1", "Knoten 2"])] == []
+    (cluster, node) = name_warnings("shop\u00a0", "links", ["n1", "n2\u200b"])
     assert "cluster shop\\xa0" in cluster
     assert "U+00A0 (no-break space)" in cluster
     assert "node n2\\u200b" in node

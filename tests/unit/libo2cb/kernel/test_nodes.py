@@ -25,7 +25,7 @@ from libo2cb.kernel.nodes import (
     o2cb_remove_cluster,
     o2cb_remove_node,
 )
-from libo2cb.kernel.port import StandingNode
+from libo2cb.kernel.port import NodeEntry
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel import journal
 from libo2cb.sandbox.kernel.tree import SandboxFs, boot, clear_fault, set_fault
@@ -56,7 +56,7 @@ def test_a_node_is_made_in_the_kernels_order(kernel: TreeKernel, tmp_path: Path)
         ("write", "c/node/n1/num", 0),
         ("write", "c/node/n1/local", 0),
     ]
-    assert kernel.nodes("c") == [StandingNode("n1", 1, "10.0.0.1", 7777, local=True)]
+    assert kernel.nodes("c") == [NodeEntry("n1", 1, "10.0.0.1", 7777, local=True)]
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_a_local_node_whose_maker_was_killed_before_local_is_made_again(kernel: 
     assert is_incomplete(standing, local=True)
     assert not is_incomplete(standing)
     o2cb_add_node(kernel, "c", N1, local=True)
-    assert kernel.nodes("c") == [StandingNode("n1", 1, "10.0.0.1", 7777, local=True)]
+    assert kernel.nodes("c") == [NodeEntry("n1", 1, "10.0.0.1", 7777, local=True)]
 
 
 @pytest.mark.parametrize(

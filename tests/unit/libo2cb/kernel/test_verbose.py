@@ -18,7 +18,7 @@ from libo2cb.kernel.verbose import (
     ocfs2_set_verbose,
     received,
     sent,
-    told,
+    traced_call,
     verbosef,
 )
 
@@ -93,9 +93,9 @@ def test_messages_are_told_with_direction_size_and_words() -> None:
 def test_told_tells_of_success_and_of_failure_and_lets_the_error_go_on() -> None:
     stream = io.StringIO()
     ocfs2_set_verbose(stream)
-    with told(Scope.OCFS2, "mkdir", "a"):
+    with traced_call(Scope.OCFS2, "mkdir", "a"):
         pass
-    with pytest.raises(OSError, match="there"), told(Scope.OCFS2, "mkdir", "b"):
+    with pytest.raises(OSError, match="there"), traced_call(Scope.OCFS2, "mkdir", "b"):
         raise OSError(errno.EEXIST, "there")
     assert stream.getvalue().splitlines() == [
         'ocfs2: mkdir("a") = 0',

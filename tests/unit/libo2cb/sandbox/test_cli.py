@@ -56,7 +56,7 @@ class Box:
 
     def living(self, name: str) -> list[Process]:
         """The processes of a node, with their children."""
-        roots = [p for _, p in power.living(self.sandbox.node(name))]
+        roots = [p for _, p in power.live_processes(self.sandbox.node(name))]
         children = [c.pid for p in roots for c in psutil.Process(p.pid).children(recursive=True)]
         return roots + [p for pid in children if (p := Process.of(pid))]
 

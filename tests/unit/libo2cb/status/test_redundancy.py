@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from libo2cb.engine.advice import critical_nodes
-from libo2cb.engine.votes import ONE_EACH, Votes
+from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
 from libo2cb.status.redundancy import degraded, node_states, strict_exit_code
@@ -60,10 +60,10 @@ def test_a_quorum_device_without_a_vote_degrades():
 @pytest.mark.parametrize(
     ("votes", "members", "configured", "critical"),
     [
-        (ONE_EACH, 1, 1, set()),
-        (ONE_EACH, 2, 2, {1, 2}),
-        (ONE_EACH, 3, 3, set()),
-        (ONE_EACH, 3, 4, {1, 2, 3}),
+        (DEFAULT_VOTES, 1, 1, set()),
+        (DEFAULT_VOTES, 2, 2, {1, 2}),
+        (DEFAULT_VOTES, 3, 3, set()),
+        (DEFAULT_VOTES, 3, 4, {1, 2, 3}),
         (Votes(device=1), 2, 2, set()),
         (Votes(uneven=((1, 3),)), 3, 3, {1}),
         (Votes(breaker=1), 2, 2, {1}),

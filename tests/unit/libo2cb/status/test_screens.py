@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from libo2cb.status import human, screens
-from libo2cb.status.facts import Facts, KernelNode, KernelView, Silent
+from libo2cb.status.facts import Facts, KernelNode, KernelView, NoAnswer
 from libo2cb.status.schema import Condition, EngineState, Fencing, Lost, Wait
 from libo2cb.status.verdict import Finding, Verdict, exit_code, findings
 from tests import expected
@@ -29,7 +29,7 @@ def silent() -> Facts:
         regions=((samples.VM, ("n1", "n2")),),
         mounts=(("/dev/vg/vm", "/srv/vm"),),
     )
-    gone = Silent("ocfs2_controld", "nobody listens on @ocfs2_controld_sock", "start it")
+    gone = NoAnswer("ocfs2_controld", "nobody listens on @ocfs2_controld_sock", "start it")
     return Facts(samples.o2cb(), None, (gone,), view)
 
 
@@ -205,7 +205,7 @@ def test_lives_never_seen_block_the_first_mount_and_are_told() -> None:
 
 def test_what_is_stopped_comes_before_a_silent_daemon_but_the_exit_code_says_incomplete() -> None:
     facts = samples.dead()
-    both = Facts(None, facts.ocfs2, (Silent("o2cb_controld", "nobody listens", "start it"),), KernelView())
+    both = Facts(None, facts.ocfs2, (NoAnswer("o2cb_controld", "nobody listens", "start it"),), KernelView())
     found = findings(both)
     assert [finding.verdict for finding in found[:2]] == [Verdict.STOPPED, Verdict.SILENT]
     assert exit_code(found) == 3

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from libo2cb.config import parse
-from libo2cb.daemon.last_end import LastEnd
+from libo2cb.daemon.last_exit import LastExit
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.mounts import Busy
 from libo2cb.kernel.superblock import read_superblock
-from libo2cb.kernel.verbose import everything_told
+from libo2cb.kernel.verbose import trace_everything
 from libo2cb.sandbox.homes import NodeHome
 from libo2cb.status.facts import Facts
 from libo2cb.tools import mount_options, umount
@@ -247,7 +247,7 @@ def test_without_a_daemon_a_mount_says_what_to_start(node: Node) -> None:
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
     assert "start ocfs2_controld" in said
-    LastEnd(node.home / "run", "ocfs2_controld").record("its name is empty")
+    LastExit(node.home / "run", "ocfs2_controld").record("its name is empty")
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
     assert re.search("start ocfs2_controld, which ended at .* UTC: its name is empty", said)
@@ -455,7 +455,7 @@ def test_with_v_nothing_is_erased_on_a_terminal(monkeypatch: pytest.MonkeyPatch,
     monkeypatch.setenv("TERM", "xterm")
     terminal = io.StringIO()
     monkeypatch.setattr(terminal, "isatty", lambda: True)
-    with everything_told(terminal if verbose else None):
+    with trace_everything(terminal if verbose else None):
         display = WaitDisplay("mount.ocfs2", "demo", samples.VM, samples.joining, stream=terminal)
         display.tick(1.0)
         display.done()

@@ -7,7 +7,7 @@ from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import RefusedJoin
 from libo2cb.status.setup import Setup
-from libo2cb.tools.mount_dlm import FailedMount, complaints_of, reason
+from libo2cb.tools.mount_dlm import FailedMount, kernel_errors_of, reason
 from tests.unit import samples
 from tests.unit.tool_daemons import IMAGE
 
@@ -20,7 +20,7 @@ LOG = (
 
 
 def said(errno: int, facts: Facts, pid: int = 1) -> str:
-    return "; ".join(reason(FailedMount("/dev/my disk", VOLUME, errno, 2.0, complaints_of(pid, LOG)), facts))
+    return "; ".join(reason(FailedMount("/dev/my disk", VOLUME, errno, 2.0, kernel_errors_of(pid, LOG)), facts))
 
 
 def test_the_kernels_word_on_slots_goes_before_the_count_of_members() -> None:

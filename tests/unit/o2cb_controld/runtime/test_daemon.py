@@ -268,7 +268,7 @@ def test_a_lock_is_taken_at_once_and_never_before_what_waits_in_line(
             await until(lambda: takers)
             monkeypatch.undo()
             assert takers == [threading.main_thread()], "without an errand of the thread"
-            await until(lambda: (lab.daemon._worker.under_way or ("", 0.0))[0] == "rmdir of node n2")
+            await until(lambda: (lab.daemon._worker.in_progress or ("", 0.0))[0] == "rmdir of node n2")
             await peer.say(ordering.Lock(1, N1))
             await peer.report()
             free = lab.locks.exclusive(1)
@@ -294,7 +294,7 @@ def test_a_daemon_that_is_replaced_does_not_wait_for_the_kernel_and_keeps_the_lo
         peer.drop(await peer.locked(1))
         with hung(lab):
             lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
-            await until(lambda: lab.daemon._worker.under_way is not None)
+            await until(lambda: lab.daemon._worker.in_progress is not None)
             await peer.say(client.Replace())
             assert await asyncio.wait_for(running, PATIENCE) == 0
             assert lab.locks.exclusive(2) is None

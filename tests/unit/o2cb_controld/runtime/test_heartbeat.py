@@ -6,8 +6,8 @@ import pytest
 
 from libo2cb.config import ConfigError, parse
 from libo2cb.engine.port import ChannelDown, ChannelMember, ChannelMembers, Delivered, Reason
-from libo2cb.kernel.alive import DiskHeartbeat
 from libo2cb.kernel.configfs import RealFs
+from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.timeouts import read_timeouts, write_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.kernel.home import boot

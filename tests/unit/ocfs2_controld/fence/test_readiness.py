@@ -3,7 +3,7 @@
 import asyncio
 
 from libo2cb.fence.method import FenceMethod
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.fence import readiness
 from ocfs2_controld.runtime.plugin_host import PluginSlot
@@ -11,7 +11,7 @@ from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
 
 
 def test_mounts_wait_until_the_method_is_ready_and_again_when_it_is_not(tmp_path, monkeypatch):
-    stopped = DeviceTrouble("sbd is not watching", "start it")
+    stopped = DeviceError("sbd is not watching", "start it")
     answers = [stopped, stopped, None, None, OSError("no /proc")]
 
     def check_ready(_):

@@ -4,7 +4,7 @@ from errno import EBUSY, EINVAL, ENAMETOOLONG, ENOENT, EPERM, ESHUTDOWN, ETIMEDO
 
 import pytest
 
-from libo2cb.daemon import making_way
+from libo2cb.daemon import replacement
 from libo2cb.engine.port import ShutdownAsked
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
@@ -352,15 +352,15 @@ def test_the_service_managers_stop_under_a_live_group_makes_way_for_a_successor(
     desk.settle()
     desk.mounted("/mnt")
     caller.result()
-    desk.ocfs2(1, told.SignalReceived(making_way.SIGNAL))
+    desk.ocfs2(1, told.SignalReceived(replacement.SIGNAL))
     [end] = exits(desk)
-    assert end.code == making_way.MADE_WAY
+    assert end.code == replacement.EXIT_REPLACED
     assert "unmount first" in end.why
     assert any(isinstance(a, Log) and a.event is Event.REPLACED for a in desk.done)
     assert desk.here.kernel.links, "the group stays for the successor"
 
 
-@pytest.mark.parametrize("name", [*SIGNALS, making_way.SIGNAL])
+@pytest.mark.parametrize("name", [*SIGNALS, replacement.SIGNAL])
 def test_a_signal_ends_an_idle_daemon_with_0_after_its_goodbye(name: str) -> None:
     desk = Desk()
     desk.done.clear()

@@ -16,7 +16,7 @@ import pytest
 
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.stream import Violation
-from libo2cb.daemon.threads import MOST_IDLE, in_thread
+from libo2cb.daemon.threads import MAX_IDLE, in_thread
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.mounts import Busy, DeviceId, Mount, SandboxMounts, identify
@@ -745,7 +745,7 @@ def test_a_thread_that_came_back_serves_the_next_call_and_few_are_kept() -> None
         go.set()
         assert all(await asyncio.gather(*together))
         async with asyncio.timeout(DEADLINE):
-            while threading.active_count() > before + MOST_IDLE:  # noqa: ASYNC110 (a thread's end cannot be awaited)
+            while threading.active_count() > before + MAX_IDLE:  # noqa: ASYNC110 (a thread's end cannot be awaited)
                 await asyncio.sleep(0.01)
 
     asyncio.run(scene())

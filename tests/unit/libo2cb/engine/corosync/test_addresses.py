@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from libo2cb.engine.corosync.addresses import Entry, Whereabouts, places
+from libo2cb.engine.corosync.addresses import Entry, NodeAddress, choose_addresses
 
 OWN, REAL, LOOP = 1, "10.0.0.1", "127.0.1.1"
 PEER = Entry(1, 2, "b", ("10.0.0.2",))
@@ -16,15 +16,15 @@ def own(
     resolved: Mapping[str, Sequence[str]] | None = None,
     has: Sequence[str] = (REAL, LOOP, "127.0.0.1"),
     peers: Sequence[Entry] = (PEER,),
-) -> Whereabouts:
+) -> NodeAddress:
     """Where this node stands."""
     entries = (Entry(0, OWN, "a", addresses), *peers)
-    return places(entries, OWN, {OWN: used}, resolved or {}, has.__contains__)[OWN]
+    return choose_addresses(entries, OWN, {OWN: used}, resolved or {}, has.__contains__)[OWN]
 
 
 def test_the_own_name_at_127_0_1_1_gives_way_to_the_address_that_others_reach() -> None:
     both = {"db1": (LOOP, REAL)}
-    assert own("db1", used=("fd00::1",), resolved=both) == Whereabouts(REAL)
+    assert own("db1", used=("fd00::1",), resolved=both) == NodeAddress(REAL)
     # corosync speaks from there itself, and meets nobody: /etc/hosts is to be mended, and corosync to be restarted.
     place = own("db1", used=(LOOP,), resolved=both)
     assert place.address == REAL
@@ -42,7 +42,7 @@ def test_where_there_is_no_other_address_the_cause_is_named() -> None:
 
 def test_an_address_that_this_machine_does_not_have_is_named_unless_there_is_one_that_it_has() -> None:
     both = {"db1": ("10.0.0.9", REAL)}
-    assert own("db1", resolved=both) == Whereabouts(REAL)
+    assert own("db1", resolved=both) == NodeAddress(REAL)
     assert own("db1", resolved=both, has=()).why == "no interface of this node has 10.0.0.9"
     # All nodes read the same addresses in corosync.conf, and take the first. So does this one.
     place = own("10.0.0.9", REAL)
@@ -53,34 +53,36 @@ def test_an_address_that_this_machine_does_not_have_is_named_unless_there_is_one
 def test_corosyncs_own_address_goes_before_what_the_resolver_says_now() -> None:
     # Two nodes may be answered differently; at this address they have met.
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)))
-    found = places(entries, OWN, {2: ("10.0.0.2",)}, {"db2": "10.7.7.7"}, lambda _: True)
-    assert found[2] == Whereabouts("10.0.0.2")
+    found = choose_addresses(entries, OWN, {2: ("10.0.0.2",)}, {"db2": "10.7.7.7"}, lambda _: True)
+    assert found[2] == NodeAddress("10.0.0.2")
 
 
 @pytest.mark.parametrize("useless", ["127.0.0.1", "0.0.0.0", "224.0.0.5", "255.255.255.255", "240.0.0.1"])  # noqa: S104
 def test_another_node_never_stands_at_an_address_that_is_not_its_own(useless: str) -> None:
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)))
-    assert places(entries, OWN, {}, {"db2": (useless, "10.0.0.2")}, lambda _: True)[2] == Whereabouts("10.0.0.2")
-    assert places(entries, OWN, {}, {"db2": (useless,)}, lambda _: True)[2] == Whereabouts("db2"), (
+    assert choose_addresses(entries, OWN, {}, {"db2": (useless, "10.0.0.2")}, lambda _: True)[2] == NodeAddress(
+        "10.0.0.2"
+    )
+    assert choose_addresses(entries, OWN, {}, {"db2": (useless,)}, lambda _: True)[2] == NodeAddress("db2"), (
         "it is named as unfit"
     )
 
 
 def test_who_is_at_the_address_of_another_is_named() -> None:
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)), Entry(2, 3, "c", ("10.0.0.3",)))
-    found = places(entries, OWN, {}, {"db2": REAL}, lambda _: True)
-    assert found[OWN] == Whereabouts(REAL)
+    found = choose_addresses(entries, OWN, {}, {"db2": REAL}, lambda _: True)
+    assert found[OWN] == NodeAddress(REAL)
     assert found[2].why == "the node with nodeid 1 is at 10.0.0.1 as well"
-    assert found[3] == Whereabouts("10.0.0.3")
+    assert found[3] == NodeAddress("10.0.0.3")
 
 
 def test_a_healthy_cluster_is_no_cause_for_alarm() -> None:
     # One node alone, as it was named by the installer; all nodes on one machine; a cable between two.
-    assert own("db1", resolved={"db1": (LOOP, REAL)}, peers=()) == Whereabouts(LOOP)
-    assert own("127.0.0.1", peers=(Entry(1, 2, "b", ("127.0.0.2",)),)) == Whereabouts("127.0.0.1")
-    assert own("169.254.1.1", has=("169.254.1.1",), peers=(Entry(1, 2, "b", ("169.254.1.2",)),)) == Whereabouts(
+    assert own("db1", resolved={"db1": (LOOP, REAL)}, peers=()) == NodeAddress(LOOP)
+    assert own("127.0.0.1", peers=(Entry(1, 2, "b", ("127.0.0.2",)),)) == NodeAddress("127.0.0.1")
+    assert own("169.254.1.1", has=("169.254.1.1",), peers=(Entry(1, 2, "b", ("169.254.1.2",)),)) == NodeAddress(
         "169.254.1.1"
     )
     # The other node's name is not known yet: nothing says that it is on this machine.
-    assert own("db1", resolved={"db1": (LOOP, REAL)}, peers=(Entry(1, 2, "b", ("db2",)),)) == Whereabouts(REAL)
-    assert own("fd00::1") == Whereabouts("fd00::1"), "which the kernel's tree does not hold, and that is said elsewhere"
+    assert own("db1", resolved={"db1": (LOOP, REAL)}, peers=(Entry(1, 2, "b", ("db2",)),)) == NodeAddress(REAL)
+    assert own("fd00::1") == NodeAddress("fd00::1"), "which the kernel's tree does not hold, and that is said elsewhere"

@@ -20,12 +20,12 @@ import pytest
 from libo2cb import choose
 from libo2cb.config import parse
 from libo2cb.engine.corosync import build, errors, handles, libraries, nodelist
+from libo2cb.engine.corosync.callbacks import Confchg, KeyChanged, Message, NodeList, TotemConfchg
 from libo2cb.engine.corosync.channel import CorosyncChannel
 from libo2cb.engine.corosync.handles import Cmap, Cpg, Quorum
 from libo2cb.engine.corosync.libraries import FFI
 from libo2cb.engine.corosync.membership import CorosyncMembership, _MembershipLink
 from libo2cb.engine.corosync.resolver import Resolver, has_address
-from libo2cb.engine.corosync.said import Confchg, KeyChanged, Message, NodeList, TotemConfchg
 from libo2cb.engine.corosync.session import Connection, Connector
 from libo2cb.engine.corosync.worker import Worker
 from libo2cb.engine.port import ChannelMember, Configured, MembershipEvent
@@ -107,11 +107,11 @@ def test_a_call_that_says_try_again_is_made_again(monkeypatch: pytest.MonkeyPatc
         def cpg_join(self, _number: int) -> int:
             return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
 
-    libraries.insist(Library(6, 6, 1), "cpg_join", 1)
+    libraries.call_with_retry(Library(6, 6, 1), "cpg_join", 1)
     with pytest.raises(errors.CorosyncError, match=r"CS_ERR_TRY_AGAIN \(6\)"):
-        libraries.insist(Library(6), "cpg_join", 1)
+        libraries.call_with_retry(Library(6), "cpg_join", 1)
     with pytest.raises(errors.CorosyncError, match="CS_ERR_EXIST"):
-        libraries.insist(Library(6, 14), "cpg_join", 1)
+        libraries.call_with_retry(Library(6, 14), "cpg_join", 1)
     with pytest.raises(errors.CorosyncError, match="CS_ERR_TRY_AGAIN"):
         libraries.call(Library(6, 1), "cpg_join", 1)
 
@@ -193,7 +193,7 @@ def test_each_callback_becomes_a_value() -> None:
 
 def test_an_exception_in_a_callback_is_raised_where_it_was_dispatched() -> None:
     with opened(Cpg, 7, step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)) as cpg:
-        cpg.say = None  # whatever can go wrong there
+        cpg.emit = None  # whatever can go wrong there
         with pytest.raises(TypeError, match="not callable"):
             list(cpg.take(1))
         assert list(cpg.take(1)) == [], "it is raised once"
@@ -421,7 +421,7 @@ class Refused(Connection):
         pass
 
 
-@pytest.mark.parametrize("code", sorted(errors.ENDED))
+@pytest.mark.parametrize("code", sorted(errors.EXITED))
 def test_a_corosync_that_ends_while_it_is_connected_to_is_away_and_no_news(code: int) -> None:
     async def run() -> None:
         away = errors.NotConnected("cmap_initialize", errors.LIBRARY, ECONNREFUSED)
@@ -469,11 +469,11 @@ def test_what_was_read_while_it_changed_is_never_told() -> None:
             came.set()
 
         worker = Worker("w")
-        session = SimpleNamespace(worker=worker, pause=lambda _: None, resume=lambda _: None, tell=sink)
+        session = SimpleNamespace(worker=worker, pause=lambda _: None, resume=lambda _: None, emit=sink)
         link: Any = _MembershipLink(session, Resolver(), count(1))  # type: ignore[arg-type]
         link._cmap, link._cfg, link._attached = Keys(), None, True
         link._configuration = nodelist.read({}, 1, "n1", {})
-        link._hear_key(KeyChanged("config.reload_in_progress"))
+        link._handle_key_change(KeyChanged("config.reload_in_progress"))
         await asyncio.wait_for(came.wait(), PATIENCE)
         assert [[n.name for n in e.nodes] for e in heard if isinstance(e, Configured)] == [["n1", "n2"]]
         link.detached()
@@ -552,7 +552,7 @@ def test_the_engine_is_the_one_that_is_named() -> None:
 def test_a_group_has_128_bytes_and_a_message_64_kib() -> None:
     with pytest.raises(ValueError, match="128 bytes at most"):
         CorosyncChannel("ö" * 65)
-    assert nodelist.SEATS == 128
+    assert nodelist.MAX_RING_MEMBERS == 128
 
 
 def test_the_package_lists_its_modules() -> None:

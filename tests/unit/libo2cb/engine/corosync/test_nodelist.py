@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from libo2cb.engine.corosync import nodelist
-from libo2cb.engine.corosync.said import Value
+from libo2cb.engine.corosync.callbacks import Value
 from libo2cb.engine.port import ConfiguredNode
 
 
@@ -186,11 +186,11 @@ def test_a_ring_of_more_than_128_nodes_is_too_large_for_the_group() -> None:
     nodes, notes = read(keys)
     assert len(nodes) == 129, "they are configured all the same"
     assert not notes, "without links nobody needs the group; with them ocfs2_controld says so"
-    assert not any(nodelist.seated(keys, n) for n in (1, 128, 129)), "each of them would hear of the whole ring"
+    assert not any(nodelist.can_join_cpg(keys, n) for n in (1, 128, 129)), "each of them would hear of the whole ring"
     some = cluster(*(entry(i, i + 1, f"n{i + 1}", f"10.0.0.{i + 1}") for i in range(128)))
-    assert nodelist.seated(some, 1)
-    assert not nodelist.seated(some, 500), "a node that is not in the list is one more"
-    assert nodelist.seated({}, 500)
+    assert nodelist.can_join_cpg(some, 1)
+    assert not nodelist.can_join_cpg(some, 500), "a node that is not in the list is one more"
+    assert nodelist.can_join_cpg({}, 500)
 
 
 KEYS = st.one_of(

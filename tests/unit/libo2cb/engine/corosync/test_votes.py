@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.engine.corosync.said import Value
+from libo2cb.engine.corosync.callbacks import Value
 from libo2cb.engine.corosync.votes import renumbered, votes
 from libo2cb.engine.votes import Votes
 
@@ -39,7 +39,7 @@ QDEVICE: dict[str, Value] = {"quorum.device.model": "net", "quorum.device.votes"
 def test_votes_and_who_of_two_has_quorum_alone(keys: dict[str, Value], found: Votes, alone: list[int]) -> None:
     read = votes(TWO | keys)
     assert read == found
-    assert [node for node in (1, 2) if read.suffice((node,), (1, 2))] == alone
+    assert [node for node in (1, 2) if read.has_quorum((node,), (1, 2))] == alone
 
 
 def test_a_running_corosync_keeps_its_number_and_a_node_that_was_taken_out_has_no_place() -> None:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from libo2cb.config import Fencing
 from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.running import KEPT_BYTES, TEXT_CHARACTERS, FenceResult
+from libo2cb.fence.runner import MAX_OUTPUT_BYTES, TEXT_CHARACTERS, FenceResult
 from libo2cb.kernel.processes import Process
 
 DB3 = Target("db 3", 3, "10.0.0.13", "0b0a0d0c-1111-4222-8333-444455556666")
@@ -108,7 +108,7 @@ def test_a_child_that_is_left_behind_with_the_output_is_not_waited_for(tmp_path:
 def test_of_much_output_the_end_is_kept() -> None:
     outcome = run(script("print('x' * 10_000_000); print('the end')"), DB3, LONG)
     assert outcome.ok
-    assert len(outcome.output) == KEPT_BYTES
+    assert len(outcome.output) == MAX_OUTPUT_BYTES
     assert outcome.text == "the end"
 
 

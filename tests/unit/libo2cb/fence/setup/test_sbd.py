@@ -42,7 +42,7 @@ def test_the_first_node_prepares_the_disk_and_the_others_take_its_time_outs(plan
     assert 'SBD_WATCHDOG_TIMEOUT="10"\nSBD_PACEMAKER="no"\n' in environment
     assert "modprobe softdog" in unit
     fencing = parse(configuration).fencing
-    assert (fencing.head_start, fencing.devices_of("n9")[0].options) == (35, (("devices", "/dev/used"),))
+    assert (fencing.survivor_delay, fencing.devices_of("n9")[0].options) == (35, (("devices", "/dev/used"),))
     assert commands(plan("/dev/used", "/dev/blank"))[0].endswith("/dev/blank -1 10 -4 20 create")
     with pytest.raises(Failure, match="is not changed"):
         plan("/dev/used", seconds=30)

@@ -20,7 +20,7 @@ from libo2cb.engine.port import (
     Reason,
     ShutdownAsked,
 )
-from libo2cb.sandbox.engine.model import Cluster, Key, ModelError, State, Stream, Verdict
+from libo2cb.sandbox.engine.model import Activity, Cluster, Key, ModelError, ShutdownVerdict, Stream
 from libo2cb.sandbox.engine.wire import decode, encode, event_to_json, membership_event
 from protocol.identity import Ring
 
@@ -405,13 +405,13 @@ def test_a_hung_engine_reads_the_configuration_when_it_goes_on() -> None:
 @pytest.mark.parametrize(
     ("answers", "verdict"),
     [
-        ({O2CB: True, OCFS2: True}, Verdict.ALLOWED),
-        ({O2CB: True, OCFS2: False}, Verdict.VETOED),
-        ({O2CB: False}, Verdict.VETOED),
-        ({O2CB: True}, Verdict.OPEN),
+        ({O2CB: True, OCFS2: True}, ShutdownVerdict.ALLOWED),
+        ({O2CB: True, OCFS2: False}, ShutdownVerdict.VETOED),
+        ({O2CB: False}, ShutdownVerdict.VETOED),
+        ({O2CB: True}, ShutdownVerdict.OPEN),
     ],
 )
-def test_one_no_is_a_veto_and_a_yes_needs_everybody(answers: dict[str, bool], verdict: Verdict) -> None:
+def test_one_no_is_a_veto_and_a_yes_needs_everybody(answers: dict[str, bool], verdict: ShutdownVerdict) -> None:
     model = cluster()
     question = model.ask_shutdown(3)
     assert membership(model, 3) == membership(model, 3, OCFS2) == [ShutdownAsked(question)]
@@ -421,8 +421,8 @@ def test_one_no_is_a_veto_and_a_yes_needs_everybody(answers: dict[str, bool], ve
     assert asked is not None
     assert asked.verdict is verdict
     closed = model.close_question(3)
-    assert (closed.verdict is Verdict.ALLOWED) is (verdict is Verdict.ALLOWED), "silence is a veto"
-    assert model.engines[3].state is State.UP, "the caller stops the engine"
+    assert (closed.verdict is ShutdownVerdict.ALLOWED) is (verdict is ShutdownVerdict.ALLOWED), "silence is a veto"
+    assert model.engines[3].state is Activity.UP, "the caller stops the engine"
     model.answer_shutdown(3, O2CB, question, allow=False)
     assert model.question(3) is None, "a late answer does nothing"
 
@@ -447,11 +447,11 @@ def test_who_is_put_out_crashes_if_the_word_reaches_it() -> None:
         model.evict(by, target)
     assert model.pending() == [], "nobody is reached"
     model.evict(1, 2)
-    assert model.engines[2].state is State.DOWN
+    assert model.engines[2].state is Activity.DOWN
     assert [type(e) for e in membership(model, 2)] == [EngineDown]
     assert [e.left for e in membership(model, 1) if isinstance(e, Members)] == [(2,)]
     model.evict(1, 1)
-    assert model.engines[1].state is State.DOWN, "a node may put itself out"
+    assert model.engines[1].state is Activity.DOWN, "a node may put itself out"
 
 
 def test_either_of_two_is_said_while_there_are_two() -> None:
@@ -471,7 +471,7 @@ def test_a_silent_listener_that_dies_no_longer_vetoes() -> None:
     model.process_died(3, O2CB)
     asked = model.question(3)
     assert asked is not None
-    assert asked.verdict is Verdict.ALLOWED
+    assert asked.verdict is ShutdownVerdict.ALLOWED
 
 
 def test_any_skew_between_streams_is_the_callers() -> None:

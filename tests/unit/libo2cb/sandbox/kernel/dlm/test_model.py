@@ -7,7 +7,7 @@ import pytest
 
 from libo2cb.kernel.dlm.port import Waits
 from libo2cb.sandbox.kernel.dlm.barrier import Barrier
-from libo2cb.sandbox.kernel.dlm.model import Broken, DlmKernel
+from libo2cb.sandbox.kernel.dlm.model import DlmKernel, UnsafeCall
 from libo2cb.sandbox.kernel.dlm.parts import Fate
 from protocol.frozen import EMPTY
 
@@ -49,7 +49,7 @@ def test_a_lockspace_lives_from_event_to_event(both: DlmKernel) -> None:
 
 
 def test_a_node_goes_under_a_running_lockspace(both: DlmKernel) -> None:
-    with pytest.raises(Broken, match="while a running lockspace has it") as broken:
+    with pytest.raises(UnsafeCall, match="while a running lockspace has it") as broken:
         both.remove_comm("2")
     assert broken.value.after is not None
     assert "2" not in broken.value.after.comms, "the kernel obeys"
@@ -57,13 +57,13 @@ def test_a_node_goes_under_a_running_lockspace(both: DlmKernel) -> None:
 
 
 def test_an_unlinked_node_goes_under_a_running_lockspace(both: DlmKernel) -> None:
-    with pytest.raises(Broken, match="while a running lockspace has it"):
+    with pytest.raises(UnsafeCall, match="while a running lockspace has it"):
         both.remove_link("F", "2").remove_comm("2")
 
 
 def test_a_start_after_a_failure_while_the_old_node_stands(both: DlmKernel) -> None:
     fenced = both.lose(N).stop("F").fence(N).remove_link("F", "2")
-    with pytest.raises(Broken, match="old comms entry"):
+    with pytest.raises(UnsafeCall, match="old comms entry"):
         fenced.start("F")
     forgotten = fenced.remove_comm("2")
     assert forgotten.start("F").spaces["F"].running
@@ -73,7 +73,7 @@ def test_a_start_after_a_failure_while_the_old_node_stands(both: DlmKernel) -> N
 def test_a_node_that_was_renewed_too_late_counts_as_failed(both: DlmKernel) -> None:
     """N is back before A has started: linked again, on the entry of the life that died."""
     fenced = both.lose(N).stop("F").fence(N).remove_link("F", "2")
-    with pytest.raises(Broken, match="old comms entry"):
+    with pytest.raises(UnsafeCall, match="old comms entry"):
         link(fenced, N).start("F")
     assert link(node(fenced.remove_comm("2"), N), N).start("F").spaces["F"].running
 
@@ -83,12 +83,12 @@ def test_who_has_left_keeps_its_node(both: DlmKernel) -> None:
 
 
 def test_one_answer_too_many_lets_the_leave_pass(both: DlmKernel) -> None:
-    with pytest.raises(Broken, match="written twice") as broken:
+    with pytest.raises(UnsafeCall, match="written twice") as broken:
         both.answer("F", 0)
     assert broken.value.after is not None
     leaving = broken.value.after.leave("F")
     assert (leaving.owed, leaving.spaces["F"].ending) == ("", True)
-    with pytest.raises(Broken, match="control=0 comes after") as hung:
+    with pytest.raises(UnsafeCall, match="control=0 comes after") as hung:
         leaving.stop("F")
     assert hung.value.after is None
 
@@ -101,27 +101,27 @@ def test_an_answer_that_never_comes_is_owed(alone: DlmKernel) -> None:
 
 def test_a_stop_after_the_answered_leave(both: DlmKernel) -> None:
     left = both.leave("F").answer("F", 0)
-    with pytest.raises(Broken, match="control=0 comes after"):
+    with pytest.raises(UnsafeCall, match="control=0 comes after"):
         left.stop("F")
-    with pytest.raises(Broken, match="control=1 comes after"):
+    with pytest.raises(UnsafeCall, match="control=1 comes after"):
         left.start("F")
 
 
 def test_a_second_cluster(both: DlmKernel) -> None:
-    with pytest.raises(Broken, match="takes over"):
+    with pytest.raises(UnsafeCall, match="takes over"):
         both.make_cluster("another")
 
 
 def test_this_node_goes_while_a_lockspace_stands(both: DlmKernel) -> None:
     stopped = both.stop("F")
-    with pytest.raises(Broken, match="local comms entry"):
+    with pytest.raises(UnsafeCall, match="local comms entry"):
         stopped.remove_comm("1")
     assert stopped.leave("F").answer("F", 0).end("F").remove_comm("1").number == 0
 
 
 def test_a_lost_life_is_unlinked_before_its_fence(both: DlmKernel) -> None:
     lost = both.lose(N).stop("F")
-    with pytest.raises(Broken, match="before its fence"):
+    with pytest.raises(UnsafeCall, match="before its fence"):
         lost.remove_link("F", "2")
     assert lost.heal(N).links["F"]["2"].fate is Fate.WELL
     assert "2" not in lost.fence(N).remove_link("F", "2").links["F"]
@@ -134,13 +134,13 @@ def test_only_where_it_is_a_member_a_life_is_lost(both: DlmKernel) -> None:
 
 
 def test_a_start_with_a_node_that_the_kernel_has_not(both: DlmKernel) -> None:
-    with pytest.raises(Broken, match="cannot reach"):
+    with pytest.raises(UnsafeCall, match="cannot reach"):
         link(both.stop("F"), 3).start("F")
 
 
 def test_a_start_that_runs_already_forgets_who_came_back(both: DlmKernel) -> None:
     assert both.start("F") == both
-    with pytest.raises(Broken, match="on a running lockspace"):
+    with pytest.raises(UnsafeCall, match="on a running lockspace"):
         link(both, 3).start("F")
 
 
@@ -155,13 +155,13 @@ def test_the_last_close_of_the_monitor_stops_all(both: DlmKernel) -> None:
 
 def test_all_stop_before_one_starts() -> None:
     running = Barrier().start(1).start(2).start(3)
-    with pytest.raises(Broken, match="before all survivors have stopped"):
+    with pytest.raises(UnsafeCall, match="before all survivors have stopped"):
         running.stop(1).start(1)
-    with pytest.raises(Broken, match="before all survivors have stopped"):
+    with pytest.raises(UnsafeCall, match="before all survivors have stopped"):
         running.stop(1).stop(2).start(1)
     assert running.stop(1).stop(2).leave(3).start(1).start(2) == Barrier(running=frozenset({1, 2}))
     again = running.stop(1).stop(2).stop(3).start(1)
-    with pytest.raises(Broken, match="before all survivors have stopped"):
+    with pytest.raises(UnsafeCall, match="before all survivors have stopped"):
         again.start(2).stop(1).start(1)
     assert again.stop(3).start(2).start(3) == running, "to stop twice is to stop"
 

@@ -74,7 +74,7 @@ class Answerer:
 
     def stands(self) -> bool:
         kernel = DlmHome(self.home)
-        assert kernel.mounted(F) == (F in kernel.look().spaces)
+        assert kernel.mounted(F) == (F in kernel.current().spaces)
         return kernel.mounted(F)
 
 

@@ -1,8 +1,8 @@
 """The service manager's stop signal: a daemon exits, for good or to be restarted.
 
     An operator runs `systemctl stop o2cb_controld` while /srv/vm is mounted. systemd cannot undo a stop: a daemon that
-    refused would keep running unsupervised. So the daemon leaves all state in place and exits with MADE_WAY, and the
-    unit starts it again. That cancels the stop, and systemctl reports it.
+    refused would keep running unsupervised. So the daemon leaves all state in place and exits with EXIT_REPLACED, and
+    the unit starts it again. That cancels the stop, and systemctl reports it.
 
 Any other signal is refused while a filesystem needs the daemon. The units name both the signal and the exit code.
 """
@@ -10,7 +10,7 @@ Any other signal is refused while a filesystem needs the daemon. The units name 
 from typing import Final
 
 SIGNAL: Final = "SIGUSR1"
-MADE_WAY: Final = 75
+EXIT_REPLACED: Final = 75
 """Exit code: the daemon is still needed, and must be restarted."""
 
 

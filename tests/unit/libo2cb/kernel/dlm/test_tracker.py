@@ -8,7 +8,7 @@ import pytest
 from libo2cb.kernel.dlm import real
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.dlm.port import Waits
-from libo2cb.kernel.dlm.told import Told
+from libo2cb.kernel.dlm.tracker import LockspaceTracker
 
 Said = tuple[str, str]
 
@@ -44,10 +44,10 @@ def truth(said: list[Said], events: int, log: int) -> tuple[str, Waits] | None:
     return waits
 
 
-def read(told: Told, events: list[str], log: list[str]) -> list[str]:
+def read(told: LockspaceTracker, events: list[str], log: list[str]) -> list[str]:
     """One look of a listener: all events, then all of the log. Returns what was new."""
-    new = [told.heard(*text.split()) for text in events]
-    told.heard_all()
+    new = [told.note_uevent(*text.split()) for text in events]
+    told.end_uevents()
     new += [told.logged(text) for text in log]
     return [event[0] for event in new if event]
 
@@ -56,7 +56,7 @@ def read(told: Told, events: list[str], log: list[str]) -> list[str]:
 def test_the_event_that_waits_is_known_whenever_one_looks(seed: int) -> None:
     chance = random.Random(seed)  # noqa: S311 (a seed that can be told again)
     said = [line for _ in range(6) for line in life(chance.choice("FG"), refused=chance.random() < 0.5)]
-    told, events, log, new = Told(), 0, 0, []
+    told, events, log, new = LockspaceTracker(), 0, 0, []
     while events < len(said) or log < len(said):
         # Each read gets all that was said so far, and between the two the kernel goes on.
         upto = chance.randint(max(events, log), len(said))
@@ -71,7 +71,7 @@ def test_the_event_that_waits_is_known_whenever_one_looks(seed: int) -> None:
 
 
 def test_who_comes_late_learns_from_the_log_what_waits() -> None:
-    told = Told()
+    told = LockspaceTracker()
     said = [*life("F"), *life("G")[:2]]
     assert read(told, [], [text for kind, text in said if kind == "log"])[-1] == "G"
     assert told.waits == ("G", Waits.JOIN)
@@ -79,7 +79,7 @@ def test_who_comes_late_learns_from_the_log_what_waits() -> None:
 
 
 def test_where_the_log_was_overwritten_the_event_tells() -> None:
-    told = Told()
+    told = LockspaceTracker()
     assert read(told, ["online F"], []) == ["F"]
     told.lost({"F"})
     assert told.waits == ("F", Waits.JOIN)
@@ -90,7 +90,7 @@ def test_where_the_log_was_overwritten_the_event_tells() -> None:
 
 
 def test_an_answer_counts_before_the_log_tells_of_it() -> None:
-    told = Told()
+    told = LockspaceTracker()
     read(told, ["online F"], ["dlm: F: joining the lockspace group..."])
     told.answered(-13)
     assert told.waits is None
@@ -114,13 +114,13 @@ def test_an_answer_counts_before_the_log_tells_of_it() -> None:
     ],
 )
 def test_a_recovery_has_a_beginning_and_an_end(end: str, recovering: bool) -> None:
-    told = Told()
+    told = LockspaceTracker()
     read(told, [], ["dlm: F: dlm_recover 3", f"dlm: F: {end}"])
     assert (told.taken("F"), told.recovering("F")) == (1, recovering)
 
 
 def test_a_start_that_was_never_taken_up_is_counted() -> None:
-    told = Told()
+    told = LockspaceTracker()
     read(told, [], ["dlm: F: unused recovery 1a 2"])
     assert (told.unused("F"), told.taken("F")) == (1, 0)
 
@@ -149,9 +149,9 @@ def test_the_id_is_dlm_controlds() -> None:
     ("variable", "clean"), [(b"", True), (b"RELEASE_RECOVER=0\0", True), (b"RELEASE_RECOVER=1\0", False)]
 )
 def test_only_the_uevent_tells_an_unmount_from_a_withdraw(variable, clean):
-    told = Told()
+    told = LockspaceTracker()
     told.logged("dlm: shop: leaving the lockspace group...")
     assert not told.leaves_cleanly("shop")
-    told.heard(*real._event(b"offline@/kernel/dlm/shop\0ACTION=offline\0" + variable + b"LOCKSPACE=shop\0"))
+    told.note_uevent(*real._event(b"offline@/kernel/dlm/shop\0ACTION=offline\0" + variable + b"LOCKSPACE=shop\0"))
     assert told.waits == ("shop", Waits.LEAVE)
     assert told.leaves_cleanly("shop") == clean

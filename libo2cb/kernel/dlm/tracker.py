@@ -34,10 +34,10 @@ _LINE: Final = re.compile(
 )
 
 
-class Told:
+class LockspaceTracker:
     """Lockspace state derived from the uevents and log lines read so far.
 
-    Read all uevents, call `heard_all`, then read the log. In this order each event is seen in at least one of them.
+    Read all uevents, call `end_uevents`, then read the log. In this order each event is seen in at least one of them.
     """
 
     def __init__(self) -> None:
@@ -82,7 +82,7 @@ class Told:
         """Return how many STARTs the kernel dropped because the next one came too early."""
         return self._unused[lockspace]
 
-    def heard(self, action: str, lockspace: str) -> Event | None:
+    def note_uevent(self, action: str, lockspace: str) -> Event | None:
         """Record a uevent; return the event if it is new."""
         if action not in ACTIONS:
             return None
@@ -99,7 +99,7 @@ class Told:
         self._unlogged.append(event)
         self._begin(event)
 
-    def heard_all(self) -> None:
+    def end_uevents(self) -> None:
         """Note that all uevents have been read. Any still expected predate our socket or were lost."""
         self._unheard.clear()
 
@@ -110,7 +110,7 @@ class Told:
             return None
         name = found["name"].replace("/", "!")  # the name in sysfs
         if found["event"]:
-            return self._tell((name, Waits.JOIN if found["event"] == "joining" else Waits.LEAVE))
+            return self._announce((name, Waits.JOIN if found["event"] == "joining" else Waits.LEAVE))
         if found["result"]:
             self._done(name, int(found["result"]))
         elif found["unused"]:
@@ -140,7 +140,7 @@ class Told:
             for name in of.keys() - standing:
                 del of[name]
 
-    def _tell(self, event: Event) -> Event | None:
+    def _announce(self, event: Event) -> Event | None:
         self._logged = event
         if event in self._unlogged:
             del self._unlogged[: self._unlogged.index(event) + 1]

@@ -11,9 +11,9 @@ from typing import Final
 from libo2cb.engine.corosync.handles import Cfg
 from libo2cb.engine.port import ConfiguredNode, Cut
 
-LOOK: Final = 1.0
+POLL_SECONDS: Final = 1.0
 """Seconds between two polls."""
-CONFIRM: Final = 0.5
+CONFIRM_SECONDS: Final = 0.5
 """Seconds until a link that went down is rechecked: the links of a node that fails or starts do not change together."""
 
 
@@ -39,7 +39,7 @@ async def watch(look: Callable[[], "asyncio.Future[frozenset[Cut]]"], tell: Call
             await asyncio.wait({looking := look()})
             now = before if looking.cancelled() or looking.exception() else looking.result()
             tell(now & before)
-            await asyncio.sleep(CONFIRM if now - before else LOOK)
+            await asyncio.sleep(CONFIRM_SECONDS if now - before else POLL_SECONDS)
             before = now
     finally:
         tell(frozenset())

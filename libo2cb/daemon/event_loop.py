@@ -27,7 +27,7 @@ SLICE: Final = 0.02
 """Seconds of consecutive steps before yielding to other tasks. With 254 nodes there are many steps."""
 
 
-class Shell(ABC, Generic[E, A]):
+class EventLoop(ABC, Generic[E, A]):
     """The event loop of one daemon run.
 
     Args:
@@ -41,7 +41,7 @@ class Shell(ABC, Generic[E, A]):
         self.logger = logger
         self.inbox: deque[E] = deque()
         self._tick = tick
-        self._stirred = asyncio.Event()
+        self._woken = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._alarm: float | None = None
         self._code: int | None = None
@@ -94,23 +94,23 @@ class Shell(ABC, Generic[E, A]):
             self._cannot_start(error)
             await self.close()
             return 1
-        unwatch = signals.watch(lambda name: self.tell(self.signalled(name)))
+        unwatch = signals.watch(lambda name: self.post(self.signalled(name)))
         try:
             await self.begin()
-            return await self._live()
+            return await self._loop()
         finally:
             unwatch()
             self.wake_at(None)
             await self.close()
 
-    def tell(self, event: E) -> None:
+    def post(self, event: E) -> None:
         """Queue an event."""
         self.inbox.append(event)
-        self._stirred.set()
+        self._woken.set()
 
-    def stir(self) -> None:
+    def wake(self) -> None:
         """Wake the loop, because `take` may have events."""
-        self._stirred.set()
+        self._woken.set()
 
     def now(self) -> float:
         """Return the state machine's clock: seconds since the daemon started."""
@@ -123,33 +123,33 @@ class Shell(ABC, Generic[E, A]):
         if self._timer is not None:
             self._timer.cancel()
         self._alarm = at
-        self._timer = None if at is None else asyncio.get_running_loop().call_at(self._epoch + at, self._ring)
+        self._timer = None if at is None else asyncio.get_running_loop().call_at(self._epoch + at, self._on_timer)
 
     def end(self, code: int) -> None:
         """Exit once the actions of this step have been performed."""
         self._code = code
 
-    def of_engine(self, event: MembershipEvent) -> None:
+    def note_node_name(self, event: MembershipEvent) -> None:
         """Take this node's name from a membership event, for the log."""
         if isinstance(event, EngineUp):
             name = next((n.name for n in event.nodes if n.number == event.local), "")
             self.logger.origin.node = name or self.logger.origin.node
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
-        self._stirred.set()
+        self._woken.set()
 
-    async def _live(self) -> int:
+    async def _loop(self) -> int:
         loop = asyncio.get_running_loop()
         until = loop.time() + SLICE
         while self._code is None:
-            if not self._stirred.is_set():
-                await self._stirred.wait()
+            if not self._woken.is_set():
+                await self._woken.wait()
                 until = loop.time() + SLICE
             elif loop.time() > until:
                 await asyncio.sleep(0)
                 until = loop.time() + SLICE
-            self._stirred.clear()
+            self._woken.clear()
             now = self.now()
             if self._alarm is not None and self._alarm <= now:
                 self.wake_at(None)

@@ -14,7 +14,7 @@ _FREEZING: Final = _NETWORK | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK}
 """With these, I/O waits. With the others it fails."""
 
 
-def of_kernel(facts: Facts) -> Iterator[Finding]:
+def kernel_findings(facts: Facts) -> Iterator[Finding]:
     """The problems that the kernels report, and the journal replays that run."""
     if facts.ocfs2 is None:
         return

@@ -17,11 +17,11 @@ from typing import Final
 from libo2cb.fence.proof import Proof
 from protocol.frozen import frozen
 
-KEPT_BYTES: Final = 4096
+MAX_OUTPUT_BYTES: Final = 4096
 """Of the output, its end."""
 TEXT_CHARACTERS: Final = 200
 """Of the output, in status."""
-DEATH_SECONDS: Final = 5.0
+KILL_SECONDS: Final = 5.0
 """For a killed command to be gone."""
 
 # Until the exec of a new process nothing of the daemon runs, not even its loop: were the command on a file server that
@@ -87,7 +87,7 @@ def execute(
     *,
     environment: Mapping[str, str] | None = None,
     given: bytes = b"",
-    kept: int = KEPT_BYTES,
+    kept: int = MAX_OUTPUT_BYTES,
 ) -> FenceResult:
     """Run a program to its end. Blocks for as long as it takes: for a thread.
 
@@ -116,13 +116,13 @@ def execute(
         except (OSError, ValueError) as error:
             return FenceResult(None, "", time.monotonic() - begun, f"{title} cannot be run: {error}")
         theirs.close()
-        output, ended = _listen(process, reading, begun + timeout, kept)
+        output, ended = _collect_output(process, reading, begun + timeout, kept)
         problem = "" if ended else _give_up(process, timeout, title)
         code = process.wait() if ended else None
     return FenceResult(code, output.decode("utf-8", "backslashreplace"), time.monotonic() - begun, problem)
 
 
-def _listen(process: subprocess.Popen[bytes], reading: int, deadline: float, kept: int) -> tuple[bytes, bool]:
+def _collect_output(process: subprocess.Popen[bytes], reading: int, deadline: float, kept: int) -> tuple[bytes, bool]:
     """The end of the output, and whether the command has ended in time.
 
     The end of the output is not waited for: a child that the command left behind may hold the pipe for ever.
@@ -163,9 +163,9 @@ def _give_up(process: subprocess.Popen[bytes], timeout: float, title: str) -> st
     said = f"{title} did not end within {timeout:g} s"
     try:
         os.killpg(process.pid, signal.SIGKILL)
-        process.wait(DEATH_SECONDS)
+        process.wait(KILL_SECONDS)
     except ProcessLookupError:
         process.wait()
     except subprocess.TimeoutExpired:
-        return f"{said}, nor was it gone {DEATH_SECONDS:g} s after SIGKILL"
+        return f"{said}, nor was it gone {KILL_SECONDS:g} s after SIGKILL"
     return said

@@ -11,7 +11,7 @@ class HubError(Exception):
     """The hub refused a request or did not answer. The message is meant for the user."""
 
 
-class HubAway(HubError):
+class HubUnreachable(HubError):
     """The hub is not responding."""
 
 
@@ -25,7 +25,7 @@ def ask(hub: Path, op: str, *, patience: float = 30.0, **fields: object) -> Json
         fields: the operation's arguments.
 
     Raises:
-        HubAway: the hub is not responding.
+        HubUnreachable: the hub is not responding.
         HubError: the hub refused; the message says why.
     """
     try:
@@ -38,9 +38,9 @@ def ask(hub: Path, op: str, *, patience: float = 30.0, **fields: object) -> Json
     except OSError as error:
         why = "nothing comes back" if isinstance(error, TimeoutError) else error.strerror or str(error)
         do = shortage(error.errno) or "is the sandbox up? o2cb_sandbox up"
-        raise HubAway(f"the hub at {hub} does not answer ({why}); {do}") from error
+        raise HubUnreachable(f"the hub at {hub} does not answer ({why}); {do}") from error
     if not line:
-        raise HubAway(f"the hub at {hub} ended before it answered; see hub.log beside it")
+        raise HubUnreachable(f"the hub at {hub} ended before it answered; see hub.log beside it")
     answer = decode(line)
     if "error" in answer:
         raise HubError(str(answer["error"]))

@@ -4,20 +4,20 @@ import asyncio
 import os
 from collections.abc import Iterable
 
+from libo2cb.daemon.event_loop import EventLoop
 from libo2cb.daemon.logs import Logger, Origin
-from libo2cb.daemon.shell import Shell
 
 DEADLINE = 60.0
 AWHILE = 0.05
 
 
-class Bell(Shell[str, None]):
+class Bell(EventLoop[str, None]):
     """Wants one tick, and ends with it. An event before it takes longer to be had, as a mount table may."""
 
     alarm = 0.0
 
     async def open(self) -> None:
-        self.tell("first")
+        self.post("first")
 
     async def begin(self) -> None:
         """Nobody else is heard."""
@@ -40,7 +40,7 @@ class Bell(Shell[str, None]):
             self.end(7)
         if "first" in events:
             self.alarm = now + AWHILE
-            self.tell("second")
+            self.post("second")
         self.wake_at(self.alarm if now < self.alarm else None)
         return ()
 

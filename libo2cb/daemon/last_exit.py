@@ -21,12 +21,12 @@ from libo2cb.events import Event, Log
 from libo2cb.status.schema import utc_text
 from protocol.frozen import frozen
 
-_MOST_BYTES: Final = 16 << 10
+_MAX_BYTES: Final = 16 << 10
 _MODE: Final = 0o644
 
 
 @frozen
-class End:
+class ExitRecord:
     """How a run ended.
 
     Attributes:
@@ -38,7 +38,7 @@ class End:
     at: str = ""
 
 
-class LastEnd:
+class LastExit:
     """Records the exit reason of this run. It never raises: the daemon exits even if the file cannot be written.
 
     Leaving the context with an exception records that exception.
@@ -60,7 +60,7 @@ class LastEnd:
         elif isinstance(error, Exception):
             self.record(f"it has a bug, which its log shows: {error!r}")
 
-    def hear(self, entry: Log) -> None:
+    def observe(self, entry: Log) -> None:
         """Watch the daemon's log entries to learn when it is ready and why it exits."""
         if entry.event is Event.READY:
             self.forget()
@@ -86,7 +86,7 @@ class LastEnd:
             self._path.unlink()
 
 
-def read(run: Path, daemon: str) -> End | None:
+def read(run: Path, daemon: str) -> ExitRecord | None:
     """Return how the last run of an unreachable daemon ended; None if it exited normally or the reason is unknown.
 
     While a new run is starting, this describes the previous one.
@@ -95,11 +95,11 @@ def read(run: Path, daemon: str) -> End | None:
     killed = left is not None and not left.alive()
     try:
         with _path(run, daemon).open("rb") as file:
-            said = json.loads(file.read(_MOST_BYTES))
-        end, pid = End(str(said["cause"]), str(said["at"])), said["pid"]
+            said = json.loads(file.read(_MAX_BYTES))
+        end, pid = ExitRecord(str(said["cause"]), str(said["at"])), said["pid"]
     except (OSError, ValueError, KeyError, TypeError, RecursionError):
-        return End() if killed else None
-    return End() if killed and left is not None and left.pid != pid else end
+        return ExitRecord() if killed else None
+    return ExitRecord() if killed and left is not None and left.pid != pid else end
 
 
 def _path(run: Path, daemon: str) -> Path:

@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from libo2cb.engine.advice import about_cut
+from libo2cb.engine.advice import partition_advice
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import Finding, Verdict
+from libo2cb.status.findings_groups import NO_ENGINE, QUORUM_ADVICE, blocked
 from libo2cb.status.human import counted, moment
-from libo2cb.status.of_groups import FOR_QUORUM, NO_ENGINE, blocked
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, TreeNode, Wait
 from libo2cb.status.setup import START_ENGINE
 
@@ -16,7 +16,7 @@ IN_USE: Final = "in use: "
 """How the lines about the filesystems of a queued change begin."""
 
 
-def of_engine(facts: Facts) -> Iterator[Finding]:
+def engine_findings(facts: Facts) -> Iterator[Finding]:
     """The membership layer; one finding if both daemons report the same."""
     shown: set[str] = set()
     stopped = any(group.state == "stopped" for group in facts.groups)
@@ -31,7 +31,7 @@ def of_engine(facts: Facts) -> Iterator[Finding]:
             lines = (("why", engine.reason or "no reason known"), ("do", engine.do or START_ENGINE))
         elif needs_quorum(facts, report) and not stopped:
             sentence = f"no quorum ({engine.votes or 'votes unknown'}): nothing can be mounted"
-            lines = (("do", engine.do or FOR_QUORUM),)
+            lines = (("do", engine.do or QUORUM_ADVICE),)
         else:
             continue
         if sentence not in shown:
@@ -44,7 +44,7 @@ def needs_quorum(facts: Facts, report: O2cbReport | Ocfs2Report) -> bool:
     return not report.engine.quorate and report.engine.ring is not None and not facts.classic
 
 
-def of_readiness(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
+def readiness_findings(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
     """Daemons that are not ready, unless a finding about corosync or this node explains it."""
     for report in _reports(facts):
         if report.ready or not report.engine.up or needs_quorum(facts, report):
@@ -54,7 +54,7 @@ def of_readiness(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
         reason = report.reason or "no reason known"
         waits = [wait for wait in report.waits if wait.why in reason]
         seconds = max((wait.seconds for wait in waits), default=None)
-        yield _asked(f"{report.daemon} is not ready", seconds, [("why", reason)], waits)
+        yield _finding_for_waits(f"{report.daemon} is not ready", seconds, [("why", reason)], waits)
     if facts.o2cb and facts.ocfs2 and not facts.ocfs2.o2cb:
         yield Finding(
             Verdict.CHANGING,
@@ -63,18 +63,18 @@ def of_readiness(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
         )
 
 
-def of_unreached(facts: Facts) -> Iterator[Finding]:
+def unreachable_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes that the others cannot reach at their address. Shown before quorum, which may be missing because of it."""
     for node in facts.nodes:
         if node.unreached and node.tree == "ok":  # otherwise its pending change is reported
             head = f"other nodes do not reach {node.name}, and cannot mount what it has mounted"
             yield Finding(Verdict.ACTION, head, lines=(("why", node.unreached), ("do", node.do or "")))
     for cut in facts.o2cb.cut_links if facts.o2cb else ():
-        head, why, do = about_cut(cut.name, cut.link, cut.address)
+        head, why, do = partition_advice(cut.name, cut.link, cut.address)
         yield Finding(Verdict.ACTION, head, cut.seconds, (("why", why), ("do", do)))
 
 
-def of_nodes(facts: Facts) -> Iterator[Finding]:
+def node_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes whose entry differs from the nodelist. A change in progress shows as o2cb_controld not being ready."""
     for node in facts.nodes:
         if node.tree == "unfit":
@@ -91,7 +91,7 @@ def of_nodes(facts: Facts) -> Iterator[Finding]:
         elif node.queue is not None:
             yield _queued(facts, node)
         elif node.tree != "ok" and facts.o2cb and facts.o2cb.ready:
-            yield _asked(
+            yield _finding_for_waits(
                 f"the kernel's entry for {node.name} is not as configured ({node.tree})",
                 None,
                 [],
@@ -109,7 +109,7 @@ def _waits_of(facts: Facts, node: TreeNode) -> list[Wait]:
     return [wait for wait in (facts.o2cb.waits if facts.o2cb else ()) if wait.node == node.number]
 
 
-def _asked(
+def _finding_for_waits(
     head: str, seconds: float | None, lines: list[tuple[str, str]], waits: Sequence[Wait], node: int | None = None
 ) -> Finding:
     """A finding that needs an operator if one of its waits has a remedy."""
@@ -132,8 +132,8 @@ def _queued(facts: Facts, node: TreeNode) -> Finding:
         head += f"; {' '.join(stopped)} {'is' if len(stopped) == 1 else 'are'} stopped"
     rows = [(facts.fs_name(gone.fs), f"{RELEASED}{moment(gone.at)}") for gone in node.gone]
     rows += [(facts.fs_name(fs), f"{IN_USE}{_why_linked(facts, fs, node)}") for fs in node.links]
-    rows.append(("then", _then(facts, node)))
-    return _asked(head, node.queue_seconds, rows, _waits_of(facts, node), node.number)
+    rows.append(("then", _next_step(facts, node)))
+    return _finding_for_waits(head, node.queue_seconds, rows, _waits_of(facts, node), node.number)
 
 
 def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
@@ -147,7 +147,7 @@ def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
     return f"{facts.short(fs)} is {group.state}"
 
 
-def _then(facts: Facts, node: TreeNode) -> str:
+def _next_step(facts: Facts, node: TreeNode) -> str:
     wanted = node.wanted
     if wanted is None:
         return f"remove {node.name}" if node.tree != "missing" else f"add {node.name} as {node.address}:{node.port}"

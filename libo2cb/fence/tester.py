@@ -11,7 +11,7 @@ from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.devices.base import Device
 from libo2cb.fence.method import FenceContext
-from libo2cb.fence.secret_file import DeviceTrouble
+from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.schema import FenceTest, utc_text
 
 SOCKET: Final = "fence.sock"
@@ -47,7 +47,7 @@ class FenceTester:
                 device.agent.check_options()
                 check_outlet(device, self._nodes)
                 found.append(outcome(node, table.agent, device.test(runs=runs)))
-            except DeviceTrouble as trouble:
+            except DeviceError as trouble:
                 found.append(outcome(node, table.agent, str(trouble), trouble.do))
         do = f"write a [[fencing.device]] with node = {json.dumps(node, ensure_ascii=False)} in controld.toml"
         return found or [outcome(node, "", f"{node} has no fence device", do)]
@@ -57,7 +57,7 @@ def check_outlet(device: Device, nodes: Iterable[str]) -> None:
     """Refuse a device that would also switch another node, this one included. We cannot know which table is right.
 
     Raises:
-        DeviceTrouble: another node's device has the same controller and plug.
+        DeviceError: another node's device has the same controller and plug.
     """
     agent, fencing = device.agent, device.fencing
     if not agent.metadata.given or "status" not in agent.metadata.actions or "heuristics" in agent.kind:
@@ -67,11 +67,11 @@ def check_outlet(device: Device, nodes: Iterable[str]) -> None:
             continue
         for table in fencing.devices_of(other):
             shared = False
-            with suppress(DeviceTrouble):  # the test of that node reports it
-                shared = FenceAgent(table, fencing.timeout).aim.overlaps(agent.aim)
+            with suppress(DeviceError):  # the test of that node reports it
+                shared = FenceAgent(table, fencing.timeout).outlet.overlaps(agent.outlet)
             if shared:
                 why = f"{agent.name} would switch the same thing for {agent.node} as for {other}"
-                raise DeviceTrouble(why, f"give {agent.node} and {other} each its own ip or plug in controld.toml")
+                raise DeviceError(why, f"give {agent.node} and {other} each its own ip or plug in controld.toml")
 
 
 def outcome(node: str, agent: str, text: str, do: str = "") -> FenceTest:

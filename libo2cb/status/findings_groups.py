@@ -10,7 +10,7 @@ from libo2cb.status.human import listed, moment_before, since, until
 from libo2cb.status.schema import Condition, Group, Lost
 from libo2cb.status.setup import START_ENGINE
 
-FOR_QUORUM: Final = f"{BRING_UP}; umount works without quorum"
+QUORUM_ADVICE: Final = f"{BRING_UP}; umount works without quorum"
 """The advice if the daemon gives none."""
 NO_ENGINE: Final = "the membership layer is unavailable"
 
@@ -37,7 +37,7 @@ def _away(facts: Facts, number: int, name: str) -> str:
     return f"{name} (its ocfs2_controld has not responded for {since(peer.away)}{fence})"
 
 
-def of_group(facts: Facts, group: Group) -> Finding | None:
+def group_finding(facts: Facts, group: Group) -> Finding | None:
     """The finding about one group, if there is one."""
     name = facts.fs_name(group.fs)
     failing: dict[str, Condition] = {condition.name: condition for condition in group.conditions if not condition.ok}
@@ -84,7 +84,7 @@ def _why_stopped(facts: Facts, group: Group, failing: Mapping[str, Condition]) -
     if "quorum" in failing:
         # In a minority partition all other nodes look failed. Fencing them would power off the healthy side.
         why = [("why", f"{names} may still be running with quorum: do not power any node off")] if unfenced else []
-        return failing["quorum"].why or "no quorum", [*why, ("do", (engine and engine.do) or FOR_QUORUM)]
+        return failing["quorum"].why or "no quorum", [*why, ("do", (engine and engine.do) or QUORUM_ADVICE)]
     if unfenced:
         state = "has failed and is" if len(unfenced) == 1 else "have failed and are"
         return f"{names} {state} not yet fenced", [x for life in unfenced for x in _lost_lines(facts, life)]
@@ -128,7 +128,7 @@ def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple
     return [("why", why), ("do", off)]
 
 
-def of_unseen(facts: Facts) -> Iterator[Finding]:
+def unseen_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes that have not been seen since startup; or why joins are blocked, in which case nobody is fenced."""
     if facts.ocfs2 and (bar := facts.ocfs2.barred):
         how = Verdict.ACTION if bar.lasting else Verdict.CHANGING

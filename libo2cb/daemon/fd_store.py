@@ -14,16 +14,16 @@ from typing import Final
 from libo2cb.daemon.notify import notify
 from libo2cb.kernel.processes import socket_address
 
-_FIRST: Final = 3
+_FIRST_DESCRIPTOR: Final = 3
 _MILLISECONDS: Final = 2000
 
 
-def park(name: str, descriptor: int) -> None:
+def store_descriptor(name: str, descriptor: int) -> None:
     """Store a copy of the descriptor under this name. Does nothing without a service manager."""
     notify("FDSTORE=1", f"FDNAME={name}", "FDPOLL=0", wait=True, descriptors=(descriptor,))
 
 
-def unpark(*names: str) -> None:
+def remove_descriptors(*names: str) -> None:
     """Have the stored copies closed, in this order. Returns once they are, or after two seconds."""
     for name in names:
         notify("FDSTOREREMOVE=1", f"FDNAME={name}", wait=True)
@@ -38,7 +38,7 @@ def unpark(*names: str) -> None:
 
 def inherited_listener(label: str, name: str) -> socket.socket | None:
     """Return the socket that an earlier run has parked under a label, if the configuration still has its name."""
-    if (descriptor := handed_back().get(label)) is None:
+    if (descriptor := inherited_descriptors().get(label)) is None:
         return None
     listener = socket.socket(fileno=descriptor)
     listener.set_inheritable(False)
@@ -46,12 +46,12 @@ def inherited_listener(label: str, name: str) -> socket.socket | None:
     if listener.getsockname() == socket_address(name):
         return listener
     listener.close()
-    unpark(label)
+    remove_descriptors(label)
     return None
 
 
-def handed_back(environ: Mapping[str, str] = os.environ) -> dict[str, int]:
+def inherited_descriptors(environ: Mapping[str, str] = os.environ) -> dict[str, int]:
     """Return the descriptors that an earlier run has parked, by name."""
     if environ.get("LISTEN_PID") != str(os.getpid()) or not environ.get("LISTEN_FDNAMES"):
         return {}
-    return {name: number for number, name in enumerate(environ["LISTEN_FDNAMES"].split(":"), _FIRST)}
+    return {name: number for number, name in enumerate(environ["LISTEN_FDNAMES"].split(":"), _FIRST_DESCRIPTOR)}

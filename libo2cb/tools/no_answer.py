@@ -3,34 +3,34 @@
 from libo2cb.choose import choose_setup
 from libo2cb.client.report import START_IT, Unanswered
 from libo2cb.config import Config
-from libo2cb.daemon import last_end, pidfile
+from libo2cb.daemon import last_exit, pidfile
 from libo2cb.errors import O2cbError, ServiceUnavailable
-from libo2cb.status.facts import Silent
+from libo2cb.status.facts import NoAnswer
 from libo2cb.status.human import moment
 
 
-def explain(config: Config, silence: Unanswered) -> Silent:
+def explain(config: Config, silence: Unanswered) -> NoAnswer:
     """The cause and the remedy for a daemon that did not answer."""
     daemon, why = silence.daemon, silence.why
     if silence.do != START_IT:
-        return Silent(daemon, why, silence.do)
+        return NoAnswer(daemon, why, silence.do)
     start = f"start it: {choose_setup(config).start(daemon)}"
-    if ended := _ended(config, daemon):
-        return Silent(daemon, f"it {ended}", f"fix that cause, then {start}")
-    if last_end.read(config.sockets.run, daemon) is not None:
-        return Silent(daemon, f"it was killed, or has crashed ({why})", start)
+    if ended := _last_exit(config, daemon):
+        return NoAnswer(daemon, f"it {ended}", f"fix that cause, then {start}")
+    if last_exit.read(config.sockets.run, daemon) is not None:
+        return NoAnswer(daemon, f"it was killed, or has crashed ({why})", start)
     if starting := pidfile.read(config.sockets.run / f"{daemon}.pid"):
-        return Silent(daemon, why, f"wait a moment: {starting} has just been started; if this lasts, see its log")
-    return Silent(daemon, why, start)
+        return NoAnswer(daemon, why, f"wait a moment: {starting} has just been started; if this lasts, see its log")
+    return NoAnswer(daemon, why, start)
 
 
-def unserved(config: Config, daemon: str, error: O2cbError) -> str:
+def describe_failure(config: Config, daemon: str, error: O2cbError) -> str:
     """The message for a failed request. If the daemon is not running, it includes why it exited."""
-    ended = _ended(config, daemon) if isinstance(error, ServiceUnavailable) else ""
+    ended = _last_exit(config, daemon) if isinstance(error, ServiceUnavailable) else ""
     return f"{error}, which {ended}" if ended else str(error)
 
 
-def _ended(config: Config, daemon: str) -> str:
+def _last_exit(config: Config, daemon: str) -> str:
     """When and why the daemon last exited; empty unless it exited with an error."""
-    end = last_end.read(config.sockets.run, daemon)
+    end = last_exit.read(config.sockets.run, daemon)
     return f"ended at {moment(end.at, whole_seconds=True)}: {end.cause}" if end is not None and end.cause else ""
