@@ -32,7 +32,7 @@ NAME: Final = "o2cb_controld"
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the daemon and return its exit code."""
-    options = cli.parse(NAME, "Keeps the node tree in the kernel as the cluster engine says.", arguments)
+    options = cli.parse(NAME, "Keeps the kernel's node entries in step with the cluster membership.", arguments)
     try:
         config = cli.configure(options)
         set_program_name(NAME)

@@ -57,12 +57,12 @@ LOCKED = Cause(Pin.LOCK)
 class Input(Enum):
     """The inputs of a change."""
 
-    MATCHES = "wanted and standing agree"
-    DIFFERS = "they differ, and the change may be tried"
-    DEFERRED = "they differ, and the change may not be tried"
-    RETRY = "the pause is over, or the lock was given up"
+    MATCHES = "the existing entry is the wanted one"
+    DIFFERS = "they differ, and the change may be attempted"
+    DEFERRED = "they differ, and the change must wait"
+    RETRY = "the retry is due, or the lock was released"
     TAKEN = "exclusive lock taken"
-    BUSY = "exclusive lock not to be had"
+    BUSY = "exclusive lock is busy"
     FREE = "no link to it"
     LINKED = "links to it"
     REMOVED = "rmdir done"
@@ -251,7 +251,7 @@ _FREE = (*SETTLED, Phase.DEFERRED)
 """Phases with no pending result and no known obstacle."""
 
 NODE: Table[Phase, Input, Rule] = Table.of(
-    "One number's change",
+    "The change of one node entry",
     Phase,
     {
         Input.MATCHES: Row(_ignore, dict.fromkeys((Phase.DEFERRED, *BLOCKED), to(cancel, *SETTLED))),

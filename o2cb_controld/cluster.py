@@ -26,7 +26,7 @@ def why_cannot_serve(state: State, cluster: str) -> str:
         return e.sentence()
     if state.expected and cluster != state.expected:
         return (
-            f"the engine serves cluster {shown(cluster)}, and cluster.name in the configuration is"
+            f"the membership layer reports cluster {shown(cluster)}, but cluster.name in the configuration is"
             f" {shown(state.expected)}: correct {state.remedies.cluster_key}, or cluster.name in controld.toml"
         )
     return ""
@@ -72,7 +72,7 @@ def handle_created(s: Step) -> None:
         s.state.tree, s.state.errno, s.state.retrying = Tree.EXISTS, 0, False
         s.do(log(Event.CLUSTER_MADE, cluster=s.state.engine.cluster))
     else:
-        s.surprise(s.state.tree.name, "a cluster was made")
+        s.surprise(s.state.tree.name, "a cluster was created")
 
 
 def handle_create_failure(s: Step, event: ClusterRefused) -> None:
@@ -111,6 +111,6 @@ def _failing(state: State) -> bool:
 def _other_cluster_error(cluster: str, others: tuple[str, ...]) -> str:
     names = ", ".join(shown(o) for o in others)
     return (
-        f"another cluster is in the kernel{f' ({names})' if names else ''}, and there is room for one: cluster"
-        f" {shown(cluster)} cannot be served. Unmount the other's filesystems and take it offline, then start again"
+        f"another cluster is in the kernel{f' ({names})' if names else ''}, which supports only one: cluster"
+        f" {shown(cluster)} cannot be served. Unmount the other cluster's filesystems, take it offline, and start again"
     )

@@ -127,7 +127,11 @@ def _dispatch(s: Step, event: ControllerEvent) -> None:  # noqa: C901, PLR0912, 
             shutdown.handle_users(s, uses)
         case Replace():
             s.state.shutdown = ShutdownPhase.ENDED
-            s.do(log(Event.REPLACED), log(Event.EXITING, cause="a successor takes over; everything stays"), Exit(0))
+            s.do(
+                log(Event.REPLACED),
+                log(Event.EXITING, cause="being replaced; node entries and mounts are kept"),
+                Exit(0),
+            )
         case Tick():
             s.state.wake_at = None
             changes.run_timers(s)
@@ -272,8 +276,8 @@ def _report_readiness(s: Step) -> None:
     state.ready, state.unready = ready, reason
     if ready:
         queued = len(state.slots)
-        but = f", but for {queued} queued and named" if queued else ""
-        s.do(Ready(), log(Event.READY, cause=f"the node tree is as the cluster engine says{but}"))
+        but = f", except for {queued} queued (see status)" if queued else ""
+        s.do(Ready(), log(Event.READY, cause=f"the node entries match the membership{but}"))
     else:
         cause = with_remedy(state, reason)
         s.do(NotReady(reason), log(Event.NOT_READY, "info" if was else "debug", cause=cause))

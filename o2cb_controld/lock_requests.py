@@ -63,7 +63,7 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     number, difference = asked.number, state.difference()
     wanted = difference.wanted.get(number)
     if wanted is None:
-        return Later(f"{asked} is not a member of the cluster engine here, or not yet")
+        return Later(f"{asked} is not in this node's membership, or not yet")
     slot = state.slots.get(number)
     if DRIVERS[state.driver].keeps_local(state, number) and not difference.exists(wanted):
         return Never(EBUSY, f"this node's address was changed to {wanted.address}: {state.setup.restart_all}")
@@ -72,11 +72,11 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
         # change must wait until B has left the mount groups here. Another mount would make it wait forever.
         return Never(
             EBUSY,
-            f"the address of {shown(asked.name)} was changed to {wanted.address}:{wanted.port} while it is in a group"
-            " here: unmount its filesystems first, or reset it",
+            f"the address of {shown(asked.name)} was changed to {wanted.address}:{wanted.port} while it is in a"
+            " mount group here: unmount its filesystems first, or reset it",
         )
     if wanted.key != asked.key:
-        return Later(f"it asks as {asked}, and the cluster engine here says {state.with_display_name(wanted)}")
+        return Later(f"the request is for {asked}, but the nodelist here has {state.with_display_name(wanted)}")
     if not difference.exists(wanted):
         need = difference.need(number)
         return Later(f"{describe_change(state, number, need)} waits: {why_queued(state, number, need)}")
@@ -89,14 +89,14 @@ def _impossible(state: State, asked: NodeIdentity) -> Never | None:
     if not MIN_NODE <= asked.number <= MAX_NODE or why_invalid(asked):
         return Never(EINVAL, why_invalid(asked, state.remedies) or "")
     if state.shutting_down:
-        return Never(ESHUTDOWN, "o2cb_controld is ending: start it again, then mount")
+        return Never(ESHUTDOWN, "o2cb_controld is shutting down: start it again, then mount")
     if reason := DRIVERS[state.driver].refuses_locks():
         return Never(EINVAL, reason)
     if asked.port != state.port:
-        return Never(EINVAL, f"{asked} asks with port {asked.port}, and cluster.port here is {state.port}")
+        return Never(EINVAL, f"{asked} uses port {asked.port}, but cluster.port here is {state.port}")
     if state.engine.up and all(c.number != asked.number for c in state.engine.configured):
         cluster = shown(state.engine.cluster)
-        return Never(ENOENT, f"cluster {cluster} has no node {asked}: add it to the engine's configuration first")
+        return Never(ENOENT, f"cluster {cluster} has no node {asked}: add it to the nodelist first")
     return None
 
 
@@ -106,9 +106,9 @@ class Input(Enum):
     GRANT = "it may be granted"
     WAIT = "not yet"
     NEVER = "never"
-    CANCEL = "taken back"
+    CANCEL = "cancelled"
     SENT = "the descriptor is in the socket"
-    SEND_FAILED = "no descriptor could be had"
+    SEND_FAILED = "no descriptor could be opened"
 
 
 # Transitions.
@@ -150,7 +150,7 @@ def _schedule_retry(s: Step, r: Request, _: Input, __: str, errno: int) -> None:
     """Retry in a second, because no descriptor could be obtained."""
     r = s.request(r)
     r.errno, r.retry_at = errno, s.now + RETRY_SECONDS
-    _wait(s, r, f"no descriptor for it could be had: {errno_text(errno)}; tried again each second", errno)
+    _wait(s, r, f"cannot open its lock file: {errno_text(errno)}; retrying every second", errno)
 
 
 def _ignore(*_: object) -> None:
@@ -197,7 +197,7 @@ def handle_lock(s: Step, asked: LockRequested) -> None:
     """Record a request; `answer_all` answers it."""
     requests, peer = s.state.requests, asked.connection
     if (peer, asked.request) in requests:
-        _drop_violator(s, peer, f"LOCK {asked.request} while that request is not answered yet")
+        _drop_violator(s, peer, f"LOCK {asked.request} repeats an unanswered request")
     elif len(requests) >= MAX_REQUESTS <= sum(r.connection == peer for r in requests.values()):
         _drop_violator(s, peer, f"more than {MAX_REQUESTS} unanswered LOCKs")
     else:

@@ -33,17 +33,17 @@ RETRY_SECONDS = 1.0
 class Input(Enum):
     """The inputs of the shutdown."""
 
-    REQUESTED = "somebody asks us to end"
+    REQUESTED = "a shutdown is requested"
     TAKEN = "the service lock is held"
     BUSY = "ocfs2_controld holds the service lock"
-    IN_USE = "something needs us"
-    FREE = "nothing needs us"
-    EMPTY = "no node stands any more"
+    IN_USE = "this daemon is in use"
+    FREE = "this daemon is not in use"
+    EMPTY = "all node entries are removed"
     REMOVED = "the cluster is gone"
     REFUSED = "the cluster cannot be removed"
     RETRY = "try again to remove it"
-    TIMEOUT = "it takes too long"
-    ENGINE_GONE = "the engine went away"
+    TIMEOUT = "timed out"
+    ENGINE_GONE = "the membership layer has stopped"
 
 
 # Transitions.
@@ -88,7 +88,7 @@ def _allow_engine_stop(s: Step, *_: object) -> None:
     """Accept corosync's pending shutdown requests."""
     for request in s.state.exit_requests:
         if request.question is not None:
-            _answer(s, request.question, "nothing here needs the engine", allow=True)
+            _answer(s, request.question, "nothing here needs the membership layer", allow=True)
     s.state.exit_requests = tuple(w for w in s.state.exit_requests if w.signal)
 
 
@@ -123,7 +123,7 @@ def _time_out(s: Step, *_: object) -> None:
         f"node {shown(state.name_of(n))}: {describe_cause(x.cause)}" for n, x in sorted(state.slots.items()) if x.cause
     ]
     if state.errno and not reasons:
-        reasons = [f"the kernel says {errno_text(state.errno)} to the removal of the cluster"]
+        reasons = [f"the kernel refuses to remove the cluster: {errno_text(state.errno)}"]
     state.errno = 0
     s.do(ReleaseService())
     _refuse_exit(s, "; ".join(reasons) or "a node could not be removed in time")
@@ -181,14 +181,14 @@ def _answer(s: Step, question: int, reason: str, *, allow: bool) -> None:
 
 def _exit(s: Step) -> None:
     s.state.shutdown = ShutdownPhase.ENDED
-    s.do(log(Event.EXITING, cause="asked to end, and nothing needs this daemon"), Exit(0))
+    s.do(log(Event.EXITING, cause="shutdown was requested, and nothing needs this daemon"), Exit(0))
 
 
 Rule: TypeAlias = Callable[[Step, Input, str], None]
 _E = ShutdownPhase
 
 SHUTDOWN: Table[ShutdownPhase, Input, Rule] = Table.of(
-    "The end of o2cb_controld",
+    "The shutdown of o2cb_controld",
     ShutdownPhase,
     {
         Input.REQUESTED: Row(
@@ -257,7 +257,7 @@ def handle_users(s: Step, uses: tuple[str, ...]) -> None:
         if not uses:
             _allow_engine_stop(s)
         dispatch(
-            s, Input.BUSY, "; ".join(uses) or "ocfs2_controld runs, and needs this node in the kernel: stop it first"
+            s, Input.BUSY, "; ".join(uses) or "ocfs2_controld is running and needs this node's entry: stop it first"
         )
         return
     dispatch(s, Input.IN_USE if uses else Input.FREE, "; ".join(uses))

@@ -29,15 +29,15 @@ from protocol.identity import NodeIdentity, Ring
 class Phase(Enum):
     """The phase of one node entry. Entries in ABSENT and CORRECT have no slot."""
 
-    ABSENT = "nothing wanted, nothing stands"
-    CORRECT = "stands complete as wanted"
-    DEFERRED = "differs; not to be touched yet"
-    LOCKING = "exclusive lock asked for"
+    ABSENT = "no entry is wanted, and none exists"
+    CORRECT = "the wanted entry exists"
+    DEFERRED = "differs; may not be changed yet"
+    LOCKING = "exclusive lock requested"
     LISTING = "exclusive lock held, links being listed"
     REMOVING = "exclusive lock held, rmdir under way"
     MAKING = "exclusive lock held, mkdir under way"
     PINNED = "differs; a lock or a link holds it"
-    REFUSED = "differs; the kernel said no"
+    REFUSED = "differs; the kernel returned an error"
 
 
 SETTLED = (Phase.ABSENT, Phase.CORRECT)
@@ -54,7 +54,7 @@ class Pin(Enum):
     LINK = "link"
     HEARTBEAT = "disk heartbeat"
     HEARTBEAT_UNKNOWN = "a disk heartbeat that cannot be seen"
-    MONITOR = "it is this node, and lockspaces can be made"
+    MONITOR = "it is this node, and lockspaces can be created"
     KERNEL = "kernel"
 
 
@@ -109,8 +109,8 @@ class LockState(Enum):
 
     ASKED = "nothing answered yet"
     QUEUED = "QUEUED was answered"
-    GRANTED = "LOCKED was handed to the shell"
-    GONE = "answered for good, or taken back"
+    GRANTED = "LOCKED was handed to the event loop"
+    GONE = "finished or cancelled"
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -189,21 +189,21 @@ class Tree(Enum):
 
     UNREAD = "not read yet"
     READING = "being read for the first time"
-    MAKING = "being made"
-    EXISTS = "adopted or made"
-    GONE = "removed at our end"
+    MAKING = "being created"
+    EXISTS = "adopted or created"
+    GONE = "removed for shutdown"
 
 
 class ShutdownPhase(Enum):
     """The phase of this daemon's shutdown."""
 
     RUNNING = "no"
-    CLAIMING = "asked to; service lock asked for"
-    INSPECTING = "service lock held; looking for whom needs us"
-    PROMISED = "the engine was told that it may stop; service lock held until it does"
-    EMPTYING = "the nodes go, the local one last"
-    CLOSING = "the cluster goes"
-    ENDED = "Exit was said"
+    CLAIMING = "taking the service lock"
+    INSPECTING = "service lock held; checking for users"
+    PROMISED = "the membership layer may stop; service lock held until it does"
+    EMPTYING = "removing the node entries, the local one last"
+    CLOSING = "removing the cluster"
+    ENDED = "exiting"
 
 
 @frozen

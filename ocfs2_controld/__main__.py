@@ -39,7 +39,7 @@ NOT_NEEDED: Final = 3
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the daemon and return its exit code."""
-    purpose = "Joins and leaves the groups of mounted filesystems, and tells the kernel who is alive in each."
+    purpose = "Joins and leaves mount groups, fences failed nodes, and tells the kernel which nodes are in each group."
     options = cli.parse(NAME, purpose, arguments)
     try:
         config = cli.configure(options)
@@ -63,7 +63,7 @@ def _not_needed() -> int:
 
     READY is still sent, because the service manager marks a unit that exits before it as failed.
     """
-    why = "kernel.driver is classic: mounts ask no daemon, and o2cb_controld alone keeps the nodes"
+    why = "kernel.driver is classic: mounts need no daemon, and o2cb_controld maintains the node entries"
     notify("READY=1", f"STATUS=not needed: {why}", wait=True)
     sys.stderr.write(f"{NAME}: not needed: {why}\n")
     return NOT_NEEDED

@@ -156,7 +156,7 @@ def _handle_signal(s: Step, name: str) -> None:
         s.count("signals_refused")
         s.do(log(Logged.SIGNAL_REFUSED, "warning", signal=name, cause=why_in_use(s.state)))
         return
-    why = f"{name}, and no group is live"
+    why = f"{name}, and no mount group is active"
     _send_messages(s)
     if s.state.member in s.state.channel.members:
         # Nodes often shut down together, so a Goodbye is valid in any change. Older daemons need the change's name.
@@ -240,4 +240,4 @@ def _report_readiness(s: Step) -> None:
     if ready != state.ready:
         state.ready = ready
         event = Logged.READY if ready else Logged.NOT_READY
-        s.do(Ready(ready), log(event, cause=why or "the groups of this node are known"))
+        s.do(Ready(ready), log(event, cause=why or "this node's mount groups are known"))

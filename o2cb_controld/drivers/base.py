@@ -78,7 +78,7 @@ class Driver:
 
     def forget(self, s: Step, asked: ForgetRequested) -> str:
         """Accept a FORGET, or return why it violates the protocol."""
-        return f"FORGET is for the driver dlm, and kernel.driver is {s.state.driver} here"
+        return f"FORGET needs the dlm driver, but kernel.driver is {s.state.driver} here"
 
     def service_lock_means_use(self) -> bool:
         """Whether ocfs2_controld holds the service lock only while it has a filesystem."""
@@ -88,7 +88,7 @@ class Driver:
 
     def tree_problem(self, state: State) -> str:
         """Explain `state.errno`, with which the cluster's directory cannot be read or made; empty for the default."""
-        return "the kernel has no cluster tree; it is looked for each second" if state.errno == ENOENT else ""
+        return "the kernel has no cluster directory in configfs; retrying every second" if state.errno == ENOENT else ""
 
     def tree_remedy(self, state: State) -> str:
         """What to do about that error; empty for the default."""

@@ -30,4 +30,4 @@ class ClassicDriver(Driver):
 
     def refuses_locks(self) -> str:
         """Nobody links a node, so nobody needs its lock."""
-        return "kernel.driver is classic here: nodes are linked nowhere, and no lock is granted"
+        return "kernel.driver is classic here: nodes are never linked, so no lock is granted"

@@ -129,7 +129,7 @@ class DlmDriver(Driver):
         if r.ring is not None:
             current = state.engine.ring
             if current is None or current < r.ring:
-                return f"it is asked for in ring {r.ring}, and this daemon has heard of {current or 'none'} so far"
+                return f"it was requested in ring {r.ring}, and the latest ring known here is {current or 'none'}"
             s.request(r).ring = None  # rings only grow, so this need not be checked again
         if number not in state.difference().stale:
             return ""
@@ -137,7 +137,7 @@ class DlmDriver(Driver):
             return ""
         if not r.links_listed:
             _retry_now(s, number)
-        return "its entry in the kernel may be that of an older life, and is made anew first"
+        return "its entry in the kernel may be from a previous boot, and is recreated first"
 
     def forget(self, s: Step, asked: ForgetRequested) -> str:
         """Have the entry removed. A removal before the request does not count."""
@@ -162,7 +162,7 @@ class DlmDriver(Driver):
     def tree_problem(self, state: State) -> str:
         """A module is missing, or the kernel is busy with another cluster stack."""
         if state.errno == ENOENT and state.setup.real_kernel:
-            return "the kernel module dlm or ocfs2_stack_user is not loaded; both are looked for each second"
+            return "the kernel module dlm or ocfs2_stack_user is not loaded; retrying every second"
         if state.errno == EBUSY and not state.error_text:
             return "the kernel serves one cluster stack at a time, and a volume of the stack o2cb is in use"
         return ""

@@ -37,7 +37,7 @@ def describe_call(action: KernelAction) -> str:
     """Describe a kernel call for status."""
     match action:
         case do.MakeNode(identity):
-            return f"making of node {identity}"
+            return f"creation of node {identity}"
         case do.RemoveNode(_, name):
             return f"rmdir of node {shown(name)}"
         case do.MakeCluster(cluster) | do.RemoveCluster(cluster):
@@ -98,9 +98,9 @@ class KernelExecutor:
             found += self.tree.uses(cluster)
             found += [f"{shown(m.source)} is mounted on {shown(m.mount_point)}" for m in self.mounts.mounts()]
         except O2cbError as error:
-            found.append(f"it cannot be seen what is in use: {error.sentence()}")
+            found.append(f"cannot determine what is in use: {error.sentence()}")
         except OSError as error:
-            found.append(f"it cannot be seen what is in use: {error.strerror}")
+            found.append(f"cannot determine what is in use: {error.strerror}")
         return tuple(found)
 
     def links(self, cluster: str) -> dict[str, tuple[str, ...]]:

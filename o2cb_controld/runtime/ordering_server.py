@@ -100,14 +100,14 @@ class OrderingServer:
                 self.server.throttle.charge(self._queries.last_cost)  # the reply is built later, in a task
             if not self._queries.submit(connection, message):
                 self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
-                why = f"{MAX_WAITING} of your questions wait already; send the next when one is answered"
+                why = f"{MAX_WAITING} of your queries are already waiting; send the next when one is answered"
                 self._reject(connection, errno.EBUSY, why)
                 connection.close_after_flush()
         elif not trusted:
-            why = f"{message.word} is root's to say, and you are uid {connection.uid}"
+            why = f"only root may send {message.word}, and you are uid {connection.uid}"
             self._reject(connection, errno.EPERM, why)
         elif len(self._sink.inbox) >= MAX_EVENTS:
-            self._reject(connection, errno.EBUSY, f"{MAX_EVENTS} events wait here already; ask again later")
+            self._reject(connection, errno.EBUSY, f"{MAX_EVENTS} events are already queued; try again later")
             connection.close_after_flush()
         else:
             self._handle_message(connection, message)
@@ -125,10 +125,10 @@ class OrderingServer:
             case ordering.Unlocked(number):
                 self._sink.post(ev.HintUnlocked(connection.id, number))
             case client.Replace():
-                connection.send(client.status(0, "o2cb_controld exits now, and leaves everything standing"))
+                connection.send(client.status(0, "o2cb_controld is exiting; node entries and mounts are kept"))
                 self._sink.post(ev.Replace())
             case _:
-                self._reject(connection, errno.EINVAL, f"{message.word} is for o2cb_controld to say")
+                self._reject(connection, errno.EINVAL, f"{message.word} is sent only by o2cb_controld")
 
     def _reject(self, connection: Connection, code: int, cause: str) -> None:
         self._sink.logger.write(log(Event.VIOLATION, "warning", peer=str(connection), cause=cause))

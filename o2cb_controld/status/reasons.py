@@ -16,33 +16,33 @@ def why_suspended(state: State) -> str:
     if state.may_change:
         return ""
     if not state.engine.up:
-        return f"the cluster engine is away ({state.engine.reason}): nothing is changed until it is back"
+        return f"the membership layer is unavailable ({state.engine.reason}): nothing is changed until it is back"
     if state.tree is not Tree.EXISTS:
         if problem := DRIVERS[state.driver].tree_problem(state):
             return problem
         because = f": {state.error_text or errno_text(state.errno)}" if state.errno else ""
         return f"cluster {shown(state.engine.cluster)} in the kernel is {state.tree.value}{because}"
-    return "the cluster engine has not told its members yet"
+    return "the membership is not known yet"
 
 
 def describe_cause(cause: Cause) -> str:
     """Describe what blocked the last attempt at a change."""
     if cause.pin is Pin.LOCK:
-        return "ocfs2_controld holds its lock for a filesystem"
+        return "ocfs2_controld holds its node-entry lock for a filesystem"
     if cause.pin is Pin.LINK:
         names = ", ".join(shown(r) for r in cause.regions)
         return f"filesystem {names} still links it" if len(cause.regions) == 1 else f"filesystems {names} still link it"
     if cause.pin is Pin.MONITOR:
-        return "the DLM takes a change of this node itself only when both daemons are restarted"
+        return "the DLM accepts a change of the local node only when both daemons are restarted"
     if cause.pin is Pin.HEARTBEAT:
         names = ", ".join(shown(r) for r in cause.regions)
-        return f"this kernel still sees it beat on the disk of {names}"
+        return f"this kernel still sees its disk heartbeat on {names}"
     if cause.pin is Pin.HEARTBEAT_UNKNOWN:
         names = ", ".join(shown(r) for r in cause.regions)
-        return f"whether it beats on the disk of {names} cannot be seen: {DEBUGFS} does not tell"
+        return f"cannot read the disk heartbeat of {names} from {DEBUGFS}"
     if cause.errno == EBUSY:
-        return "the kernel says EBUSY though no filesystem links it: perhaps its connection is still open"
-    said = f"the kernel says {errno_text(cause.errno)}"
+        return "the kernel returns EBUSY although no filesystem links it: its connection may still be open"
+    said = f"the kernel returns {errno_text(cause.errno)}"
     meaning = {
         EADDRNOTAVAIL: "no interface of this machine has its address",
         EADDRINUSE: "another program listens on its port",
@@ -63,7 +63,7 @@ def describe_change(state: State, number: int, need: Need) -> str:
                 return f"change of {shown(directory)} to {again.address}:{again.port}"
             return f"change of {shown(directory)} to {again}"
         case Make(identity) | Conflict(identity):
-            return f"adding of {state.with_display_name(identity)}"
+            return f"addition of {state.with_display_name(identity)}"
         case _:
             return f"change of {shown(state.name_of(number))}"
 
@@ -77,8 +77,8 @@ def why_queued(state: State, number: int, need: Need) -> str:
     if isinstance(need, Conflict):
         by = shown(state.display_name(need.by))
         if conflict_persists(state, need):
-            return f"node {by} has {shown(need.what)} too, and stays"
-        return f"node {by} still holds {shown(need.what)}, and goes first"
+            return f"node {by} has {shown(need.what)} too, and is still configured"
+        return f"node {by} still holds {shown(need.what)}, and must be removed first"
     slot = state.slots.get(number)
     return BEING_CHANGED if slot is None or slot.cause is None else describe_cause(slot.cause)
 
@@ -93,13 +93,10 @@ def local_node_problem(state: State) -> str:
     """Return why the local node cannot have an entry, or "" if it can."""
     engine = state.engine
     if engine.renumbered:
-        return (
-            f"the cluster engine runs this node as number {engine.local}, and its configuration says"
-            f" {engine.renumbered} by now"
-        )
+        return f"this node is running as number {engine.local}, but the nodelist now has {engine.renumbered}"
     here = next((c for c in engine.configured if c.number == engine.local), None)
     if here is None:
-        return f"the cluster engine's configuration does not name this node (number {engine.local})"
+        return f"the nodelist does not contain this node (number {engine.local})"
     return why_invalid(identity_of(here, state.port), state.remedies) or ""
 
 
@@ -136,7 +133,7 @@ def why_not_ready(state: State) -> str:
         return local_node_problem(state) or BEING_CHANGED
     if not difference.exists(mine):
         why = why_queued(state, local, difference.need(local))
-        return f"the local node {state.with_display_name(mine)} does not stand yet: {why}"
+        return f"the local node {state.with_display_name(mine)} has no entry yet: {why}"
     for number in sorted({*difference.differing(), *state.slots}):
         need, slot = difference.need(number), state.slots.get(number)
         if isinstance(need, Nothing):

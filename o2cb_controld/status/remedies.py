@@ -14,7 +14,7 @@ from o2cb_controld.state import Cause, Pin, State, Tree
 from o2cb_controld.status.reasons import DEBUGFS, conflict_persists
 from o2cb_controld.topology import Conflict, Need, Nothing
 
-_NO_RELOAD: Final = "a reload renumbers no running node"
+_NO_RELOAD: Final = "a reload does not renumber a running node"
 
 
 def for_tree(state: State) -> str:
@@ -31,16 +31,14 @@ def for_local_node(state: State) -> str:
         return f"unmount here, then systemctl restart corosync: {_NO_RELOAD}"
     if any(c.number == engine.local for c in engine.configured):
         return ""  # status lists the node itself, with what is invalid
-    return (
-        "add it to the cluster engine's configuration on all nodes, then restart the cluster engine here; or stop that"
-    )
+    return "add it to the nodelist on all nodes, then restart the membership layer here; or stop it here"
 
 
 def for_unlisted_member(number: int) -> str:
     """Return the remedy for a member that is not in the nodelist."""
     return (
-        "see that the cluster engine's configuration is the same on all nodes; where it has another number for node"
-        f" {number} by now, unmount there and restart the cluster engine: {_NO_RELOAD}"
+        "make the nodelist the same on all nodes; if it now has another number for node"
+        f" {number}, unmount there and restart the membership layer: {_NO_RELOAD}"
     )
 
 
@@ -51,7 +49,7 @@ def for_change(state: State, number: int, need: Need) -> str:
     if isinstance(need, Conflict):
         what = "name" if need.what.startswith("the name") else "address"
         name = shown(state.display_name(need.identity.name))
-        give = f"give {name} (number {number}) another {what} in the cluster engine's configuration"
+        give = f"give {name} (number {number}) another {what} in the nodelist"
         if not conflict_persists(state, need):
             return ""
         # Prefer the membership layer's remedy: it knows whether the address is from corosync.conf or /etc/hosts.
@@ -63,7 +61,7 @@ def for_change(state: State, number: int, need: Need) -> str:
         return state.setup.restart_all
     name = shown(state.display_name(slot.directory) if slot.directory else state.name_of(number))
     if number in state.readdressed and slot.cause.pin in {Pin.LOCK, Pin.LINK}:
-        return f"unmount on {name} what is mounted here as well: then its new address is taken"
+        return f"on {name}, unmount the volumes that are also mounted here; its new address then takes effect"
     return _for_cause(state, number, slot.cause, name)
 
 
@@ -81,11 +79,11 @@ def _for_cause(state: State, number: int, cause: Cause, name: str) -> str:
     if cause.errno == EADDRNOTAVAIL and wanted is not None:
         hosts = " and in /etc/hosts" if state.setup.engine == "corosync" else ""
         return (
-            f"give this node an address that one of its interfaces has, in the cluster engine's configuration{hosts};"
+            f"give this node an address that one of its interfaces has, in the nodelist{hosts};"
             f" or give an interface the address {wanted.address}"
         )
     if cause.errno == EADDRINUSE and wanted is not None:
-        return f"end the program that listens on port {wanted.port} (ss -ltnp), or set cluster.port on all nodes"
+        return f"stop the program that listens on port {wanted.port} (ss -ltnp), or set cluster.port on all nodes"
     return state.setup.for_errno(cause.errno)
 
 

@@ -90,7 +90,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
                 request=r.request,
                 node=_identity(r.identity),
                 seconds=_seconds(state, now, describe_request(r)),
-                why=r.reason or "it was asked this moment",
+                why=r.reason or "it has just been requested",
             )
             for r in state.requests.values()
         ),
@@ -139,7 +139,7 @@ def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tu
     if facts.silent is not None:
         call, seconds = facts.silent
         why_silent = "the kernel has not returned from this call; all other changes wait behind it"
-        waits.append(Wait(what=call, seconds=seconds, why=why_silent, do="look into the kernel's log (dmesg)"))
+        waits.append(Wait(what=call, seconds=seconds, why=why_silent, do="see the kernel's log (dmesg)"))
     return tuple(sorted(waits, key=lambda w: -w.seconds))
 
 

@@ -15,7 +15,7 @@ from o2cb_controld.status.reasons import (
 from o2cb_controld.topology import ORPHANS
 from protocol.frozen import frozen
 
-TREE: Final = "the node tree"
+TREE: Final = "the update of the node entries"
 STUCK_SECONDS: Final = 60.0
 """Seconds after which a wait that should end by itself is considered stuck."""
 
@@ -61,10 +61,10 @@ def current_waits(state: State) -> dict[str, Wait]:
         found[TREE] = Wait(suspended, remedies.for_tree(state))
     engine = state.engine
     if state.may_change and engine.up and (wrong := local_node_problem(state)):
-        found["adding of this node"] = Wait(wrong, remedies.for_local_node(state), node=engine.local)
+        found["addition of this node"] = Wait(wrong, remedies.for_local_node(state), node=engine.local)
     for number in unlisted_members(state):
-        why_not = "it is a member of the cluster engine, whose configuration has no node of that number"
-        found[f"adding of node {number}"] = Wait(why_not, remedies.for_unlisted_member(number), node=number)
+        why_not = "it is a cluster member, but the nodelist has no node of that number"
+        found[f"addition of node {number}"] = Wait(why_not, remedies.for_unlisted_member(number), node=number)
     difference = state.difference()
     renewed = difference.renewed()
     for number in difference.differing():
@@ -78,5 +78,5 @@ def current_waits(state: State) -> dict[str, Wait]:
     for r in state.requests.values():
         found[describe_request(r)] = Wait(r.reason if r.phase is LockState.QUEUED else "its grant is being sent")
     if state.shutdown not in (ShutdownPhase.RUNNING, ShutdownPhase.PROMISED):
-        found["end of this daemon"] = Wait(state.shutdown.value)
+        found["shutdown of this daemon"] = Wait(state.shutdown.value)
     return found

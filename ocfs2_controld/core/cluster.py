@@ -40,7 +40,7 @@ class Engine:
     """
 
     up: bool = False
-    why: str = "the engine has not answered yet"
+    why: str = "it has not answered yet"
     cluster: str = ""
     local: int = 0
     nodes: tuple[ConfiguredNode, ...] = ()

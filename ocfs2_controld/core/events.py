@@ -398,4 +398,4 @@ Event: TypeAlias = (
 )
 
 
-NOT_CHECKED = "corosync: it is away, or has not said yet whether dlm_controld runs on another node"
+NOT_CHECKED = "corosync: it is down, or has not reported yet whether dlm_controld runs on another node"

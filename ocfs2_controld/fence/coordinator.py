@@ -110,7 +110,7 @@ def _ignore(_s: Step, _life: Life, _: str) -> None:
 Rule: TypeAlias = Callable[[Step, Life, str], None]
 _P, _D = FencePhase, Input
 FENCING: Table[FencePhase, Input, Rule] = Table.of(
-    "The fencing of a lost life, on the node that acts",
+    "The fence of a lost boot, on the node that performs it",
     FencePhase,
     {
         _D.DUE: Row(

@@ -73,7 +73,7 @@ class FenceMonitor(Plugin):
         """Add the latest test results to the report."""
         tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
         agents = self.context.config.fencing.kind == "agents"
-        sentence = "a lost node is switched off by fence agents" if agents else "a lost node is fenced by Pacemaker"
+        sentence = "a failed node is powered off by fence agents" if agents else "a failed node is fenced by Pacemaker"
         fencing = Fencing(
             kind="command", alone=True, sentence=sentence, agents=agents, tests=tests, pacemaker=not agents
         )

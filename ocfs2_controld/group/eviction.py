@@ -80,10 +80,10 @@ def handle_bad_message(s: Step, event: BadMessageDelivered) -> None:
     if event.sender == s.state.member or event.sender not in s.state.channel.members:
         return
     if s.state.table is None:
-        why = f"this daemon cannot talk to the running cluster: what {peer} says cannot be understood: {event.why}"
+        why = f"this daemon cannot talk to the running cluster: a message from {peer} cannot be decoded: {event.why}"
         exit_daemon(s, why)
     elif view is not None and event.sender in view.members:
-        expel(s, event.sender, f"it says what cannot be understood: {event.why}")
+        expel(s, event.sender, f"it sent a message that cannot be decoded: {event.why}")
 
 
 def expel(s: Step, member: ViewMember, cause: str) -> None:

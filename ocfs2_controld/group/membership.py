@@ -40,7 +40,7 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
             s.do(log(Logged.ENGINE_DOWN, "error", cause=event.reason))
             # The CPG connection reports its own loss. A's corosync may return so fast that the daemon has rejoined the
             # CPG group before this event arrives, and what it has received since then must be kept.
-            stop.stop_all(s, f"the cluster engine is lost: {event.reason}")
+            stop.stop_all(s, f"the membership layer is unavailable: {event.reason}")
         case Configured():
             former = _removed_nodes(engine, event.nodes)
             state.engine = replace(
@@ -73,8 +73,10 @@ def _engine_up(s: Step, event: EngineUp) -> None:
     s.do(log(Logged.ENGINE_UP, cluster=event.cluster, local=event.local))
     if s.state.settings.cluster not in ("", event.cluster):
         expected = s.state.settings.cluster
-        why = f"it is of cluster {event.cluster}, and cluster.name in controld.toml is {expected}"
-        s.state.engine = replace(engine, up=False, why=why, do="correct one of them, and restart what has read it")
+        why = f"it reports cluster {event.cluster}, but cluster.name in controld.toml is {expected}"
+        s.state.engine = replace(
+            engine, up=False, why=why, do="correct one of them, and restart the program that reads it"
+        )
         return
     if s.state.locals and engine.cluster not in ("", event.cluster):
         # The mounts here belong to the previous cluster, and one table must not mix groups of two clusters.
@@ -159,7 +161,7 @@ def _note_forced_quorum(s: Step, before: Engine) -> None:
 def why_in_use(state: State) -> str:
     """Why the daemon and corosync must keep running, for the operator."""
     names = [local.label or fs for fs, local in sorted(state.locals.items())]
-    return f"mount groups are live on this node: {', '.join(names)}; unmount first"
+    return f"mount groups are active on this node: {', '.join(names)}; unmount first"
 
 
 def announce_identity(s: Step) -> None:
@@ -197,10 +199,10 @@ def report_lost_nodes(s: Step) -> None:
     for life in away:
         since = state.away.get(life.node, s.now)
         if has_left(state, life):
-            stop.stop_groups_of(s, life.node, f"{state.engine.name(life.node)}: it is gone")
-            s.send(Lost(life, "it has left the engine"))
+            stop.stop_groups_of(s, life.node, f"{state.engine.name(life.node)} has left the cluster")
+            s.send(Lost(life, "it has left the cluster"))
         elif lowest and s.now >= since + state.settings.grace_seconds:
-            s.send(Lost(life, f"its daemon was silent for {s.now - since:.0f} s"))
+            s.send(Lost(life, f"its daemon did not respond for {s.now - since:.0f} s"))
 
 
 def expel_silent_members(s: Step) -> None:

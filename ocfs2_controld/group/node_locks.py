@@ -83,7 +83,14 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
             s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=f"there is no node {message.number}"))
         case _:
             s.count("violations")
-            s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=f"{message.word} is not for it to say"))
+            s.do(
+                log(
+                    Event.VIOLATION,
+                    "warning",
+                    peer="o2cb_controld",
+                    cause=f"{message.word} is not a message that it may send",
+                )
+            )
 
 
 def _granted(s: Step, request: int, descriptor: bool) -> None:
@@ -92,7 +99,14 @@ def _granted(s: Step, request: int, descriptor: bool) -> None:
     identity = locks.pending.get(request)
     if not descriptor:
         s.count("violations")
-        s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause="LOCKED without a descriptor is no grant"))
+        s.do(
+            log(
+                Event.VIOLATION,
+                "warning",
+                peer="o2cb_controld",
+                cause="LOCKED arrived without a descriptor, so it grants nothing",
+            )
+        )
         if identity is not None:
             _set_locks(s, replace(locks, pending=locks.pending.without(request)))
             s.needs_changed = True

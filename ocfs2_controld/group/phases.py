@@ -88,7 +88,7 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
         local.links = FrozenMap({n: wanted.get(n) for n in local.links})
         s.do(log(Event.GROUP_RAN_ON, fs=fs, start=str(g.start), members=[str(x) for x in g.members]))
     else:
-        stop_group(s, fs, "its links are not those of its last START")
+        stop_group(s, fs, "its links differ from those of its last START")
 
 
 def _finish(s: Step, fs: str, local: Local, g: Group) -> None:
@@ -159,11 +159,13 @@ def _answer(s: Step, fs: str, local: Local, g: Group) -> None:
         case Phase.LOCK:
             _lock_answer(s, fs, g)
         case Phase.STOP if me in g.members:
-            stop_group(s, fs, f"{name_of(state, g.joiner)} joins" if g.joiner is not None else "the members change")
+            stop_group(
+                s, fs, f"{name_of(state, g.joiner)} joins" if g.joiner is not None else "the members are changing"
+            )
             s.send(Stopped(fs, g.start))
         case Phase.START | Phase.RECOVER if me in g.members:
             if local.started != g.start:
-                stop_group(s, fs, "the members change")
+                stop_group(s, fs, "the members are changing")
             state.driver.prepare(s, fs, g)
             if me in g.unstopped:
                 s.send(Stopped(fs, g.start))
@@ -297,9 +299,7 @@ def handle_refusal(s: Step, message: Refuse) -> None:
     if message.joiner == s.state.me:
         # A peer may send any value. Do not pass one that a STATUS cannot carry on to our client (invariant 13).
         code = message.errno if 0 < message.errno <= MAX_ERRNO else EPERM
-        reason = (
-            message.reason or f"a member of {title(s.state, message.fs)} cannot link this node, and does not say why"
-        )
+        reason = message.reason or f"a member of {title(s.state, message.fs)} cannot link this node, and gave no reason"
         s.do(log(Event.JOIN_UNDONE, "warning", fs=message.fs, life=str(message.joiner), cause=reason))
         s.state.driver.mount_event(s, MountEvent.REFUSED, message.fs, Details(code=code, text=reason))
 

@@ -64,11 +64,11 @@ def members_changed(s: Step, event: ChannelMembers) -> None:
     state = s.state
     for m, why in event.left:
         if why is Reason.NODEDOWN:
-            stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: it is gone")
+            stop_groups_of(s, m.node, f"{state.engine.name(m.node)} has left the cluster")
             absence.node_left(s, m.node)
         else:
             if state.table is not None and state.minor < RUNS_ON:
-                stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: its daemon is away")
+                stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: its daemon is not responding")
             if m.node != state.engine.local:
                 absence.daemon_left(s, m.node)
                 timing.daemon_left(s, m.node)
@@ -106,7 +106,7 @@ def ring_changed(s: Step, event: ChannelRing) -> None:
 
 def channel_lost(s: Step, why: str) -> None:
     """Handle the loss of the CPG connection: the groups stop, but links and mounts stay."""
-    stop_all(s, f"the engine's channel is lost: {why}")
+    stop_all(s, f"the connection to the process group is lost: {why}")
     s.state.channel = replace(
         s.state.channel, ring=None, members=(), expelled=frozenset(), ignoring=frozenset(), doubt=True, why=why
     )
@@ -169,7 +169,7 @@ def send_statement(s: Step) -> None:
         return
     state.announced = identity
     if channel.doubt:
-        stop_all(s, "the other nodes could have had a quorum without this one")
+        stop_all(s, "the other nodes may have had quorum without this one")
     statement = Statement(
         view=view,
         life=state.me,
@@ -220,7 +220,8 @@ def _restart_to_rejoin(s: Step, peer: str) -> None:
     """
     if not any(local.region for local in s.state.locals.values()):
         exit_daemon(
-            s, f"ocfs2_controld on {peer} answers again, and this one has gone on without it: it has to start anew"
+            s,
+            f"ocfs2_controld on {peer} responds again, but this daemon has continued without it, and must be restarted",
         )
 
 
@@ -274,7 +275,7 @@ def _complete_change(s: Step, view: View) -> None:
     state.away = FrozenMap({n: state.away.get(n, s.now) for n in sorted(still)})
     state.channel = replace(state.channel, change=outcome.change, doubt=False, minority=False)
     coordinator.change_completed(s, statements)
-    why = "others have recovered it, or have it switched off"
+    why = "other nodes have recovered it, or are fencing it"
     must_go = {life.node: Eviction(s.now + EVICT_SECONDS, why, daemon=False) for life in outcome.stale}
     state.evictions = FrozenMap({**{n: out for n, out in state.evictions.items() if n not in state.present}, **must_go})
     lives = [str(p.life) for p in state.present.values()]
@@ -283,7 +284,7 @@ def _complete_change(s: Step, view: View) -> None:
     s.dirty.update(outcome.table.groups, state.locals)
     s.needs_changed = True
     if state.me in outcome.stale:
-        reset_node(s, "others have recovered this node, or are having it switched off: only a reset brings it back")
+        reset_node(s, "other nodes have recovered this node, or are fencing it: it must be reset to rejoin")
 
 
 def _present(member: ViewMember, statement: Statement) -> Present:

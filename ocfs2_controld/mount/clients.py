@@ -208,11 +208,11 @@ def _fenced(s: Step, event: ClientEvent) -> None:
         return
     lives = _lost_lives(s.state, m.node, m.life)
     if not s.state.complete:
-        code, text = EBUSY, "The cluster is in the midst of a change of membership; say it again in a moment"
+        code, text = EBUSY, "The cluster membership is changing; try again in a moment"
     elif not lives:
         code, text = ENOENT, f"No group waits for a fence of {m.node}; nothing was changed"
     else:
-        code, text = 0, f"{m.node} is taken as fenced"
+        code, text = 0, f"{m.node} is recorded as fenced"
         _acknowledge(s, lives, uid)
     s.do(Answer(event.connection, code, text))
 
@@ -222,7 +222,9 @@ def acknowledged(s: Step, event: Acknowledged) -> None:
     asked = _unfenced(s.state) if s.state.complete else ()
     lives = [x for x in asked if x.node == event.node]
     if not lives:
-        why = "no group waits for its fence" if s.state.complete else "the members change: say it again in a moment"
+        why = (
+            "no group waits for its fence" if s.state.complete else "the membership is changing; try again in a moment"
+        )
         s.do(log(Event.NOTE, "warning", cause=f"fence_ack {event.node} has changed nothing: {why}"))
     _acknowledge(s, lives, event.uid)
 
@@ -237,13 +239,13 @@ def _replace(s: Step, event: ClientEvent) -> None:
     s.state.shutdown = REPLACED
     s.do(
         log(Event.REPLACED, "warning"),
-        Answer(event.connection, 0, "OK, everything is left standing for the successor"),
-        Exit(0, "replaced: everything is left standing for a successor"),
+        Answer(event.connection, 0, "OK, mounts and groups are kept for the next daemon"),
+        Exit(0, "replaced: mounts and groups are kept for the next daemon"),
     )
 
 
 def _not_a_request(s: Step, event: ClientEvent) -> None:
-    _reject(s, event, EINVAL, f"{_message(event).word} is not for a client to say")
+    _reject(s, event, EINVAL, f"{_message(event).word} is not a client request")
 
 
 def _malformed(s: Step, event: ClientEvent) -> None:
@@ -296,7 +298,7 @@ def handle_event(s: Step, event: ClientEvent) -> None:
         case ClientRequest(message=message):
             request = _REQUESTS.get(type(message), RequestKind.WRONG)
             if request in _CHANGES and not session.peer.trusted:
-                _reject(s, event, EPERM, f"Only root may say {message.word}")
+                _reject(s, event, EPERM, f"Only root may send {message.word}")
                 return
         case BadClientRequest():
             request = RequestKind.GARBLED

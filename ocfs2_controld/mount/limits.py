@@ -13,14 +13,20 @@ def check_limits(state: State, fs: str, service: str) -> tuple[int, str] | None:
     if local is not None:
         if service in local.services or len(local.services) < MAX_SERVICES:
             return None
-        return ENOSPC, f"Filesystem {fs} has {MAX_SERVICES} services on this node, the most it can have: end one first"
+        return (
+            ENOSPC,
+            f"Filesystem {fs} has {MAX_SERVICES} services on this node, which is the limit: release one first",
+        )
     if len(state.locals) >= MAX_FILESYSTEMS:
-        return ENOSPC, f"This node uses {len(state.locals)} filesystems, {MAX_FILESYSTEMS} at most: unmount one first"
+        return (
+            ENOSPC,
+            f"This node uses {len(state.locals)} filesystems, and the limit is {MAX_FILESYSTEMS}: unmount one first",
+        )
     # This includes local joins in progress. Each node counts alone, so concurrent mounts may overshoot slightly.
     groups = {*state.table.groups, *state.locals} if state.table is not None else set(state.locals)
     if fs not in groups and len(groups) >= MAX_GROUPS:
         return (
             ENOSPC,
-            f"The cluster uses {len(groups)} filesystems, {MAX_GROUPS} at most: unmount one everywhere first",
+            f"The cluster uses {len(groups)} filesystems, and the limit is {MAX_GROUPS}: unmount one everywhere first",
         )
     return None

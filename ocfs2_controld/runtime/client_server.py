@@ -150,7 +150,7 @@ class ClientServer:
             descriptor.close()
         queue = self._queues[connection.id]
         if queue.posted + len(queue.requests) >= MAX_WAITING:
-            why = f"{MAX_WAITING} of your requests wait already; send the next when one is answered"
+            why = f"{MAX_WAITING} of your requests are already waiting; send the next when one is answered"
             self._log(log(Logged.VIOLATION, "warning", peer=str(connection), cause=why))
             self.server.violations[Violation.TOO_MANY_REQUESTS] += 1
             connection.send(client.status(EBUSY, why))
@@ -196,7 +196,7 @@ class ClientServer:
         try:
             mount, found = await in_thread(partial(self._resolve_blocking, mount), "device")
         except OSError as error:
-            found = ResolvedDevice(None, (error.errno or EBUSY, f"cannot look at the device: {error.strerror}"))
+            found = ResolvedDevice(None, (error.errno or EBUSY, f"cannot examine the device: {error.strerror}"))
         if connection in self._queues:
             queue.resolving = False
             self._post_request(queue, ev.ClientRequest(connection, mount, found.device, found.problem, found.label))

@@ -199,7 +199,9 @@ class KernelVolumes:
                 return self._search(fs)
             found = identify(path)
             if device and str(found) != device:
-                return DeviceAnswer(fs, free=False, why=f"{shown(path)} is {found} by now, and it lay on {device}")
+                return DeviceAnswer(
+                    fs, free=False, why=f"{shown(path)} is now {found}, but the filesystem was on {device}"
+                )
             match self._table.busy(path, found):
                 case Busy.FREE:
                     return DeviceAnswer(fs, free=True, why="")
@@ -207,7 +209,7 @@ class KernelVolumes:
                     why = f"{shown(path)} is in use: a lazy unmount, another namespace, or another program"
                     return DeviceAnswer(fs, free=False, why=why)
                 case Busy.UNKNOWN:
-                    return DeviceAnswer(fs, free=False, why=f"whether {shown(path)} is in use cannot be found out")
+                    return DeviceAnswer(fs, free=False, why=f"cannot determine whether {shown(path)} is in use")
         except O2cbError as error:
             return DeviceAnswer(fs, free=False, why=error.sentence())
 
@@ -216,9 +218,9 @@ class KernelVolumes:
         try:
             bearing = [path for path in self._devices() if _uuid_of(path).upper() == fs]
         except OSError as error:
-            return DeviceAnswer(fs, free=False, why=f"its device cannot be looked for: {error.strerror}")
+            return DeviceAnswer(fs, free=False, why=f"cannot search for its device: {error.strerror}")
         if not bearing:
-            why = "which device it lies on is not known since the restart, and none here bears its UUID"
+            why = "its device is unknown since the restart, and no device here has its UUID"
             return DeviceAnswer(fs, free=False, why=why)
         answers = [self.busy(fs, path, "") for path in bearing]
         return next((answer for answer in answers if not answer.free), DeviceAnswer(fs, free=True, why=""))

@@ -97,7 +97,7 @@ class OrderingClient:
 
     def disconnected(self, cause: StreamEnd) -> None:
         """Callback of RecordClient."""
-        self._post(OrderingDown(f"the connection with o2cb_controld ended: {cause}"))
+        self._post(OrderingDown(f"the connection to o2cb_controld was closed: {cause}"))
 
     def unreachable(self, reason: str) -> None:
         """Callback of RecordClient."""
@@ -114,7 +114,7 @@ class OrderingClient:
         if descriptor is not None:
             if granted and len(self._queued) >= MAX_QUEUED_GRANTS:
                 # Treat it as a grant without a descriptor: the state machine asks again if it still needs the lock.
-                cause = f"{MAX_QUEUED_GRANTS} grants wait already; one more is given back"
+                cause = f"{MAX_QUEUED_GRANTS} grants are already queued; a further one is released"
                 self._log(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
                 granted = False
             if granted:
@@ -131,6 +131,6 @@ class OrderingClient:
 
         The state machine asks again. Without a delay it would do so hundreds of times a second during the shortage.
         """
-        cause = f"a lock came without its descriptor: this process may have none left; {shortage(errno.EMFILE)}"
+        cause = f"a lock arrived without its descriptor: this process may have none left; {shortage(errno.EMFILE)}"
         self._log(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
         asyncio.get_running_loop().call_later(RETRY_SECONDS, self._post, OrderingReceived(message, False))

@@ -84,7 +84,7 @@ class BackgroundTasks:
         try:
             await worker.do(lambda: driver.keep_refs(fs, count))
         except (O2cbError, OSError) as error:
-            cause = f"{error}; a restart of the daemon would not know that {fs} is held by hand"
+            cause = f"{error}; a restart of the daemon would not know that {fs} has a manual reference"
             self._logger.write(log(Event.SURPRISE, "warning", fs=fs, state="reference count", cause=cause))
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -103,7 +103,7 @@ class BackgroundTasks:
         """Run the fence and always post a result: a fence that never ends would keep its volumes frozen."""
         target = Target(fence.name, fence.life.node, fence.address, fence.life.boot)
         if not fence.name:
-            why = f"the cluster engine's configuration has no node of number {target.number} any more"
+            why = f"node {target.number} is no longer in the nodelist"
             outcome = FenceResult(None, "", 0.0, f"no fence was attempted: {why}, so its name is not known")
         else:
             try:
@@ -135,7 +135,7 @@ class BackgroundTasks:
                 await in_thread(self._logger.flush, "flush")
                 await in_thread(lambda: kernel.power_off(why), "power off")
             except (O2cbError, OSError) as error:
-                cause = f"this node must be reset, and cannot reset itself: {error}; switch it off"
+                cause = f"this node must be reset, and cannot reset itself: {error}; power it off"
                 self._logger.write(log(Event.PUT_OUT, "error", cause=cause))
                 notify(f"STATUS={cause}")
             await asyncio.sleep(POWER_OFF_SECONDS)

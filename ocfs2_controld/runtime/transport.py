@@ -80,9 +80,7 @@ class Transport:
         self._assemblers.clear()
         self._abandoned = True
         self._abandon()
-        self._post(
-            ChannelDown(f"{MAX_EVENTS} events wait here, so that it is too far behind to go on: restart this daemon")
-        )
+        self._post(ChannelDown(f"{MAX_EVENTS} events are queued, too many to catch up: restart this daemon"))
 
     def _assemble(self, sender: ViewMember, payload: bytes) -> None:
         try:

@@ -25,7 +25,7 @@ def title(state: State, fs: str) -> str:
 
 def wrong_cluster(volume: str, ours: str) -> str:
     """Return the error message for a volume of another cluster."""
-    return f"Invalid cluster name: the volume is of cluster {volume}, this node of {ours}"
+    return f"Invalid cluster name: the volume belongs to cluster {volume}, this node to {ours}"
 
 
 def name_of(state: State, life: Life) -> str:
@@ -54,27 +54,27 @@ def exchange_wait(state: State) -> str:
     """Return why the membership change is not complete; empty if it is."""
     channel = state.channel
     if not state.engine.up:
-        return f"the cluster engine: {state.engine.why}"
+        return f"the membership layer: {state.engine.why}"
     if state.member not in channel.members:
-        return f"the channel of the cluster engine: {channel.why or 'not joined yet'}"
+        return f"the daemons' process group: {channel.why or 'not joined yet'}"
     if channel.ring is None:
-        return "the cluster engine: its ring is not known yet"
+        return "the membership layer: its ring is not known yet"
     if channel.refused:
         return "; ".join(why for _, why in sorted(channel.refused.items()))
     if channel.change is None:
         view = state.view
         missing = [m.node for m in view.members if m not in channel.statements] if view else []
         if channel.statement_sent and state.member.node in missing:
-            return "the cluster engine: it has not delivered what this node said"
+            return "the membership layer: it has not delivered this node's messages"
         if missing:
-            return f"an answer of ocfs2_controld on {', '.join(state.engine.name(n) for n in missing)}"
+            return f"an answer from ocfs2_controld on {', '.join(state.engine.name(n) for n in missing)}"
     return ""
 
 
 def why_not_ready(state: State) -> str:
     """Return why this daemon is not ready; empty if it is (invariant 16)."""
     if state.table is None:
-        return exchange_wait(state) or "the first change is not complete yet"
+        return exchange_wait(state) or "the first membership change is not complete yet"
     return "" if state.locks.connected else state.locks.why
 
 
@@ -93,7 +93,7 @@ def detection_wait(state: State, silent: float) -> str:
     limit = state.engine.detection
     if silent >= limit:
         return ""
-    return f"a node may have failed, which corosync takes up to {limit:.0f} s to find out (token and consensus)"
+    return f"a node may have failed, which corosync takes up to {limit:.0f} s to detect (token and consensus)"
 
 
 def one_per_node(lives: Iterable[Life]) -> tuple[Life, ...]:
@@ -126,12 +126,12 @@ def fence_wait(state: State, life: Life, now: float) -> str:
     if not state.has_quorum:
         return f"{unseen}; fencing waits for quorum"
     if state.settings.fencing is FencingKind.MANUAL:
-        return f"{unseen}; fencing is manual: an operator must say that it is off"
+        return f"{unseen}; fencing is manual: an operator must confirm that it is off"
     actor = who_fences(state, life)
     if not actor:
         return f"{unseen}; no node is able to fence it"
     if actor != state.engine.local and not (life in state.fences and state.fences[life].requested):
-        return f"{unseen}; {state.engine.name(actor)} fences it, and its log says how that goes"
+        return f"{unseen}; {state.engine.name(actor)} is fencing it; see the log there"
     fence = state.fences.get(life)
     if fence is None:
         return f"{unseen}, and is not fenced yet"
@@ -141,17 +141,18 @@ def fence_wait(state: State, life: Life, now: float) -> str:
 def _own_fence_wait(fence: Fence, life: Life, name: str, unseen: str, now: float) -> str:
     match fence.phase:
         case FencePhase.ANNOUNCED:
-            return f"{unseen}; its fence begins as soon as the others have heard of that"
+            return f"{unseen}; fencing begins once the other nodes have been notified"
         case FencePhase.RUNNING:
-            return f"fence command for {name}: try {fence.attempts} is running"
+            return f"fence command for {name}: attempt {fence.attempts} is running"
         case FencePhase.FAILED:
             left = max(0.0, fence.due - now)
-            return f'fence command for {name}: try {fence.attempts} failed, "{fence.text}"; next try in {left:.0f} s'
+            failure = f'attempt {fence.attempts} failed, "{fence.text}"'
+            return f"fence command for {name}: {failure}; next attempt in {left:.0f} s"
         case FencePhase.WAITING:
             suspended = "ocfs2_controld starts there" if life.unknown else "it comes back"
             return f"{unseen}; it is fenced in {max(0.0, fence.due - now):.0f} s unless {suspended} first"
         case FencePhase.DONE:
-            return f"{name} is off; the others are being told"
+            return f"{name} is off; the other nodes are being notified"
 
 
 def away_waits(state: State, g: Group, now: float) -> str:
@@ -163,9 +164,8 @@ def away_wait(state: State, life: Life, now: float) -> str:
     """Describe the wait for a member whose daemon is not responding."""
     since = state.away.get(life.node, now)
     left = max(0.0, since + state.settings.grace_seconds - now)
-    return (
-        f"ocfs2_controld on {name_of(state, life)} silent for {now - since:.0f} s; the node is fenced in {left:.0f} s"
-    )
+    name = name_of(state, life)
+    return f"ocfs2_controld on {name} has not responded for {now - since:.0f} s; the node is fenced in {left:.0f} s"
 
 
 def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
@@ -174,10 +174,10 @@ def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
     engine, channel = state.engine, state.channel
     silent = exchange_wait(state)
     ring_ok = not silent and engine.ring == channel.ring
-    ring = Condition("ring", ring_ok, silent or ("" if ring_ok else "quorum is not known yet for the channel's ring"))
+    ring = Condition("ring", ring_ok, silent or ("" if ring_ok else "quorum is not known yet for the current ring"))
     votes = f"{len(engine.members)}/{len(engine.nodes)}"
     quorate = engine.up and engine.quorate
-    lacking = f"no quorum ({votes} nodes)" if engine.up else "without the cluster engine there is no quorum"
+    lacking = f"no quorum ({votes} nodes)" if engine.up else "there is no quorum without the membership layer"
     quorum = Condition("quorum", quorate, "" if quorate else lacking)
     pending = unfenced(state, g.lost)
     fencing = Condition("fencing", not pending, _group_fence_wait(state, fs, pending[0], now) if pending else "")
@@ -212,7 +212,7 @@ def previous_boot_wait(state: State, lives: Iterable[Life]) -> str:
     """Return the recovery that keeps one of these nodes from being linked; empty if none does."""
     for life in lives:
         if other := state.driver.link_blocked_by(state, life):
-            return f"the recovery of {title(state, other)} from an older life of {name_of(state, life)}"
+            return f"the recovery of {title(state, other)} from a previous boot of {name_of(state, life)}"
     return ""
 
 
@@ -222,10 +222,10 @@ def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
     if not locks.connected:
         return locks.why
     if key in locks.queued:
-        return f"the lock of {name}: {locks.queued[key]}"
+        return f"the node-entry lock of {name}: {locks.queued[key]}"
     if key in locks.refused:
-        return f"the lock of {name}: {locks.refused[key][1]}"
-    return f"the lock of {name}: o2cb_controld has not answered"
+        return f"the node-entry lock of {name}: {locks.refused[key][1]}"
+    return f"the node-entry lock of {name}: o2cb_controld has not answered"
 
 
 def group_wait(state: State, fs: str, now: float) -> str:
@@ -245,8 +245,8 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
     missing = tuple(x for x in g.members if x not in g.answers)
     if g.phase is Phase.LOCK and g.joiner is not None:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
-        ask = "; the status there says what they wait for" if state.driver.rules.locks_per_boot else ""
-        return f"the nodes' locks on {names(state, holders)}{ask}"
+        ask = "; status there shows what they wait for" if state.driver.rules.locks_per_boot else ""
+        return f"the node-entry locks on {names(state, holders)}{ask}"
     if silent := votes.unacknowledged(state, fs):
         return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
     return f"START of {title(state, fs)} on {names(state, missing)}" if missing else ""
@@ -262,11 +262,11 @@ def _cluster_wait(state: State, now: float) -> str:
     if silent := exchange_wait(state):
         return silent
     if (pending := undelivered_for(state, now)) is not None:
-        cause = detection_wait(state, pending) or "it may hang"
-        return f"the cluster engine: for {pending:.0f} s it has not delivered what this node said; {cause}"
+        cause = detection_wait(state, pending) or "it may be hung"
+        return f"the membership layer: it has not delivered this node's messages for {pending:.0f} s; {cause}"
     if not state.has_quorum:
         votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
-        return f"quorum ({votes} nodes are here)"
+        return f"quorum ({votes} nodes present)"
     return "" if obstacle is None else obstacle.why
 
 
@@ -286,13 +286,13 @@ def why_mount_waits(state: State, fs: str, now: float) -> str:
     """Return what a MOUNT of this filesystem waits for."""
     local, g = state.local(fs), state.group(fs)
     if local.usage is Usage.RELEASING:
-        return f"the device is still in use after its unmount: {local.busy or 'not known yet by whom'}"
+        return f"the device is still in use after its unmount: {local.busy or 'its user is not known yet'}"
     if local.usage is Usage.LEAVING:
-        return f"this node's own leave of {title(state, fs)}: {group_wait(state, fs, now) or 'on its way'}"
+        return f"this node's own leave of {title(state, fs)}: {group_wait(state, fs, now) or 'in progress'}"
     if state.service is not True:
         return "o2cb_controld: its service lock"
     if why := _cluster_wait(state, now):
         return why
     if g.joiner is not None and g.joiner != state.me:
-        return f"{name_of(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'on its way'}"
+        return f"{name_of(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'in progress'}"
     return group_wait(state, fs, now) or "its turn to join"

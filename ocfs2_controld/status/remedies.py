@@ -11,7 +11,7 @@ from ocfs2_controld.status.fencing import fence_delay
 from ocfs2_controld.status.reasons import detection_wait, name_of, undelivered_for, unfenced
 from protocol.identity import Life, NodeIdentity
 
-SEE_REASON: Final = "what the reason names"
+SEE_REASON: Final = "correct the problem described in the reason"
 
 
 def for_engine(state: State) -> str:
@@ -77,7 +77,7 @@ def for_group(state: State, fs: str, now: float) -> str:
     if do := next(filter(None, (_for_address_mismatch(state, x) for x in sorted(local.needs))), ""):
         return do
     if votes.unacknowledged(state, fs):
-        return "look at the status there, and restart an ocfs2_controld that hangs"
+        return "check status there, and restart ocfs2_controld if it is hung"
     return for_refusal(state, fs)
 
 
@@ -96,6 +96,6 @@ def _for_address_mismatch(state: State, identity: NodeIdentity) -> str:
     if here is None or here.address == identity.address or identity.key in state.locks.held:
         return ""
     return (
-        f"{here.name} says that it is at {identity.address}, and the cluster engine's configuration here has "
-        f"{here.address}: make that the same on all nodes; if the address was changed, unmount on {here.name}"
+        f"{here.name} reports the address {identity.address}, but the nodelist here has "
+        f"{here.address}: make it the same on all nodes; if the address was changed, unmount on {here.name}"
     )

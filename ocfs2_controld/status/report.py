@@ -49,14 +49,14 @@ _FENCING: Final = {
     FencingKind.NONE: Fencing(
         kind="none",
         alone=True,
-        sentence="a lost node is taken for off without anybody's looking: UNSAFE, for it may still write",
+        sentence="a failed node is assumed to be off without any check: UNSAFE, because it may still write",
     ),
     FencingKind.MANUAL: Fencing(
         kind="manual",
         alone=False,
-        sentence="an operator switches a lost node off and says so with ocfs2_ctl fence ack NODE",
+        sentence="an operator powers a failed node off and confirms that with ocfs2_ctl fence ack NODE",
     ),
-    FencingKind.COMMAND: Fencing(kind="command", alone=True, sentence="a lost node is switched off by a command"),
+    FencingKind.COMMAND: Fencing(kind="command", alone=True, sentence="a failed node is powered off by a command"),
 }
 _CONDITIONS: Final[dict[str, Literal["ring", "quorum", "fencing", "stopped", "locks"]]] = {
     "ring": "ring",
@@ -341,7 +341,7 @@ def _waits_for(state: State, fs: str, now: float, local: Local | None) -> str:
     if local is None:
         return reasons.group_wait(state, fs, now)
     if local.usage is Usage.RELEASING:
-        return f"the device, which is still in use: {local.busy or 'the kernel has not said by whom'}"
+        return f"the device, which is still in use: {local.busy or 'its user is not known'}"
     if local.usage is Usage.LEAVING:
         return reasons.exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave")
     if local.usage in (Usage.JOINING, Usage.WITHDRAWING):
@@ -391,7 +391,7 @@ def _lost(state: State, life: Life, now: float, facts: Facts) -> Lost:
         # Another node is fencing. All nodes learn that an attempt began or failed, but not why.
         failures, acts = facts.failures.get(life, 0), life in table.begun
         attempts = failures + acts
-        error = f"the log of {state.engine.name(actor)} says why" if failures and not acts else None
+        error = f"see the log of {state.engine.name(actor)}" if failures and not acts else None
     fenced = table is not None and life in table.fenced
     hold = None if fenced else fence_delay(state, life, now)
     return Lost(

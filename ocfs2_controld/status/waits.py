@@ -93,11 +93,11 @@ def waits(state: State, now: float) -> tuple[Wait, ...]:
 
 def _engine_waits(state: State, now: float) -> Iterator[Wait]:
     if silent := exchange_wait(state):
-        yield Wait("the change of members", state.channel.since, silent, remedies.for_channel(state, now))
+        yield Wait("the membership change", state.channel.since, silent, remedies.for_channel(state, now))
     if (pending := undelivered_for(state, now)) is not None:
-        why = f"the cluster engine has not delivered it for {pending:.0f} s"
+        why = f"the membership layer has not delivered them for {pending:.0f} s"
         why, do = ": ".join(filter(None, (why, detection_wait(state, pending)))), remedies.for_silence(state, pending)
-        yield Wait("what this node said to the others", state.in_flight_since, why, do)
+        yield Wait("delivery of this node's messages", state.in_flight_since, why, do)
 
 
 def _fence_waits(state: State, now: float) -> Iterator[Wait]:
@@ -135,17 +135,17 @@ def _filesystem_waits(state: State, fs: str, local: Local, now: float) -> Iterat
             f"MOUNT of {name}", local.since, why_mount_waits(state, fs, now), remedies.for_group(state, fs, now), fs
         )
     elif local.usage is Usage.RELEASING:
-        why = f"the device is still in use after its unmount: {local.busy or 'the kernel has not said by whom'}"
-        do = "end what still uses the device (umount -l, other namespaces); one that is gone has to come back"
+        why = f"the device is still in use after its unmount: {local.busy or 'its user is not known'}"
+        do = "stop whatever still uses the device (umount -l, other namespaces); if the device is gone, restore it"
         yield Wait(f"leave of {name}", local.since, why, do, fs)
     elif local.usage is Usage.LEAVING:
-        why = exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave is on its way")
+        why = exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave is in progress")
         do = remedies.for_channel(state, now) or remedies.for_refusal(state, fs)
         yield Wait(f"leave of {name}", local.since, why, do, fs)
     elif local.usage in (Usage.MOUNTING, Usage.MOUNTING_AGAIN):
-        why = "the client was told to go on, and has not said how its mount went"
+        why = "the client was allowed to mount, and has not reported the result"
         if now - local.since >= MOUNT_SECONDS:
-            do = "see what the mount waits for in the kernel (dmesg), or end its client"
+            do = "see what the mount waits for in the kernel (dmesg), or kill its client"
         yield Wait(f"mount of {name}", local.since, why, do, fs)
     elif local.stopped_at is not None and local.region:
         why = group_wait(state, fs, now) or local.stop_cause
@@ -164,9 +164,9 @@ def _unmanaged_mount_waits(state: State) -> Iterator[Wait]:
     """Yield mounts that no client requested. `fs` is unset, or status would hide them behind the group's problems."""
     for fs, since in sorted(state.unmanaged_mounts.items()):
         points = ", ".join(shown(point) for point in state.mounts.get(fs, ()))
-        why = f"{fs} is mounted, and no client has asked for it: other nodes do not hear when this node dies"
-        do = f'umount it, and mount it by a client that asks: all do where the volume is labelled "{MANAGED_STACK}"'
-        yield Wait(f"the group of the mount on {points}", since, why, do)
+        why = f"{fs} was mounted without asking this daemon: other nodes will not be told if this node fails"
+        do = f'unmount it, and mount it with a tool that asks: all do if its cluster stack is "{MANAGED_STACK}"'
+        yield Wait(f"the mount group of {points}", since, why, do)
 
 
 def log_long_waits(s: Step) -> None:

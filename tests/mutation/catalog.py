@@ -217,7 +217,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "run-on-when-a-member-is-lost",
         "law 6",
         VIEWS,
-        '            stop_groups_of(s, m.node, f"{state.engine.name(m.node)}: it is gone")\n',
+        '            stop_groups_of(s, m.node, f"{state.engine.name(m.node)} has left the cluster")\n',
         "            pass\n",
     ),
     _m(
@@ -284,7 +284,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-start-that-is-not-ours",
         "law 7",
         GROUPWORK,
-        '            if local.started != g.start:\n                stop_group(s, fs, "the members change")\n',
+        '            if local.started != g.start:\n                stop_group(s, fs, "the members are changing")\n',
         "",
     ),
     _m(
@@ -544,7 +544,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "stated-before-the-stop",
         "rule stopped",
         VIEWS,
-        '        stop_all(s, "the other nodes could have had a quorum without this one")',
+        '        stop_all(s, "the other nodes may have had quorum without this one")',
         "        pass",
     ),
     _m(

@@ -119,7 +119,7 @@ OF_DLM = (
         "unlink-while-it-runs",
         "law 19, rule stopped",
         GROUPWORK,
-        '            if local.started != g.start:\n                stop_group(s, fs, "the members change")\n',
+        '            if local.started != g.start:\n                stop_group(s, fs, "the members are changing")\n',
         "",
     ),
     Mutation(

@@ -243,7 +243,7 @@ def story_7(lab: Lab, strike: Strike) -> None:
         assert n1.links(vm) == ["n1"]
         standing = next(node for node in n1.look_again(2).nodes if node.name == "n2")
         assert standing.queue is not None
-        assert "ocfs2_controld holds its lock" in standing.queue
+        assert "ocfs2_controld holds its node-entry lock" in standing.queue
         assert not standing.links
         assert changes(lab, vm) == ["mkdir", "link", "unlink"]
         n1.kill(OCFS2)

@@ -136,7 +136,7 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
     assert f"join of {late.uuid[:8]} refused" in said
 
     waiting = n1.begin_mount(late, "/late")
-    until("the mount says what it waits for", lambda: "for quorum (1/3 nodes are here); gives up" in waiting.said())
+    until("the mount says what it waits for", lambda: "for quorum (1/3 nodes present); gives up" in waiting.said())
     n1.umount("/vm")
     assert not n1.dlm.spaces
     lab.hub("heal")
@@ -161,7 +161,7 @@ def test_beside_dlm_controld_asked_to_end_and_at_a_new_address(up: Up) -> None:
     n1.begin_lockspace("leave", "lvm_vg").worked()
     lab.rest()
     n1.signal(O2CB, signal.SIGTERM)
-    assert "ocfs2_controld runs" in n1.event(O2CB, "signal_refused")["cause"]
+    assert "ocfs2_controld is running" in n1.event(O2CB, "signal_refused")["cause"]
     assert lab.hub("ask_shutdown", node="n1", timeout=60.0)["allowed"]
     lab.hub("engine", node="n1", do="start")
     lab.rest()

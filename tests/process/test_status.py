@@ -110,7 +110,7 @@ def test_status_names_why_a_daemon_has_ended_until_it_is_ready_again(up: Up) -> 
     for _ in range(2):  # whoever starts it once more is told the same
         code, text = status(n1)
         assert code == 3
-        assert "the engine serves cluster demo, and cluster.name in the configuration is other" in text
+        assert "the membership layer reports cluster demo, but cluster.name in the configuration is other" in text
         assert "do   fix that cause, then start it: o2cb_sandbox" in text
         n1.start(O2CB)
         assert n1.exit_code(O2CB) == 1

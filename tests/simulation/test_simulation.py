@@ -14,10 +14,10 @@ FLOORS = {
     "Phases of a mount group": 15,
     "Usage of a filesystem on this node": 13,
     "A client's connection": 5,
-    "The fencing of a lost life, on the node that acts": 7,
-    "One number's change": 16,
+    "The fence of a lost boot, on the node that performs it": 7,
+    "The change of one node entry": 16,
     "One lock request": 2,
-    "The end of o2cb_controld": 7,
+    "The shutdown of o2cb_controld": 7,
 }
 """Pairs of each table that 50 runs must come to: somewhat below what was measured."""
 

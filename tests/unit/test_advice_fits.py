@@ -92,7 +92,7 @@ RULES: Final = (
     Rule(r"off, be sure|start ocfs2_controld on \S+;", lambda c: corosync(c) or real(c)),
     Rule(r"modprobe|configfs|debugfs|dmesg|/sys/|as root", real),
     Rule(r"kernel\.root", lambda c: not real(c)),
-    Rule(r"beats? on|on the disk|heartbeat on disk|of ocfs2-tools", lambda c: not links(c)),
+    Rule(r"beats? on|on the disk|disk heartbeat o[nf]|heartbeat on disk|of ocfs2-tools", lambda c: not links(c)),
     Rule(r"start\w*:? .*ocfs2_controld|fence ack|fencing|LINKS|\blinks?\b|volumes in use|relabel", links),
     Rule(r"(?i)lockspace|\bdlm\b|ocfs2_stack_user", dlm),
     Rule(

@@ -89,7 +89,7 @@ def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.
     desk.used("ocfs2")
     assert desk.call().mount(fs="G") == []
     assert desk.call().mount(fs="H") == [
-        (errno.ENOSPC, "This node uses 2 filesystems, 2 at most: unmount one first"),
+        (errno.ENOSPC, "This node uses 2 filesystems, and the limit is 2: unmount one first"),
     ]
     assert desk.call().mount(fs="F") == [(114, "Already mounted, go ahead")]
     desk.settle()
@@ -103,7 +103,9 @@ def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.Mon
         desk.client(2, fs)
         desk.settle()
     refused = desk.call().mount(fs="H")
-    assert refused == [(errno.ENOSPC, "The cluster uses 2 filesystems, 2 at most: unmount one everywhere first")]
+    assert refused == [
+        (errno.ENOSPC, "The cluster uses 2 filesystems, and the limit is 2: unmount one everywhere first")
+    ]
     here = desk.call()
     assert here.mount(fs="G") == []
     desk.settle()
@@ -116,7 +118,7 @@ def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.Mon
     desk.used("ocfs2", "by hand")
     (code, text) = desk.call().mount("by another hand")[0]
     assert code == errno.ENOSPC
-    assert text == f"Filesystem {F} has 2 services on this node, the most it can have: end one first"
+    assert text == f"Filesystem {F} has 2 services on this node, which is the limit: release one first"
     assert desk.call().mount("ocfs2") == [(114, "Already mounted, go ahead")]
 
 
@@ -345,7 +347,7 @@ def test_a_daemon_that_cannot_follow_leaves_the_channel(monkeypatch: pytest.Monk
             port.sink(ChannelRing(Ring(i, 1), (1,)))
         assert [type(e) for e in inbox] == [ChannelRing, ChannelRing, ChannelRing, ChannelDown]
         assert isinstance(inbox[-1], ChannelDown)
-        assert "3 events wait here" in inbox[-1].reason
+        assert "3 events are queued" in inbox[-1].reason
         inbox.clear()
         port.sink(ChannelMembers((member,), ((member, Reason.JOIN),), ()))
         assert (inbox, gone) == ([], ["left"]), "it does not come back by itself"
@@ -395,7 +397,7 @@ def test_who_says_more_than_the_mind_can_take_is_told_and_closed(
             patch.setattr("o2cb_controld.runtime.ordering_server.MAX_EVENTS", 0)
             await other.say(ordering.Unlocked(2))
             message, _ = await other.hear()
-            assert message == client.Status(errno.EBUSY, "0 events wait here already; ask again later")
+            assert message == client.Status(errno.EBUSY, "0 events are already queued; try again later")
             with pytest.raises(AssertionError, match="the connection was closed"):
                 await other.hear()
         other.close()

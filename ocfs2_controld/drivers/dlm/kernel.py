@@ -73,7 +73,7 @@ class LockspaceCalls:
                     KernelDone(call.call, call.fs, call.number, ENOENT if gone else refusal.errno, str(refusal))
                 )
             elif call.call is Call.REMOVE_REGION and any(x.errno and x.fs == call.fs for x in done):
-                done.append(KernelDone(call.call, call.fs, 0, EBUSY, "a link still stands"))
+                done.append(KernelDone(call.call, call.fs, 0, EBUSY, "a link still exists"))
             elif not certain:
                 done.append(KernelDone(call.call, call.fs, call.number, 0, ""))
         return done

@@ -102,9 +102,9 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     if state.fencing.self_fenced:
         return EIO, why_mount_waits(state, join.fs, now)
     if not engine.up and state.table is not None:
-        return ENOTCONN, f"the cluster engine is lost: {engine.why}"
+        return ENOTCONN, f"the membership layer is unavailable: {engine.why}"
     if engine.ring is not None and not engine.quorate:
-        return ENOTCONN, f"no quorum ({len(engine.members)}/{len(engine.nodes)} nodes are here)"
+        return ENOTCONN, f"no quorum ({len(engine.members)}/{len(engine.nodes)} nodes present)"
     # A node that was never seen may be about to start its daemon.
     owed = unfenced(state, (x for x in state.group(join.fs).lost if not x.unknown))
     if owed and state.settings.fencing is FencingKind.MANUAL:
@@ -225,4 +225,4 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
         # Nothing shows whether it was ever started, so it can neither continue as a member nor join as a new one.
         leave(s, fs)
         update(s.state, join=WaitingJoin(fs, s.now))
-        refuse(s, fs, EAGAIN, "ocfs2_controld was restarted in the midst of the join: try again")
+        refuse(s, fs, EAGAIN, "ocfs2_controld was restarted during the join: try again")

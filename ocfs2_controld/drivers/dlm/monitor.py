@@ -64,7 +64,7 @@ class Monitor:
             monitor = self._spaces.hold_monitor()
         except NotThere as refusal:
             do = "modprobe dlm (Debian's cloud kernel has none)"
-            raise ModuleNotLoaded("/dev/dlm-monitor", says="is not there", do=do) from refusal
+            raise ModuleNotLoaded("/dev/dlm-monitor", says="does not exist", do=do) from refusal
         parked = fd_store.inherited_descriptors()
         for name, descriptor in ((CLAIM, self._claim), (SERVICE, service.fileno()), (MONITOR, monitor)):
             if name in parked:

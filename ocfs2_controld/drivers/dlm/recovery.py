@@ -106,7 +106,7 @@ def prepare(s: Step, fs: str, g: Group) -> None:
             and not node_locks.linked(s, life.node)
         ):
             update(state, forgetting=dlm_state(state).forgetting | {(life, fs)})
-            why = "in case it was lost while this daemon was away" if life.unknown else None
+            why = "in case it failed while this daemon was down" if life.unknown else None
             s.do(SendOrdering(Forget(life, fs)), log(Event.FORGET_ASKED, fs=fs, life=str(life), cause=why))
 
 

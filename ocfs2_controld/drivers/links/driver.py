@@ -125,7 +125,7 @@ def _service_answered(s: Step, held: bool) -> None:
     for fs, local in s.state.locals.items():
         s.dirty.add(fs)
         if not held and local.usage is Usage.JOINING:
-            text = "o2cb_controld is ending on this node: mount again when it is back"
+            text = "o2cb_controld is shutting down on this node: mount again when it is back"
             dispatch(s, MountEvent.REFUSED, fs, Details(code=ESHUTDOWN, text=text))
 
 

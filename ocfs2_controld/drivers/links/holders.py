@@ -14,7 +14,7 @@ from protocol.client import MOUNT_SERVICE
 from protocol.frozen import FrozenMap
 
 TOOLS = frozenset({"fsck.ocfs2", "tunefs.ocfs2", "mkfs.ocfs2", "debugfs.ocfs2", "defragfs.ocfs2"})
-UNNAMED = "somebody since before the restart"
+UNNAMED = "manual reference from before the restart"
 """The display name of a manual reference from before the restart. A number is appended."""
 
 

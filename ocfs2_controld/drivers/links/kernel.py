@@ -58,7 +58,7 @@ class RegionCalls:
             return self.kernel.clusters()
         except NotThere as refusal:
             do = "modprobe ocfs2_nodemanager, with configfs mounted, and start o2cb_controld first"
-            raise ModuleNotLoaded("the kernel's cluster tree", says="is not there", do=do) from refusal
+            raise ModuleNotLoaded("the kernel's cluster tree", says="does not exist", do=do) from refusal
 
     def carry_out(self, cluster: str, calls: Iterable[CallKernel]) -> list[KernelDone]:
         """Make the calls in order and return their results. Kernel errors are returned, not raised."""
@@ -94,7 +94,7 @@ class RegionCalls:
     def _make(self, cluster: str, call: CallKernel, name: str) -> None:
         if call.number and not name:
             subject = f"node {call.number} in filesystem {call.fs}"
-            raise KernelRefusal(call.call.name.lower(), subject, ENOENT, why="no complete node has that number")
+            raise KernelRefusal(call.call.name.lower(), subject, ENOENT, why="no complete node entry has that number")
         match call.call:
             case Call.MAKE_REGION:
                 self.kernel.create_region(cluster, call.fs)
@@ -108,7 +108,7 @@ class RegionCalls:
     def _result_of_error(self, cluster: str, call: CallKernel, refusal: KernelRefusal, name: str) -> KernelDone:
         done = refusal.errno == _DONE_ALREADY[call.call]
         if done and call.call is Call.UNLINK and name and self._is_linked(cluster, call.fs, name):
-            why = f"{refusal.sentence()}; a link of another name still leads to {name}: remove it by hand"
+            why = f"{refusal.sentence()}; a link with another name still points to {name}: remove it manually"
             return KernelDone(call.call, call.fs, call.number, refusal.errno, why)
         if done:
             return KernelDone(call.call, call.fs, call.number, 0, "")

@@ -216,14 +216,14 @@ def _give_up_late(s: Step, fs: str, _: Details) -> None:
     local = s.local(fs)
     client = local.connection
     _forget_client(local)
-    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the cluster engine is silent")
+    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the membership layer is not responding")
 
 
 def _withdrawn(s: Step, fs: str, _: Details) -> None:
     client = s.state.local(fs).connection
     local = set_usage(s, fs, Usage.IDLE)
     _forget_client(local)
-    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the mount was given up")
+    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the mount was abandoned")
 
 
 def _mounter_gone(s: Step, fs: str, _: Details) -> None:
@@ -232,7 +232,7 @@ def _mounter_gone(s: Step, fs: str, _: Details) -> None:
 
 
 def _withdrawer_gone(s: Step, fs: str, _: Details) -> None:
-    s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT was taken back"))
+    s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT was being withdrawn"))
     _forget_client(s.local(fs))
 
 

@@ -105,5 +105,5 @@ def join_block(known: GuardState, state: State) -> tuple[str, bool]:
         return f"dlm_controld runs on {nodes}, and two lock managers destroy a volume: stop it on every node", True
     if known.migrating:
         nodes = ", ".join(map(state.engine.name, sorted(known.migrating)))
-        return f"{nodes}: dlm_controld has ended there; start o2cb_controld and ocfs2_controld", False
+        return f"{nodes}: dlm_controld has exited there; start o2cb_controld and ocfs2_controld", False
     return (f"{nodes}: dlm_controld may be running there; stop it" if nodes else ""), False

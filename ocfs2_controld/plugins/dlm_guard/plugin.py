@@ -64,7 +64,7 @@ class DlmGuard(Plugin):
         self._known, actions = decide(self._known, state)
         for action in actions:
             if isinstance(action, RejectStart):
-                why = "dlm_controld was started there, and is told to end: disable it"
+                why = "dlm_controld was started there, and is told to exit: disable it"
                 self._channel.send(handshake(state.engine.local))
             else:
                 why = "dlm_controld runs there beside our lockspaces, so the node is evicted: disable it, and reboot"

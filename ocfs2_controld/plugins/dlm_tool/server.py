@@ -101,9 +101,13 @@ class DlmToolServer(Plugin):
             try:
                 listener.bind(socket_address(name))
             except OSError as error:
-                why = "another program has it (`ss -xlp` says which)" if error.errno == EADDRINUSE else error.strerror
+                why = (
+                    "another program is using it (`ss -xlp` shows which)"
+                    if error.errno == EADDRINUSE
+                    else error.strerror
+                )
                 if not logged:
-                    self._logger.write(log(Event.NOTE, "warning", cause=f"dlm_tool is not answered on {name}: {why}"))
+                    self._logger.write(log(Event.NOTE, "warning", cause=f"cannot serve dlm_tool on {name}: {why}"))
                 logged = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
@@ -169,7 +173,7 @@ class DlmToolServer(Plugin):
                 locks, silent = await plocks.list_locks(request.name) if isinstance(plocks, PlockPlugin) else ([], ())
                 return wire.reply(request, 0, _head(_lock_lines(locks, silent)))
             case ToolCommand.FENCE_ACK if uid not in self._trusted:
-                raise BadMessage("only root may say fence_ack", EPERM)
+                raise BadMessage("only root may send fence_ack", EPERM)
             case ToolCommand.FENCE_ACK:
                 self.context.post(Acknowledged(number(request.name, "the node of fence_ack", 2**31 - 1), uid))
                 return b""

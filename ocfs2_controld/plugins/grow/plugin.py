@@ -129,7 +129,7 @@ class VolumeRefresh(Plugin):
         if state is None:
             answer("its ocfs2_controld is still starting")
         elif self._waiting >= MAX_WAITING:
-            answer(f"{MAX_WAITING} requests wait there already: look for an lvchange that hangs")
+            answer(f"{MAX_WAITING} requests are already waiting there: look for a hung lvchange")
         else:
             self._waiting += 1
             mounted = state.local(request.lockspace).region

@@ -40,7 +40,7 @@ def start_round(state: State, request: Refresh, members: frozenset[ChannelMember
         return RefreshResult(EAGAIN, "this node has no quorum, or the cluster is changing: see ocfs2_ctl status")
     groups = (state.group(request.lockspace), state.group(request.group))
     if lost := {life.node for group in groups for life in group.lost}:
-        return RefreshResult(EAGAIN, f"the recovery of {_names(state, lost)} is not over: see ocfs2_ctl status")
+        return RefreshResult(EAGAIN, f"the recovery of {_names(state, lost)} has not finished: see ocfs2_ctl status")
     users = {life.node for group in groups for life in group.members}
     if absent := users - {each.node for each in members}:
         return RefreshResult(EHOSTDOWN, f"{_names(state, absent)} cannot refresh it: start ocfs2_controld there")
@@ -63,11 +63,11 @@ def handle_members(
 ) -> RefreshRound | RefreshResult:
     """Handle a change of the channel's members. A node whose daemon left may stay mounted at the old size."""
     if gone := {each.node for each in current.pending - members}:
-        return RefreshResult(EHOSTDOWN, f"the daemon of {_names(state, gone)} went away before it had refreshed it")
+        return RefreshResult(EHOSTDOWN, f"the daemon of {_names(state, gone)} left before it had refreshed it")
     return current
 
 
 def handle_timeout(state: State, current: RefreshRound) -> RefreshResult:
     """Fail the request because answers are missing."""
     late = _names(state, (each.node for each in current.pending))
-    return RefreshResult(ETIMEDOUT, f"{late} did not refresh it in {SECONDS} s: look for an lvchange that hangs there")
+    return RefreshResult(ETIMEDOUT, f"{late} did not refresh it in {SECONDS} s: look for a hung lvchange there")

@@ -275,7 +275,7 @@ class Journal:
             yield kind, serial, raw
         # Version 1 has no checksum, but it was always allocated with this many slots or more.
         if self.slots + 1 < _V1_SPARE + 3 * held or os.fstat(self._fd).st_size % SLOT:
-            raise JournalDamaged("was cut short")
+            raise JournalDamaged("is truncated")
 
 
 def _pack(entries: Iterable[Entry]) -> bytes:

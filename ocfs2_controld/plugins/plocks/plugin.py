@@ -267,7 +267,10 @@ class PlockPlugin(Plugin):
     def _explain(self, service: LockService, node: int) -> tuple[str, str]:
         name = self._state.engine.name(node)
         if not service.present:
-            return "this daemon is not connected to the cluster engine", "see that corosync runs on this node"
+            return (
+                "this daemon is not connected to the membership layer",
+                "make sure that corosync is running on this node",
+            )
         if not node:
             return "it is not known yet which nodes have the volume", ""
         if node in service.garbled:

@@ -518,7 +518,7 @@ def put_out_with_nothing_mounted() -> Story:
     """n1's daemon hung, is expelled, and ends. There is nothing in its kernel: the next one may mount."""
     s = Story()
     s.cluster(1)
-    s.say("n1", OCFS2, Event.READY, cause="the groups of this node are known")
+    s.say("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
     s.say("n1", OCFS2, Event.PUT_OUT, cause="expelled by n2: it owes its statement for 30 s")
     s.say("n1", OCFS2, Event.EXITING, cause="expelled by n2: it owes its statement for 30 s")
     s.process("n1", OCFS2, Process.ENDED, code=1)

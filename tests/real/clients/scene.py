@@ -86,7 +86,7 @@ class Scene:
 
     def unheard(self, point: str) -> None:
         """Wait until the daemon warns of a mount that nobody has asked it for, and write that down."""
-        line = self.node.event(OCFS2, "waiting", what=f"the group of the mount on {point}")
+        line = self.node.event(OCFS2, "waiting", what=f"the mount group of {point}")
         self._lines.append(f"= {line['level']}: {line['what']}: {line['cause']}")
 
     def check(self) -> None:

@@ -111,7 +111,7 @@ def test_root_alone_acknowledges_a_fence_and_only_of_a_lost_node(lab):
     lab.shows("ls", waiting)
     lab.shows("status", r"fence_pid 0 \nfence 2 nodedown(?s:.*)node 2 X")
     lab.tool("fence_ack 2", NOBODY)
-    lab["n1"].event(OCFS2, "violation", cause="only root may say fence_ack")
+    lab["n1"].event(OCFS2, "violation", cause="only root may send fence_ack")
     assert re.search(waiting, lab.tool("ls"))
     lab.tool("fence_ack 2")
     lab.shows("ls", r"flags +0x0+ \n.*\nmembers +1 \n\n")

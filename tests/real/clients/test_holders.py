@@ -58,7 +58,7 @@ def test_regions_by_hand_outlive_the_daemon(lab: ClientLab, node: ClientNode) ->
     node.start(OCFS2)
     node.ready()
     scene.note("ocfs2_controld was killed and has a successor")
-    unnamed = "somebody since before the restart #"
+    unnamed = "manual reference from before the restart #"
     scene.in_use(vm, [], [f"{unnamed}1", f"{unnamed}2"])
     scene.run("ocfs2_hb_ctl", "-K", "-d", device, "backup")
     scene.in_use(vm, [], [f"{unnamed}2"])

@@ -61,7 +61,7 @@ def test_only_root_changes_anything_and_anybody_may_ask(lab: ClientLab, node: Cl
     command = [*AS_NOBODY, "/usr/bin/python3", "-c", script]
     with node.spaces.entered():
         ran = subprocess.run(command, input=records, capture_output=True, timeout=DEADLINE, check=True)
-    assert ran.stdout.decode().splitlines() == [f"STATUS {EPERM} Only root may say {word.word}" for word in words]
+    assert ran.stdout.decode().splitlines() == [f"STATUS {EPERM} Only root may send {word.word}" for word in words]
     assert not node.lines(OCFS2, "mount_asked", fs=vm.uuid)
 
     dump = node.run(*AS_NOBODY, "debugfs.ocfs2", "-R", "controld dump")

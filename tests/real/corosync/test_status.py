@@ -32,8 +32,8 @@ def test_a_node_that_a_reload_renumbers_has_to_be_restarted_and_then_all_is_well
         assert lab.cluster.reload(1).returncode == 0
         here = finding(n2, "systemctl restart corosync")
         assert here.verdict is Verdict.ACTION
-        assert here.tells("as number 2, and its configuration says 5 by now")
-        assert finding(n1, "adding of node 2 waits").verdict is Verdict.ACTION
+        assert here.tells("as number 2, but the nodelist now has 5")
+        assert finding(n1, "addition of node 2 waits").verdict is Verdict.ACTION
 
         lab.cluster.stop(2)
         time.sleep(1.0)  # a restart that nobody sees is another story

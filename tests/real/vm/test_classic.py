@@ -131,7 +131,7 @@ def test_a_third_guest_is_added_live_mounts_and_is_taken_out_while_it_beats(vms:
         cluster.drop(3)
         for number in (1, 2):
             queued = cluster.event(number, O2CB, "change_queued", number=3)
-            assert re.search("still sees it beat on the disk of", queued["cause"])
+            assert re.search("still sees its disk heartbeat on", queued["cause"])
         assert it.trees(1, 2) == [_nodes(1, 2, 3)] * 2
         assert cluster.run(1, "rmdir /sys/kernel/config/cluster/demo/node/n3").code != 0
         it.write(3, "of3b", "more")

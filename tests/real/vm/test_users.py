@@ -226,7 +226,7 @@ def test_the_change_over_from_dlm_controld_never_has_two_lock_managers(cluster):
     typed(cluster, 2, stop_theirs)
     cluster.begin(1, "sh -c 'until ours mount.ocfs2 /dev/vda /mnt/0; do sleep 1; done'", "mount")
     cluster.until(
-        "the mount waits for n2", lambda: "n2: dlm_controld has ended" in str(cluster.lines(1, OCFS2, "waiting"))
+        "the mount waits for n2", lambda: "n2: dlm_controld has exited" in str(cluster.lines(1, OCFS2, "waiting"))
     )
     cluster._start(2)
     cluster.mount_all(2)

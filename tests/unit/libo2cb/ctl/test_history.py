@@ -43,7 +43,7 @@ def record(at, event, node="n1", **fields):
 def loses_n3(at, node="n1", name="n3"):
     return [
         record(at, "members", node, quorate=True, members=[1, 2], left=[3]),
-        record(at + 0.01, "group_stopped", node, fs="vm", cause="n3: it is gone"),
+        record(at + 0.01, "group_stopped", node, fs="vm", cause="n3 has left the cluster"),
         record(at + 0.02, "life_lost", node, fs="vm", life="3/a", cause=name),
     ]
 

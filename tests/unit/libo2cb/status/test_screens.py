@@ -55,7 +55,7 @@ def test_a_queued_node_names_what_links_it_and_else_says_what_the_daemon_does() 
     facts = samples.queued()
     assert facts.o2cb is not None
     waiting = facts.o2cb.nodes[2].model_copy(
-        update={"queue": "removal of n3: ocfs2_controld holds its lock for a filesystem"}
+        update={"queue": "removal of n3: ocfs2_controld holds its node-entry lock for a filesystem"}
     )
 
     def shown(**changes: object) -> str:
@@ -65,7 +65,7 @@ def test_a_queued_node_names_what_links_it_and_else_says_what_the_daemon_does() 
         return next(line for line in lines if line.startswith("n3 ")).partition("6 s: ")[2]
 
     held = ", entry locked by ocfs2_controld pid 4711"
-    said = "removal of n3: ocfs2_controld holds its lock for a filesystem"
+    said = "removal of n3: ocfs2_controld holds its node-entry lock for a filesystem"
     assert shown() == f"backup still uses it{held}"
     assert shown(links=(samples.VM, samples.BK)) == f"vm-images backup still use it{held}"
     assert shown(links=()) == shown(tree="unfit") == said + held

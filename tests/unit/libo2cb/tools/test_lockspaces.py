@@ -41,7 +41,7 @@ def test_the_screen(tmp_path: Path) -> None:
     lay(tmp_path, files | {f"sys/class/misc/dlm_{name}": b"" for name in ("lvm_global", samples.BK, samples.VM)})
     vm = samples.vm(mount_points=("/srv/vm",))
     groups = (other(samples.BK, 1), other("lvm_global", 1, 2, 3), other("mail", 2, 3), other("web", 1, 2), vm)
-    why = "no quorum (1/3 nodes are here)"
+    why = "no quorum (1/3 nodes present)"
     report = samples.ocfs2(
         driver="dlm",
         groups=groups,

@@ -154,7 +154,7 @@ def test_a_volume_of_another_stack_can_be_mounted_after_the_line_that_is_said(no
 def test_a_volume_of_another_cluster_is_refused_with_the_line_that_relabels_it(node: Node) -> None:
     node.kernel.create_cluster("shop")
     node.script.region = False
-    node.script.mount = (errno.EINVAL, "Invalid cluster name: the volume is of cluster demo, this node of shop")
+    node.script.mount = (errno.EINVAL, "Invalid cluster name: the volume belongs to cluster demo, this node to shop")
     node.start()
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32

@@ -37,7 +37,7 @@ from tests.unit.node_scenes import (
     [
         (renumbered, "systemctl restart corosync"),
         (another_was_renumbered, "restart"),
-        (taken_out, "configuration"),
+        (taken_out, "nodelist"),
         (unfit_here, "IPv4"),
         (unfit_number, "restart"),
         (of_one_address, "another address"),

@@ -204,7 +204,7 @@ def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:
     state, done = told(state, BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert not any(isinstance(w, Expel) for w in spoken(done))
     assert do.LeaveChannel() in done
-    why = f"this daemon cannot talk to the running cluster: what n2 says cannot be understood: {OTHER}"
+    why = f"this daemon cannot talk to the running cluster: a message from n2 cannot be decoded: {OTHER}"
     assert [a for a in done if isinstance(a, do.Exit)] == [do.Exit(1, why)]
     assert state.shutdown == why
     assert not state.complete
@@ -228,7 +228,7 @@ def test_a_newcomer_cannot_put_out_who_has_a_table() -> None:
     members = (member(1), member(2), ChannelMember(3, 999))
     state, _ = told(running(), left, ChannelMembers(members, ((members[2], Reason.JOIN),), ()))
     assert state.view == now
-    expelled = Envelope(None, (Expel(now, ViewMember(2, 102), "it says what cannot be understood"),))
+    expelled = Envelope(None, (Expel(now, ViewMember(2, 102), "it sent a message that cannot be decoded"),))
     state, _ = told(state, MessageDelivered(new, expelled))
     assert not state.channel.expelled
     state, _ = told(state, MessageDelivered(ViewMember(1, 101), expelled))

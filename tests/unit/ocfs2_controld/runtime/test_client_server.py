@@ -45,7 +45,11 @@ def wrong(**changes: str) -> dict[str, str]:
     ("fields", "code", "words"),
     [
         (wrong(fstype="ext4"), EINVAL, "ext4"),
-        (wrong(cluster="other"), EINVAL, "Invalid cluster name: the volume is of cluster other, this node of demo"),
+        (
+            wrong(cluster="other"),
+            EINVAL,
+            "Invalid cluster name: the volume belongs to cluster other, this node to demo",
+        ),
         (wrong(uuid=F + "0"), ENAMETOOLONG, "UUID too long"),
         (wrong(uuid="A" * 200), ENAMETOOLONG, "UUID too long"),
         (wrong(uuid=F[:-1]), EINVAL, "32 hexadecimal digits"),
@@ -159,7 +163,7 @@ def test_a_peer_that_refuses_the_join_cannot_make_an_answer_that_no_client_reads
     code, text = caller.statuses[0]
     assert parse(encode(Status(code, text)).rstrip(b"\0")) == Status(code, text)
     assert code == (errno if errno in (1, 108) else EPERM)
-    assert text == (reason or "a member of F cannot link this node, and does not say why")
+    assert text == (reason or "a member of F cannot link this node, and gave no reason")
     assert desk.usage() is Usage.IDLE
 
 
@@ -181,7 +185,7 @@ def test_only_root_changes_anything(message: ClientMessage) -> None:
     desk.used("ocfs2")
     before = desk.state.locals
     stranger = desk.call(uid=1000, trusted=False)
-    assert stranger.send(message) == [(EPERM, f"Only root may say {message.word}")]
+    assert stranger.send(message) == [(EPERM, f"Only root may send {message.word}")]
     desk.settle()
     assert desk.state.locals == before
     assert desk.state.shutdown is None
@@ -234,7 +238,7 @@ def test_a_mount_without_quorum_says_so_at_its_deadline() -> None:
     desk.wait(299)
     assert caller.codes == []
     desk.wait(3)
-    assert caller.statuses == [(ETIMEDOUT, "gave up after 300 s: quorum (1/3 nodes are here)")]
+    assert caller.statuses == [(ETIMEDOUT, "gave up after 300 s: quorum (1/3 nodes present)")]
     desk.settle()
     assert F not in desk.state.locals
     assert not desk.here.kernel.regions
@@ -260,7 +264,7 @@ def test_a_mount_without_an_engine_says_so_at_its_deadline() -> None:
     caller.mount()
     desk.wait(301)
     assert caller.codes == [ETIMEDOUT]
-    assert "engine" in caller.statuses[0][1]
+    assert "membership layer" in caller.statuses[0][1]
     assert F not in desk.state.locals
 
 
@@ -300,7 +304,7 @@ def test_a_mount_while_o2cb_controld_is_ending_is_refused_with_that_reason() -> 
     caller.mount()
     desk.settle()
     assert caller.codes == [ESHUTDOWN]
-    assert "o2cb_controld is ending" in caller.statuses[0][1]
+    assert "o2cb_controld is shutting down" in caller.statuses[0][1]
     desk.here.kernel = desk.here.kernel.close("service", True, "o2cb")
     again = desk.call()
     again.mount()
@@ -425,7 +429,7 @@ def lost_node() -> Desk:
 @pytest.mark.parametrize(("node", "life"), [("n2", "*"), ("n2", "-"), ("n2", ""), ("2", ""), ("n2", "boot1")])
 def test_an_operators_word_fences_a_lost_node(node: str, life: str) -> None:
     desk = lost_node()
-    assert desk.call("ocfs2_hb_ctl").send(Fenced(node, life)) == [(0, f"{node} is taken as fenced")]
+    assert desk.call("ocfs2_hb_ctl").send(Fenced(node, life)) == [(0, f"{node} is recorded as fenced")]
     desk.settle()
     assert desk.local.running
     assert (F, "n2") not in desk.here.kernel.links

@@ -134,7 +134,7 @@ def test_a_link_of_another_name_is_not_called_gone(hands: RegionCalls, tmp_path:
     assert hands.found().regions[F] == (1,)
     (done,) = hands.carry_out("demo", [CallKernel(Call.UNLINK, F, 1)])
     assert done.errno == errno.ENOENT
-    assert "by hand" in done.why
+    assert "manually" in done.why
 
 
 def test_a_tree_that_cannot_be_read_is_not_empty(hands: RegionCalls, tmp_path: Path) -> None:
@@ -326,7 +326,7 @@ def test_a_device_whose_path_nobody_knows_any_more_is_found_by_its_superblock(vo
     table = Table()
     volumes = KernelVolumes(table, lambda: here)
     assert volumes.busy(fs, "", "").free
-    assert "none here bears its UUID" in volumes.busy(F, "", "").why
+    assert "no device here has its UUID" in volumes.busy(F, "", "").why
     table.answer = Busy.BUSY
     assert "in use" in volumes.busy(fs, "", "").why
     table.answer = Busy.UNKNOWN

@@ -48,10 +48,10 @@ def test_an_engine_that_hangs_is_named_once_it_owes_a_word_for_too_long() -> Non
     world.wait(2)
     found = report(world, 3)
     (group,) = found.groups
-    assert group.waits_for == "the cluster engine: for 6 s it has not delivered what this node said; it may hang"
+    assert group.waits_for == "the membership layer: it has not delivered this node's messages for 6 s; it may be hung"
     (wait,) = [w for w in found.waits if not w.fs]
-    assert wait.what == "what this node said to the others"
-    assert wait.why == "the cluster engine has not delivered it for 6 s"
+    assert wait.what == "delivery of this node's messages"
+    assert wait.why == "the membership layer has not delivered them for 6 s"
     action = findings(Facts(ocfs2=found))[0]
     assert action.verdict is Verdict.ACTION
     assert any("corosync-quorumtool" in text for key, text in action.lines if key == "do")
@@ -68,12 +68,12 @@ def test_a_word_that_has_come_back_is_owed_no_more() -> None:
 
 def test_whose_own_statement_has_not_come_back_waits_for_the_engine() -> None:
     state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
-    own = "the cluster engine: it has not delivered what this node said"
+    own = "the membership layer: it has not delivered this node's messages"
     assert reasons.exchange_wait(state) == own
     state, _ = told(state, statement(2, view(OLD, 1, 2, 3)))
     assert reasons.exchange_wait(state) == own
     state, _ = told(state, statement(1, view(OLD, 1, 2, 3)))
-    assert reasons.exchange_wait(state) == "an answer of ocfs2_controld on n3"
+    assert reasons.exchange_wait(state) == "an answer from ocfs2_controld on n3"
 
 
 def test_a_name_with_a_blank_is_quoted_in_what_is_to_be_typed() -> None:

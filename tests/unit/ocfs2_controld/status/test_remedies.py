@@ -38,8 +38,8 @@ def told_to(found: tuple[Finding, ...]) -> list[str]:
         (engine_away, 1, "start the cluster engine"),
         (no_quorum, 1, "bring the missing nodes up"),
         (engine_hangs, 1, "hang"),
-        (no_seat, 1, "what the reason names"),
-        (used_after_its_unmount, 1, "end what still uses the device"),
+        (no_seat, 1, "correct the problem described in the reason"),
+        (used_after_its_unmount, 1, "stop whatever still uses the device"),
         (no_o2cb, 3, "start"),
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
@@ -76,7 +76,7 @@ def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
     world.fence_done(0, ok=False)
     world.settle()
     assert found()[0].lines[:2] == (
-        ("why", 'fence command for n2 on n1: attempt 1 failed, "the log of n1 says why"'),
+        ("why", 'fence command for n2 on n1: attempt 1 failed, "see the log of n1"'),
         ("do", "switch n2 off, be sure that it is off, then:  ocfs2_ctl fence ack n2"),
     )
     world.wait(6)

@@ -87,7 +87,7 @@ def test_a_daemon_that_has_just_started_says_what_it_waits_for() -> None:
     world.start_ocfs2(1)
     found = report(world, 1)
     assert not found.ready
-    assert found.reason == "the cluster engine: the engine has not answered yet"
+    assert found.reason == "the membership layer: it has not answered yet"
     assert not found.engine.up
     assert found.engine.reason
     assert found.groups == ()
@@ -248,7 +248,7 @@ def test_a_daemon_that_is_away_has_a_time_until_its_node_is_fenced(mounted: Worl
     group = only(found)
     assert group.state == "running"
     assert [(m.name, m.phase) for m in group.members] == [("n1", "running"), ("n2", "away")]
-    why = "ocfs2_controld on n2 silent for 6 s; the node is fenced in 24 s"
+    why = "ocfs2_controld on n2 has not responded for 6 s; the node is fenced in 24 s"
     assert [(j.name, j.why) for j in group.queue] == [("n3", why)]
     assert [(w.what, w.why) for w in found.waits] == [("ocfs2_controld on n2 is not back yet", why)]
     peer = next(p for p in found.nodes if p.number == 2)
@@ -345,7 +345,7 @@ def test_with_manual_fencing_nobody_acts_and_no_try_is_counted() -> None:
     assert any("fence ack n2" in (w.do or "") for w in report(world, 1).waits)
 
 
-STRAY = "the group of the mount on /mnt/a"
+STRAY = "the mount group of /mnt/a"
 
 
 def stray() -> Desk:

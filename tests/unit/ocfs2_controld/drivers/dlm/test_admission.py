@@ -38,7 +38,7 @@ def test_without_quorum_a_join_is_refused_at_once_and_a_mount_waits_outside():
     mounter = client(world, 1)
     world.wait(299)
     assert not world.nodes[1].kernel.programs
-    assert [wait.why for wait in waits(world.nodes[1].ocfs2, world.now)] == ["quorum (1/3 nodes are here)"]
+    assert [wait.why for wait in waits(world.nodes[1].ocfs2, world.now)] == ["quorum (1/3 nodes present)"]
     world.wait(2)
     assert mounter.answered == [ETIMEDOUT]
 

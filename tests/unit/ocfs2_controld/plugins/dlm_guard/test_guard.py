@@ -66,7 +66,7 @@ def test_one_that_runs_beside_our_mounts_is_evicted_once_and_only_with_quorum():
 def test_mounts_wait_for_a_node_between_the_two_kinds_of_daemon():
     three = replace(IDLE.engine, members=frozenset({1, 2, 3}))
     known, _, (why, _) = play(replace(IDLE, engine=three), group(A, C), RUNS, group(), group(A, B))
-    assert why.startswith("n3: dlm_controld has ended")
+    assert why.startswith("n3: dlm_controld has exited")
     assert play(replace(state_of(A, B, C), engine=three), group(A, B, C), known=known)[2] == FREE
     gone = replace(three, members=frozenset({1, 2}))
     assert play(replace(IDLE, engine=gone), group(A, B), known=known)[2] == FREE

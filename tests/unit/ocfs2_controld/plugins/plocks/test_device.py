@@ -268,5 +268,5 @@ def test_version_1_of_another_boot_is_void_and_a_cut_one_is_damaged(node):
         node.restart()
     write_version_1(node.journal.path, entries)
     os.truncate(node.journal.path, 20480)
-    with pytest.raises(JournalDamaged, match="cut short"):
+    with pytest.raises(JournalDamaged, match="truncated"):
         node.restart()
