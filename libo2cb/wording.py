@@ -2,6 +2,7 @@
 
 import errno as errnos
 import os
+import re
 import shlex
 import unicodedata
 from typing import Final
@@ -17,8 +18,12 @@ _JOINERS: Final = "\u200c\u200d"
 
 
 def one_line(text: str) -> str:
-    """Return the text on one line: runs of whitespace become one space, and other control characters are escaped."""
-    return "".join(c if c.isprintable() or c == " " else shown(c) for c in " ".join(text.split()))
+    """Return the text on one line: breaks and tabs become one space, and other control characters are escaped.
+
+    A run of plain spaces stays, because it may be part of a path in a command that the reader will paste.
+    """
+    joined = re.sub(r"\s+", lambda run: " " if run[0].strip(" ") else run[0], text.strip())
+    return "".join(c if c.isprintable() else shown(c) for c in joined)
 
 
 def shown(name: str, limit: int = 80) -> str:

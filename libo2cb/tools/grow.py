@@ -6,6 +6,7 @@ would see the new space at once, and its writes there would fail.
 
 import argparse
 import os
+import shlex
 import shutil
 import stat
 import subprocess
@@ -127,7 +128,8 @@ def _logical_volume(mount: Mount) -> tuple[str, str]:
     mapped = Path("/sys/dev/block", _numbers(mount), "dm")
     volume = (mapped / "uuid").read_text().strip() if mapped.is_dir() else ""
     if not grow.VOLUME.fullmatch(volume):
-        by_hand = f"tunefs.ocfs2 -S {mount.source}" if mount.fstype == "ocfs2" else f"gfs2_grow {mount.mount_point}"
+        ocfs2 = mount.fstype == "ocfs2"
+        by_hand = shlex.join(("tunefs.ocfs2", "-S", mount.source) if ocfs2 else ("gfs2_grow", mount.mount_point))
         raise Failure(f"{mount.source} is not a logical volume: enlarge it, rescan it on every node, then `{by_hand}`")
     return volume, f"/dev/mapper/{(mapped / 'name').read_text().strip()}"
 
@@ -152,7 +154,7 @@ def _call(*command: str) -> str:
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (no shell)
     if done.returncode:
         output = " ".join(os.fsdecode(done.stderr or done.stdout).split()) or f"exit code {done.returncode}"
-        raise Failure(f"`{Path(command[0]).name} {' '.join(command[1:])}` failed: {output}")
+        raise Failure(f"`{Path(command[0]).name} {shlex.join(command[1:])}` failed: {output}")
     return os.fsdecode(done.stdout)
 
 

@@ -1,8 +1,12 @@
 """What ocfs2_grow refuses before it asks anybody."""
 
+import re
+from types import SimpleNamespace
+
 import pytest
 
 from libo2cb.tools import grow
+from libo2cb.tools.common import Failure
 
 
 @pytest.mark.parametrize(
@@ -22,3 +26,10 @@ def test_a_refusal_names_its_cause(driver, arguments, said, tmp_path, monkeypatc
     (tmp_path / "toml").write_text(f'[engine]\nkind = "corosync"\n[kernel]\ndriver = "{driver}"\n')
     assert grow.main(["--config", "toml", *arguments]) == 1
     assert said in capsys.readouterr().err.splitlines()[0]
+
+
+@pytest.mark.parametrize(("fstype", "advice"), [("ocfs2", "tunefs.ocfs2 -S '/a  $(b)'"), ("gfs2", "gfs2_grow '/c; d'")])
+def test_advice_can_be_pasted_into_a_shell(fstype, advice):
+    mount = SimpleNamespace(device=SimpleNamespace(device=0), fstype=fstype, source="/a  $(b)", mount_point="/c; d")
+    with pytest.raises(Failure, match=re.escape(f"`{advice}`")):
+        grow._logical_volume(mount)
