@@ -2,7 +2,6 @@
 
 import errno
 import os
-import secrets
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -34,7 +33,7 @@ class VolumeDirectory:
 
     def create(self, links: Mapping[str, str]) -> None:
         """Fill a directory of another name and rename it, which fails if another node was first."""
-        draft = f"{NAME}.{secrets.token_hex(8)}"
+        draft = f"{NAME}.{os.urandom(8).hex()}"
         os.mkdir(draft, 0o700, dir_fd=self._root)
         try:
             for name, target in links.items():
@@ -96,9 +95,12 @@ class VolumeDirectory:
             raise
 
     def remove(self, name: str) -> None:
-        """Remove an entry."""
-        with suppress(FileNotFoundError):
+        """Remove an entry. OCFS2 can answer ESTALE if another node is removing it too."""
+        try:
             os.unlink(f"{NAME}/{name}", dir_fd=self._root)
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ESTALE):
+                raise
 
     def sync(self) -> None:
         """Commit the directory's changes to the journal."""

@@ -170,8 +170,8 @@ class Follower:
         # Ring numbers must never go back, since the daemons compare them.
         if record is None or self.roster.log_id not in ("", record.roster.log_id) or log.position < self._position:
             raise Unusable(
-                f"the log in {self._directory.path} was replaced or has lost records: run `ocfs2_ctl replace` on every"
-                " node; mounts are kept"
+                f"the log in {self._directory.path} was replaced or has lost records: run `ocfs2_ctl replace` on all"
+                " nodes at about the same time; mounts are kept"
             )
         self.roster, self._position, self._roster_at = record.roster, log.position, self.machine.now()
         self.evictions.clear()
@@ -267,6 +267,9 @@ class Follower:
                 if log.append(Record(self.roster, writer, self._client(subscription, setup), batch)):
                     for _ in batch:
                         subscription.outbox.popleft()
+                    # The channels take turns, so that a flood of POSIX locks cannot hold up a recovery.
+                    self._subscriptions.remove(subscription)
+                    self._subscriptions.append(subscription)
                 return True
         return False
 

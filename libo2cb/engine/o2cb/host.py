@@ -3,7 +3,6 @@
 import mmap
 import os
 import re
-import secrets
 import struct
 import subprocess
 import threading
@@ -105,7 +104,7 @@ class Host:
 
     def new_id(self) -> str:
         """Return a random word."""
-        return secrets.token_hex(8)
+        return os.urandom(8).hex()
 
     def is_running(self, pid: int, started: int) -> bool:
         """Whether this process still runs."""
@@ -124,7 +123,7 @@ class Host:
         except (Unusable, OSError):
             directory.close()
             raise
-        self._device = directory.device
+        self._device, self._regions = directory.device, {}
         return directory
 
     def _require_cluster_volume(self, device: int) -> None:
@@ -176,7 +175,9 @@ class Host:
 
     def _guarding_regions(self, heartbeat: Path, volume: str, last_node: int) -> Iterator[tuple[str, Region]]:
         is_global = _text(heartbeat / "mode") == "global"
-        for attribute in heartbeat.glob("*/dev"):
+        # A region that is starting can block readers of its attributes, so those of other volumes are read only once.
+        known = [] if is_global else [heartbeat / name / "dev" for name in self._regions]
+        for attribute in known or heartbeat.glob("*/dev"):
             region = attribute.parent
             with suppress(FileNotFoundError):  # the region of another volume, which has just been unmounted
                 device = _text(attribute)

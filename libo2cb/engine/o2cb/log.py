@@ -171,5 +171,5 @@ class Log:
     def _damaged(self, what: str, why: str) -> Unusable:
         return Unusable(
             f"{what} in {self._directory.path} is damaged ({why}): rename that directory on one node, then run"
-            " `ocfs2_ctl replace` on every node; mounts are kept"
+            " `ocfs2_ctl replace` on all nodes at about the same time; mounts are kept"
         )

@@ -61,6 +61,8 @@ def observe(witness: Witness, local: int, slots: Mapping[int, Slot], began: floa
     """Add a read of the region that lasted from `began` to `ended`."""
     own = witness.beats.get(local)
     stalled = own is None or ended - own.earliest >= _stall_seconds(own.slot)
+    # If our heartbeat is missing for nearly the dead time, a node that keeps beating may conclude that it is alone.
+    forgotten = own is None or ended - own.earliest >= own.slot.dead_seconds - MIN_BEATS * BEAT_SECONDS
     beats = {}
     for node, slot in slots.items():
         last = witness.beats.get(node)
@@ -68,10 +70,10 @@ def observe(witness: Witness, local: int, slots: Mapping[int, Slot], began: floa
             beats[node] = Beat(slot, began, ended)
         elif last.slot == slot:
             beats[node] = last
+        elif last.slot.generation != slot.generation or forgotten:
+            beats[node] = Beat(slot, witness.read_at, ended)
         else:
-            # A node that beats while we are stalled may conclude that it is alone.
-            counts = last.slot.generation == slot.generation and not stalled
-            beats[node] = Beat(slot, witness.read_at, ended, last.count + 1 if counts else 0)
+            beats[node] = Beat(slot, witness.read_at, ended, last.count if stalled else last.count + 1)
     return Witness(FrozenMap(beats), began, ended if stalled else witness.steady_since)
 
 
