@@ -29,7 +29,8 @@ from ocfs2_controld.core.state import State as OcState
 from protocol import ordering
 from protocol.group import Envelope, Expel, Goodbye, Statement, View, ViewMember
 from protocol.identity import NodeIdentity
-from tests.cluster.world import O2CB, OCFS2, PORT, SimNode
+from tests.cluster.one_log import OneLog
+from tests.cluster.world import CLUSTER, O2CB, OCFS2, PORT, SimNode
 from tests.search.judge import Broken, JudgedWorld
 from tests.search.scene import Scene
 from tests.search.words import Said, living
@@ -70,6 +71,8 @@ class Machines(JudgedWorld):
 
     def __init__(self, scene: Scene) -> None:
         super().__init__(scene.size, two_node=scene.two_node)
+        if scene.one_log:
+            self.engine = OneLog(self.configuration, name=CLUSTER)
         self.scene = scene
         self.manual_fences = True
         self.restart = self.grace if scene.budget.stop else 0.0

@@ -85,6 +85,7 @@ class Scene:
         withdrawing: every unmount is a withdraw of GFS2.
         wanted: the filesystem of the mounts that come.
         luns: so many shared disks, fenced by reservations; 0 for fencing by power.
+        one_log: the membership is that of the O2CB engine.
     """
 
     name: str
@@ -109,6 +110,7 @@ class Scene:
     wanted: str = "F"
     luns: int = 0
     withdrawing: bool = False
+    one_log: bool = False
 
 
 class Option(NamedTuple):

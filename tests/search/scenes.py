@@ -383,6 +383,37 @@ FENCING = (
     _fencing("three", "n3 of three is cut off, and loses its key", 3, Budget(cut=1), (1, 2, 3), luns=1, **_N3),
 )
 
+
+def _o2cb(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
+    # The reduction does not know that a cut takes a node's engine away.
+    return Scene(f"o2cb-{name}", about, size, budget, mounted, dlm=True, one_log=True, reduced=not budget.cut, **more)
+
+
+_N2_ONLY: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,))}
+_O2CB = (
+    _o2cb("death", "either of two nodes dies, and the other goes on alone", 2, Budget(off=1), (1, 2)),
+    _o2cb("last", "two of three nodes die", 3, Budget(off=2), (1, 2, 3), victims=(2, 3), quick=frozenset((2, 3))),
+    _o2cb("removed", "n2 is removed while it writes, and joins again", 2, Budget(cut=1), (1, 2), **_N2_ONLY),
+    _o2cb(
+        "first-mount",
+        "n2 mounts before n1 has read of it, and is removed",
+        2,
+        Budget(mount=1, cut=1, unreceived=1),
+        (),
+        prelude=(("mount", "2"),),
+        held=frozenset(("n1 ocfs2_controld",)),
+        quick=frozenset((2,)),
+    ),
+    _o2cb(
+        "missed",
+        "a node is removed while the other mounts, and then dies",
+        2,
+        Budget(cut=1, mount=2, off=1),
+        (),
+        quick=frozenset((1, 2)),
+    ),
+)
+
 _OPEN = (
     *("ordering-return-join", "ordering-return-o-killed", "ordering-return-c-killed"),
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
@@ -400,7 +431,7 @@ _LONGEST = (
 SCENES: Mapping[str, Scene] = {
     s.name: s
     for s in sorted(
-        (*ORDERING, *GROUPS, *DLM, *FENCING), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1
+        (*ORDERING, *GROUPS, *DLM, *FENCING, *_O2CB), key=lambda s: _LONGEST.index(s.name) if s.name in _LONGEST else -1
     )
 }
 
@@ -423,7 +454,7 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
-    *("fencing-now", "fencing-now-storage"),
+    *("fencing-now", "fencing-now-storage", "o2cb-death", "o2cb-removed"),
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )

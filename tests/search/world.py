@@ -188,7 +188,7 @@ class SearchWorld(Machines):
         return waits and not self._is_quorum(self._least)
 
     def _is_quorum(self, size: int) -> bool:
-        return 2 * size > len(self.nodes) or self.engine.two_node
+        return 2 * size > len(self.nodes) or self.engine.two_node or self.scene.one_log
 
     def is_behind(self, number: int) -> bool:
         """Whether a node has not read yet of the last view of its channel."""

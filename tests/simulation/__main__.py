@@ -6,6 +6,7 @@
     python -m tests.simulation --driver dlm ...       any of these on stock kernels
     python -m tests.simulation --driver operator      the same with lowered votes and `fence now`
     python -m tests.simulation --driver reservations  the same with fencing by SCSI reservations
+    python -m tests.simulation --driver o2cb          stock kernels on the membership of the O2CB engine
 
 A seed gives the same story each time, byte for byte. A run that breaks a law is named by its seed, and shown; --shrink
 leaves out what is not needed for it.
@@ -20,10 +21,11 @@ from tests.simulation.coverage import TABLES, Coverage, watched
 from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import OperatorRun, ReservationsRun
 from tests.simulation.nemesis import STEPS, Run
+from tests.simulation.o2cb import O2cbRun
 from tests.simulation.shrink import failure_of, shrunk
 
 HOUR = 3600.0
-RUNS = {"links": Run, "dlm": DlmRun, "operator": OperatorRun, "reservations": ReservationsRun}
+RUNS = {"links": Run, "dlm": DlmRun, "operator": OperatorRun, "reservations": ReservationsRun, "o2cb": O2cbRun}
 
 
 def replay(run: Run, *, shrink: bool) -> int:

@@ -73,6 +73,7 @@ PURE_LIBRARY = {
     "libo2cb.engine.corosync.nodelist",
     "libo2cb.engine.corosync.callbacks",
     "libo2cb.engine.advice",
+    "libo2cb.engine.o2cb.follower",
     "libo2cb.sandbox.engine.model",
     "libo2cb.sandbox.kernel.dlm.barrier",
     "libo2cb.sandbox.kernel.dlm.model",
