@@ -39,6 +39,9 @@ def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
         yield from _check_sbd_unit() if any(device.is_sbd for device in fencing.device) else ()
     elif fencing.kind == "pacemaker":
         yield from _check_pacemaker(fencing)
+    elif fencing.kind == "heartbeat":
+        what = "heartbeat: a lost node is trusted to reset itself, which a paused guest or a stuck kernel does not"
+        yield note("fencing", what, f"to switch it off, {_AGENTS}")
     elif fencing.kind == "command":
         if why := why_not_runnable("fencing.command", fencing.command):
             yield failed("fencing", why, "install it, or correct controld.toml")
@@ -99,7 +102,7 @@ def check_partition(fencing: Fencing, engine: EngineUp, *, device_votes: bool = 
         if name and name.casefold() not in known:
             do = f"write one of {' '.join(names.values())} in controld.toml"
             yield failed("fencing", f"[fencing] names {name}, which is not in the nodelist", do)
-    if len(names) != TWO:
+    if len(names) != TWO or engine.votes.single_partition:
         return
     if engine.votes.device:
         if device_votes:  # otherwise the line about quorum says what is wrong

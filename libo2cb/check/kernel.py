@@ -15,10 +15,14 @@ _DEVICES: Final = ("dlm-control", "dlm-monitor", "dlm_plock")
 _RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm trigger --subsystem-match=misc"
 
 
-def check_kernel(kernel: Kernel) -> Iterator[CheckLine]:
-    """Whether a real kernel has what this driver needs."""
-    needed = traits(kernel.driver).modules + (disk_heartbeat() if traits(kernel.driver).disk_heartbeat else ())
-    yield from [*_modules(needed), *_filesystems(kernel)] or [passed("kernel", f"{', '.join(needed)} are loaded")]
+def check_kernel(kernel: Kernel, *, classic_volumes: bool = False) -> Iterator[CheckLine]:
+    """Whether a real kernel has what this driver needs; with `classic_volumes`, for the DLM beside O2CB."""
+    needed = ("dlm", *traits("classic").modules) if classic_volumes else traits(kernel.driver).modules
+    heartbeats = classic_volumes or traits(kernel.driver).disk_heartbeat
+    needed += disk_heartbeat() if heartbeats else ()
+    yield from [*_modules(needed), *_filesystems(kernel, debugfs=heartbeats)] or [
+        passed("kernel", f"{', '.join(needed)} are loaded")
+    ]
     if traits(kernel.driver).lockspaces and Path("/sys/class/misc/dlm-control").exists():
         yield from [*_devices()] or [passed("devices", f"{', '.join(_DEVICES)} are there")]
 
@@ -35,10 +39,8 @@ def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
         yield failed("kernel", f"not loaded: {', '.join(absent)}", f"modprobe -a {' '.join(absent)}")
 
 
-def _filesystems(kernel: Kernel) -> Iterator[CheckLine]:
-    needed = {"configfs": kernel.tree} | (
-        {"debugfs": Path("/sys/kernel/debug")} if traits(kernel.driver).disk_heartbeat else {}
-    )
+def _filesystems(kernel: Kernel, *, debugfs: bool) -> Iterator[CheckLine]:
+    needed = {"configfs": kernel.tree} | ({"debugfs": Path("/sys/kernel/debug")} if debugfs else {})
     for name, place in needed.items():
         if not os.path.ismount(place):
             yield failed("kernel", f"{name} is not mounted", f"mount -t {name} {name} {place}")

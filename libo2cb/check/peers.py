@@ -13,6 +13,7 @@ from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.check.messages import CheckMessage
 from libo2cb.check.syn_probe import SynProbe
 from libo2cb.config import Config
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
 from libo2cb.wording import os_error_text
 
@@ -78,7 +79,7 @@ async def check_peers(config: Config, engine: EngineUp, members: Collection[int]
                 lines.append(skipped("ports", f"probing {peer.name} needs a raw socket", "run the check as root"))
             except OSError as error:
                 what = f"cannot send from {here.address} to {peer.name} at {peer.address}: {os_error_text(error)}"
-                lines.append(failed("ports", what, "correct the address in corosync.conf, or the route"))
+                lines.append(failed("ports", what, f"correct the address in {_node_file(config)}, or the route"))
         inquiry = Inquiry(config, engine.local, engine.detection)
         try:
             await inquiry.join()
@@ -95,6 +96,10 @@ async def check_peers(config: Config, engine: EngineUp, members: Collection[int]
                 lines += _ports(here, nodes[number], port, there, None)
     seen = _views(config, engine, nodes, views) if messages.answers_peer_check(config) else ()
     return [*seen, *lines]
+
+
+def _node_file(config: Config) -> str:
+    return "cluster.conf" if engine_kind(config.engine.kind).classic_volumes else "corosync.conf"
 
 
 def _probed_same_target(view: CheckMessage, port: int, *ends: ConfiguredNode) -> bool:
@@ -131,6 +136,7 @@ def _views(
     config: Config, engine: EngineUp, nodes: Mapping[int, ConfiguredNode], views: Mapping[int, CheckMessage]
 ) -> Iterator[CheckLine]:
     listed, ours = messages.nodelist(engine.nodes), messages.settings(config, engine.nodes, two_node=engine.two_node)
+    reload = "o2cb register-cluster NAME" if engine_kind(config.engine.kind).classic_volumes else "corosync-cfgtool -R"
     for number, node in nodes.items():
         view, name = views.get(number), node.name
         if view is None:
@@ -142,7 +148,7 @@ def _views(
             failed(
                 "peers",
                 f"nodeid {key} is {view.nodes.get(key, 'unknown')} on {name}, and {listed.get(key, 'unknown')} here",
-                "make the nodelist in corosync.conf, and /etc/hosts, the same on all nodes; corosync-cfgtool -R",
+                f"make the nodelist in {_node_file(config)}, and /etc/hosts, the same on all nodes; {reload}",
             )
             for key in sorted(listed.keys() | view.nodes.keys())
             if listed.get(key) != view.nodes.get(key)

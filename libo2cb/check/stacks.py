@@ -15,27 +15,38 @@ from libo2cb.drivers import traits
 _ENABLE_DAEMONS: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 
 
-def check_other_stacks(driver: str = "dlm", root: Path = Path("/")) -> list[CheckLine]:
+def check_other_stacks(
+    driver: str = "dlm", root: Path = Path("/"), *, classic_volumes: bool = False
+) -> list[CheckLine]:
     """Each stack that is found, with how to migrate from it.
 
     Args:
         driver: kernel.driver. Only "dlm" takes the place of dlm_controld.
         root: the directory that has /etc, /sys and /var.
+        classic_volumes: the engine runs on O2CB, so the service o2cb is needed instead.
     """
-    found = [*_o2cb(driver, root)]
+    found = [*_o2cb(driver, root)] if not classic_volumes else []
+    if classic_volumes and not _o2cb_is_enabled(root):
+        do = "set O2CB_ENABLED=true in /etc/default/o2cb; systemctl enable o2cb"
+        found.append(
+            failed("stacks", "the service o2cb is not enabled, so the daemons have no cluster after a boot", do)
+        )
     if traits(driver).lockspaces:
         found += [*_pacemaker(root)] or _dlm_controld()  # Pacemaker would start its dlm_controld again
     return found
 
 
+def _o2cb_is_enabled(root: Path) -> bool:
+    wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
+    return bool(wanted and [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")])
+
+
 def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:
     online = sorted(root.glob("sys/kernel/config/cluster/*/node")) if traits(driver).lockspaces else []
-    wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
-    enabled = [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")]
-    do = "ocfs2_ctl convert prints the steps from cluster.conf to corosync"
+    do = "ocfs2_ctl convert prints the steps from cluster.conf to corosync; to keep O2CB: ocfs2_ctl setup o2cb DEVICE"
     if online:
         yield failed("stacks", f"the o2cb stack has cluster {online[0].parent.name} in the kernel", do)
-    elif wanted and enabled:
+    elif _o2cb_is_enabled(root):
         off = "systemctl disable --now ocfs2 o2cb"
         yield failed("stacks", "the service o2cb is enabled", f"{off}; {do}" if traits(driver).lockspaces else off)
 

@@ -103,6 +103,7 @@ def check_volumes(
     nodes: int,
     devices: Mapping[str, object] = EMPTY,
     shared_groups: Collection[str] = (),
+    classic_volumes: bool = False,
 ) -> Iterator[CheckLine]:
     """A line for each volume, and for each mistake in fstab. Pure.
 
@@ -115,13 +116,15 @@ def check_volumes(
         nodes: how many are configured.
         devices: see `identities`. Other paths with the same UUID count as names of one device.
         shared_groups: see `shared_volume_groups`.
+        classic_volumes: O2CB serves the OCFS2 volumes, and the driver only GFS2 and LVM.
     """
     disks = _disks(seen, devices)
     volumes = {paths[0]: it for paths in disks.values() if isinstance(it := seen[paths[0]], Volume)}
     used = [it for source in (*mounted, *(line.source for line in fstab)) for it in _matching(source, seen)]
-    stacks = traits(driver).stacks
+    ocfs2_driver = "classic" if classic_volumes else driver
+    stacks = traits(ocfs2_driver).stacks
     stack = next((it.stack for it in used if isinstance(it, Superblock) and it.stack in stacks), "")
-    misfits = {path: _why_unmountable(path, it, driver, stack, cluster) for path, it in volumes.items()}
+    misfits = {path: _why_unmountable(path, it, ocfs2_driver, stack, cluster) for path, it in volumes.items()}
     for path, it in sorted(volumes.items()):
         title = f"{it.label or it.uuid[:8]} on {path}"
         if len(disks[it.uuid]) > 1:
@@ -143,7 +146,7 @@ def check_volumes(
     if not volumes:
         do = f"mkfs.ocfs2 --cluster-stack={stacks[0]} --cluster-name={shlex.quote(cluster or 'CLUSTER')} DEVICE"
         yield note("volumes", "no OCFS2 or GFS2 volume is visible here", f"attach the storage, or create one: {do}")
-    yield from _check_fstab(fstab, seen, driver, cluster, shared_groups)
+    yield from _check_fstab(fstab, seen, cluster, shared_groups, driver=driver, ocfs2_driver=ocfs2_driver)
 
 
 def _disks(seen: Seen, devices: Mapping[str, object]) -> dict[str, list[str]]:
@@ -199,7 +202,13 @@ def _matching(source: str, seen: Seen) -> list[Volume]:
 
 
 def _check_fstab(
-    fstab: Sequence[FstabLine], seen: Seen, driver: str, cluster: str, shared_groups: Collection[str]
+    fstab: Sequence[FstabLine],
+    seen: Seen,
+    cluster: str,
+    shared_groups: Collection[str],
+    *,
+    driver: str,
+    ocfs2_driver: str,
 ) -> Iterator[CheckLine]:
     clustered: list[FstabLine] = []
     for line in fstab:
@@ -212,8 +221,11 @@ def _check_fstab(
         mistakes = [*fstab_rules.syntax_mistakes(line), *_source_mistakes(line, found, cluster)]
         if volume is None or not volume.local:
             fstype, stack = _type_of(volume) if volume else line.fstype, getattr(volume, "stack", "")
-            mistakes += fstab_rules.option_mistakes(line, fstype, driver=driver, stack=stack)
-            mistakes += fstab_rules.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
+            mistakes += fstab_rules.option_mistakes(line, fstype, driver=ocfs2_driver, stack=stack)
+            on_shared_lvm = line.started_groups or line.volume_group in shared_groups
+            # The o2cb service alone serves a classic volume on a plain disk.
+            if ocfs2_driver == driver or fstype != "ocfs2" or on_shared_lvm:
+                mistakes += fstab_rules.ordering_mistakes(line, driver=driver, shared_groups=shared_groups)
             clustered.append(line)
         yield from (failed("fstab", f"/etc/fstab line {line.number}: {what}", do) for what, do in mistakes)
     for line in fstab:

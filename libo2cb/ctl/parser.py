@@ -34,6 +34,8 @@ SUBCOMMANDS: Final = {
     "fence now": "fence a node at once, even a healthy one",
     "fence ack": "confirm that a failed node is powered off",
     "fence unfence": "restore this node's access to the storage after a reboot",
+    "setup": "set up this node",
+    "setup o2cb": "add shared LVM and GFS2 to a running O2CB cluster",
     "grow": "grow a shared logical volume and its filesystem",
     "convert": "translate the configuration of another cluster stack",
     "replace": "make the daemons exit for an update, keeping all mounts",

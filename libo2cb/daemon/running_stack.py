@@ -58,7 +58,7 @@ def conflict(config: Config) -> ConfigurationError | None:
         do = f"write {back} into controld.toml again and start the daemons; to switch, unmount all volumes"
         do += " and stop all lockspaces first" if traits(other.kernel.driver).lockspaces else " first"
         if traits(other.kernel.driver).disk_heartbeat and not is_switched(config):
-            do = f"if the o2cb service runs this cluster, `ocfs2_ctl convert` shows how to leave it; otherwise {do}"
+            do = f"if the o2cb service runs this cluster, see `ocfs2_ctl setup o2cb --help`; otherwise {do}"
         return ConfigurationError(
             ", ".join(f"{key} = {ours[key]}" for key in keys if key in ours),
             says="differs from what runs in the kernel",

@@ -8,7 +8,7 @@ import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
-from libo2cb.status import of_heartbeat, screens_dlm
+from libo2cb.status import findings_heartbeat, screens_dlm
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.findings_kernel import replayed
 from libo2cb.status.findings_nodes import IN_USE, RELEASED
@@ -47,7 +47,7 @@ def status(facts: Facts) -> list[str]:
         lines.append(clean(f"{_DEGRADED}  {'; '.join(reasons)}"))
     lines += _nodes(facts)
     lines += _lockspaces(facts) if facts.dlm else _filesystems(facts)
-    lines += of_heartbeat.regions(facts)
+    lines += findings_heartbeat.regions(facts)
     lines += _foot(facts)
     if facts.kernel is not None:
         lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")

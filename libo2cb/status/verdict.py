@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from libo2cb.status.facts import Facts
 from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict
 from libo2cb.status.findings_groups import group_finding, unseen_findings
+from libo2cb.status.findings_heartbeat import timeout_findings
 from libo2cb.status.findings_kernel import kernel_findings
 from libo2cb.status.findings_nodes import engine_findings, node_findings, readiness_findings, unreachable_findings
-from libo2cb.status.of_heartbeat import of_timeouts
 from libo2cb.status.schema import Wait
 from libo2cb.status.setup import START_ENGINE
 
@@ -39,7 +39,7 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += unseen_findings(facts)
     found += _failed_tests(facts)
     found += _failed_plugins(facts)
-    found += of_timeouts(facts)
+    found += timeout_findings(facts)
     groups = {finding.group for finding in found if finding.group} | explained
     nodes = {finding.node for finding in found if finding.node}
     nodes |= {life.number for group in facts.groups if group.fs in groups for life in group.lost}

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from libo2cb.check import cluster, fencing, fstab, volumes
+from libo2cb.check import cluster, fencing, fstab, o2cb, volumes
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.line import CheckLine, Grade, failed, passed, skipped
 from libo2cb.check.peers import check_peers
@@ -56,10 +56,10 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
     elif os.geteuid() != 0:
         raise common.Failure("only root can ask corosync and read the disks: run the check as root")
     else:
-        yield from check_kernel(config.kernel)
-        yield from check_other_stacks(config.kernel.driver) or [
-            passed("stacks", "no other cluster stack is in the way")
-        ]
+        classic_volumes = engine_kind(config.engine.kind).classic_volumes
+        yield from check_kernel(config.kernel, classic_volumes=classic_volumes)
+        others = check_other_stacks(config.kernel.driver, classic_volumes=classic_volumes)
+        yield from others or ([] if conflict else [passed("stacks", "no other cluster stack is in the way")])
     yield from _check_cluster(config)
 
 
@@ -68,7 +68,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
     if isinstance(asked, CheckLine):
         engine, known = None, None
         yield asked
-        yield skipped("peers", "names, quorum and ports cannot be checked without corosync")
+        yield skipped("peers", f"names, quorum and ports cannot be checked without {_engine_name(config)}")
     else:
         engine, members = known = asked
         yield from cluster.check_nodelist(config, engine)
@@ -87,6 +87,10 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from scsi_advice.check(config.fencing)
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from _check_volumes(config, engine)
+
+
+def _engine_name(config: Config) -> str:
+    return "O2CB and the control volume" if engine_kind(config.engine.kind).classic_volumes else "corosync"
 
 
 def _facts(config: Config) -> Facts:
@@ -112,6 +116,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         sources = (x.source for x in entries if x.source.startswith("/dev/") or x.fstype in fstab.CLUSTER_TYPES)
         paths += [*(source for source in sources if source.startswith("/")), *volumes.block_devices()]
         groups = volumes.shared_volume_groups()
+        yield from o2cb.check_control_volume(entries, config.engine.volume) if config.engine.volume else ()
     elif not mounted:
         yield skipped("volumes", "a sandbox has no disks to look at, and nothing is mounted")
         return
@@ -126,4 +131,5 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         nodes=count,
         devices=volumes.identities(path for path, it in seen.items() if isinstance(it, volumes.Volume)),
         shared_groups=groups,
+        classic_volumes=engine_kind(config.engine.kind).classic_volumes,
     )

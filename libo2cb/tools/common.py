@@ -14,6 +14,7 @@ from libo2cb import choose
 from libo2cb.client.report import TIMEOUT, Unanswered, ask_report, server_uids
 from libo2cb.config import Config, find_config, load
 from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
 from libo2cb.errors import NotThere, O2cbError
 from libo2cb.kernel.dlm.calls import CLUSTER, Calls, DlmFs
 from libo2cb.kernel.dlm.node_tree import DlmTree
@@ -281,7 +282,9 @@ def mounted(config: Config) -> list[tuple[str, str]]:
 
 
 def check_driver(config: Config, program: str) -> None:
-    """Raise Failure with the classic driver, whose mounts ask no daemon: there ocfs2-tools' `program` applies."""
+    """Raise Failure where OCFS2 mounts ask no daemon: there ocfs2-tools' `program` applies."""
+    if engine_kind(config.engine.kind).classic_volumes:
+        raise Failure(f"engine.kind is o2cb, so O2CB itself serves the OCFS2 volumes: use /sbin/{program}")
     if traits(config.kernel.driver).disk_heartbeat:
         raise Failure(
             f"kernel.driver is classic, which uses the disk heartbeat: use the {program} of ocfs2-tools, which is"

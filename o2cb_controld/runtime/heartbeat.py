@@ -21,7 +21,7 @@ from libo2cb.events import Event, Log, log
 from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.timeouts import read_timeouts
 from libo2cb.kernel.tree import TreeKernel
-from libo2cb.status.of_heartbeat import describe
+from libo2cb.status.findings_heartbeat import describe
 from libo2cb.status.schema_heartbeat import Heartbeat, HeartbeatNode, HeartbeatRegion, TimeoutMismatch
 from o2cb_controld.state import State
 from protocol import timeouts

@@ -13,6 +13,7 @@ from tests.real.vm.machine import SOURCE
 DEBIAN = SOURCE / "debian"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
 PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
+PLACES += ("/run/ocfs2/stack", "/etc/ocfs2")
 
 
 class Node:
@@ -23,6 +24,7 @@ class Node:
         self.program("systemctl")
         self.program("findmnt", "exit 1")
         self.program("/usr/lib/ocfs2-controld/serves-dlm")
+        self.program("/usr/lib/ocfs2-controld/on-o2cb", "exit 1")
         self.file("/run/systemd/system/.keep")
 
     def file(self, path, text=""):
@@ -133,6 +135,42 @@ def test_only_a_restart_that_the_peers_wait_for_or_a_crash_leaves_the_mounts(nod
     node.program("ocfs2_ctl", f"echo '{status}'; exit 1")
     assert node.run("leave").returncode == 0
     assert [call.split()[1] for call in node.calls("systemctl") if call.startswith("--no-block")] == queued
+
+
+@pytest.mark.parametrize(
+    ("text", "record", "code"),
+    [
+        ('[engine]\r\nkind="o2cb"\r\nvolme = 1', "", 0),
+        ("engine = { kind = 'O2CB' }", "", 0),
+        ('# kind = "o2cb"\nkind = "corosync"\n[o2cb]', "", 1),
+        ('kind = "corosync"', '{"engine": {"kind": "o2cb"}}', 0),
+        ('kind = "o2cb"', '{"engine": {"kind": "corosync"}}', 1),
+    ],
+)
+def test_the_engine_that_runs_counts_before_the_configured_one(node, text, record, code):
+    node.file("/etc/ocfs2/controld.toml", text)
+    node.file("/run/ocfs2/stack.json", record)
+    assert node.run("on-o2cb").returncode == code
+
+
+def test_on_o2cb_classic_volumes_go_with_their_volume_group_only(node):
+    table = "/dev/sdb /control ocfs2 rw,heartbeat=local\n/dev/mapper/vg-db /db ocfs2 rw,heartbeat=global\n"
+    node.file("/table", table)
+    node.program("findmnt", "cat table")
+    node.program("systemctl", ": >table")
+    assert (node.run("unmount").returncode, node.calls("systemctl")) == (0, [])
+    assert (node.run("unmount", "vg").returncode, node.calls("systemctl")) == (0, ["stop -- /db"])
+
+
+def test_on_o2cb_neither_corosync_nor_a_classic_volume_concerns_the_daemons(node):
+    node.program("/usr/lib/ocfs2-controld/on-o2cb")
+    node.program("systemctl", "echo 5 corosync.service stop x")
+    assert (node.run("leave").returncode, node.calls("systemctl")) == (0, [])
+    node.program("deb-systemd-invoke")
+    node.file(f"/sys/kernel/config/cluster/prod/heartbeat/{UUID}/id")
+    assert node.run("ocfs2-controld.prerm", "remove").returncode == 0
+    node.file("/sys/kernel/dlm/lvm_vg/id")
+    assert node.run("ocfs2-controld.prerm", "remove").returncode == 1
 
 
 def test_a_late_disk_and_a_volume_that_cannot_be_shared_block_no_other(node):

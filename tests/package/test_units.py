@@ -9,10 +9,12 @@ import shutil
 import subprocess
 import tempfile
 from graphlib import TopologicalSorter
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
+from libo2cb.check.o2cb import CONTROL_OPTIONS
 from tests.real.vm import cache
 from tests.real.vm.machine import SOURCE
 
@@ -28,6 +30,8 @@ PROXMOX = {
     "pve-ha-lrm.service": "Wants=pve-storage.target\nAfter=corosync.service pve-cluster.service pve-storage.target",
     "pve-guests.service": "After=pve-ha-lrm.service pve-storage.target",
 }
+# Debian 12 generates these from init scripts. This is their order in Debian 13.
+CLASSIC = {"o2cb.service": "After=network.target", "ocfs2.service": "Requires=o2cb.service\nAfter=o2cb.service"}
 GUESTS = ("pve-ha-lrm.service", "pve-guests.service", "libvirt-guests.service")
 VOTES = ("corosync.service", "corosync-qdevice.service", "sbd.service")
 DISKS = ("open-iscsi.service", "iscsid.service", "multipathd.service", "nvmf-autoconnect.service")
@@ -56,7 +60,7 @@ def fetch(new):
         package.unlink()
 
 
-def started_before(*more):
+def started_before(*more, fstab=FSTAB):
     """For each unit that a boot starts, with these in addition, all units whose start it waits for."""
     try:
         theirs = cache.entry(f"units-{cache.digest(PACKAGES)}", fetch)
@@ -68,13 +72,13 @@ def started_before(*more):
             shutil.copytree(directory, units, symlinks=True, dirs_exist_ok=True)
         for unit in (SOURCE / "libo2cb" / "daemon" / "units").glob("*.service"):
             shutil.copy(unit, units)
-        for unit, order in PROXMOX.items():
+        for unit, order in (PROXMOX | CLASSIC).items():
             service = "[Service]\nExecStart=/bin/true\n" if unit.endswith(".service") else ""
             (units / unit).write_text(f"[Unit]\n{order}\n{service}")
         (units / "iscsi.service").symlink_to("open-iscsi.service")
         wanted = " ".join((*ENABLED, "remote-fs.target", "ocfs2_controld.service", *more))
         (units / "boot.target").write_text(f"[Unit]\nDefaultDependencies=no\nWants=multi-user.target {wanted}\n")
-        (units / "fstab").write_text(FSTAB)
+        (units / "fstab").write_text(fstab)
         environ = {"SYSTEMD_FSTAB": f"{units}/fstab", "SYSTEMD_UNIT_PATH": f"{units}:/lib/systemd/system"}
         generator = "/lib/systemd/system-generators/systemd-fstab-generator"
         subprocess.run([generator, units, units, units], env={**environ, "SYSTEMD_PROC_CMDLINE": ""}, check=True)
@@ -131,3 +135,13 @@ def test_a_volume_group_that_is_active_outlasts_the_guests():
     before = started_before("ocfs2-lvm-users@vg.target")
     for guests in GUESTS:
         assert {GROUP, "lvmlocks.service", "lvmlockd.service"} <= before[guests]
+
+
+def test_on_o2cb_each_layer_outlasts_those_above_it():
+    control = f"/dev/sdc /srv/control ocfs2 {','.join(CONTROL_OPTIONS)} 0 0\n"
+    before = started_before(*CLASSIC, fstab=FSTAB + control)
+    daemons = ("o2cb_controld.service", "ocfs2_controld.service")
+    layers = ("o2cb.service", "srv-control.mount", *daemons, "lvmlockd.service", GROUP, "srv-db.mount")
+    for lower, upper in pairwise(layers):
+        assert lower in before[upper], upper
+    assert "ocfs2.service" in before[daemons[0]]

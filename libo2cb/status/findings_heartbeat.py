@@ -27,7 +27,7 @@ def describe(mismatch: TimeoutMismatch) -> tuple[str, str, str]:
     )
 
 
-def of_timeouts(facts: Facts) -> Iterator[Finding]:
+def timeout_findings(facts: Facts) -> Iterator[Finding]:
     """A finding for each time-out that differs."""
     for mismatch in facts.o2cb.heartbeat.mismatches if facts.o2cb and facts.o2cb.heartbeat else ():
         head, why, do = describe(mismatch)

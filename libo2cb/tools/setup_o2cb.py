@@ -1,0 +1,144 @@
+"""Plans `ocfs2_ctl setup o2cb`: the files and services that put our daemons on a running classic cluster."""
+
+import json
+import re
+import shlex
+from pathlib import Path
+from typing import Final
+from uuid import UUID
+
+from libo2cb.check import fstab
+from libo2cb.check.o2cb import CONTROL_OPTIONS, control_line
+from libo2cb.config import ConfigError, parse
+from libo2cb.daemon import running_stack
+from libo2cb.errors import NotThere
+from libo2cb.fence.setup.changes import Change, Command, edit_file
+from libo2cb.kernel.configfs import RealFs
+from libo2cb.kernel.superblock import NotOcfs2, Superblock, read_superblock
+from libo2cb.kernel.tree import TreeKernel
+from libo2cb.tools.common import Failure
+
+DEFAULT_MOUNT_POINT: Final = Path("/srv/ocfs2-control")
+_DAEMONS: Final = ("o2cb_controld", "ocfs2_controld")
+_CONFIGURATION: Final = """\
+# Written by `ocfs2_ctl setup o2cb`. The nodes and the cluster's name come from O2CB.
+# All keys: /usr/share/doc/ocfs2-controld/docs/configuration.md
+
+[engine]
+kind = "o2cb"
+volume = {volume}
+
+[kernel]
+driver = "dlm"
+"""
+
+
+def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = Path("/")) -> list[Change]:
+    """Return the changes for this node, in order. Nothing is changed, and they are harmless if made twice.
+
+    Args:
+        config_path: controld.toml.
+        device: the control volume.
+        mount_point: where to mount it; by default where fstab does, or else DEFAULT_MOUNT_POINT.
+        root: the directory that has /etc, /sys and /usr.
+
+    Raises:
+        Failure, O2cbError: the cluster or the volume does not fit.
+    """
+    volume = _control_volume(device, *_online_cluster(root))
+    lines = fstab.parse(edit_file(root / "etc/fstab", str).text)
+    own = next((line for line in lines if _mounts(line, device, volume)), None)
+    point = mount_point or (Path(own.mount_point) if own else DEFAULT_MOUNT_POINT)
+    if (other := control_line(lines, point) or own) and (other is not own or Path(other.mount_point) != point):
+        what = f"/etc/fstab line {other.number} mounts {other.source} on {other.mount_point}"
+        raise Failure(f"{what}: correct that line, or choose another --mount-point")
+    configuration = edit_file(config_path, lambda text: _configuration(text, point))
+    if conflict := running_stack.conflict(parse(configuration.text, config_path)):
+        raise Failure(f"{conflict.why}: unmount those volumes and stop those lockspaces first")
+
+    changes: list[Change] = [
+        configuration,
+        edit_file(root / "etc/fstab", lambda text: _fstab(text, own, volume, point)),
+    ]
+    has_lvm = (root / "usr/sbin/lvmlockd").exists()
+    if has_lvm:
+        changes.append(edit_file(root / "etc/lvm/lvm.conf", _with_lvmlockd))
+    # lvmlocks is not started yet: it would ask for a fence of the nodes that have not been set up.
+    enabled = (*_DAEMONS, *(("lvmlockd", "lvmlocks") if has_lvm else ()))
+    return [
+        *changes,
+        Command("Let udev see a volume that another node has made", ("udevadm", "trigger", "--settle", device)),
+        Command("Start the services at boot", ("systemctl", "enable", *enabled)),
+        Command("Read the new fstab", ("systemctl", "daemon-reload")),
+        Command("Mount the control volume", ("systemctl", "start", str(point))),
+        Command("Start the daemons", ("systemctl", "restart", *_DAEMONS)),
+        *([Command("Start LVM's lock daemon", ("systemctl", "start", "lvmlockd"))] if has_lvm else []),
+    ]
+
+
+def _online_cluster(root: Path) -> tuple[str, int]:
+    """The name of O2CB's cluster, and the number of its nodes."""
+    kernel = TreeKernel(RealFs(str(root / "sys/kernel/config/cluster")))
+    try:
+        clusters = {name: kernel.nodes(name) for name in kernel.clusters()}
+    except NotThere:
+        clusters = {}
+    for name, nodes in clusters.items():
+        if any(node.local for node in nodes):
+            return name, len(nodes)
+    raise Failure("O2CB is not online on this node: set it up with /etc/ocfs2/cluster.conf, then systemctl start o2cb")
+
+
+def _control_volume(device: str, cluster: str, nodes: int) -> Superblock:
+    path = shlex.quote(device)
+    try:
+        volume = read_superblock(device)
+    except NotOcfs2 as error:
+        mkfs = f"mkfs.ocfs2 -L control -N {max(nodes, 4)} -J size=16M --cluster-stack=o2cb"
+        mkfs += f" --cluster-name={shlex.quote(cluster)} {path}"
+        raise Failure(f"{device} holds no OCFS2 volume. If nothing else uses it, run on one node: {mkfs}") from error
+    if volume.stack != "o2cb" or volume.cluster not in {"", cluster}:
+        raise Failure(f"{device} is not a volume of the O2CB cluster {cluster}: name one that all its nodes can mount")
+    if volume.slots < nodes:
+        raise Failure(f"{device} has {volume.slots} slots for {nodes} nodes: tunefs.ocfs2 -N {nodes} {path}")
+    return volume
+
+
+def _mounts(line: fstab.FstabLine, device: str, volume: Superblock) -> bool:
+    if line.source.upper().replace("-", "") == f"UUID={volume.uuid}" or line.source == f"LABEL={volume.label}":
+        return True
+    return (
+        line.source.startswith("/") and line.fstype == "ocfs2" and Path(line.source).resolve() == Path(device).resolve()
+    )
+
+
+def _configuration(old: str, point: Path) -> str:
+    try:
+        if parse(old).engine.volume == point:
+            return old
+    except ConfigError:
+        pass
+    return _CONFIGURATION.format(volume=json.dumps(str(point), ensure_ascii=False))
+
+
+def _fstab(text: str, own: fstab.FstabLine | None, volume: Superblock, point: Path) -> str:
+    if own is None:
+        escaped = re.sub(r"[\s\\]", lambda found: f"\\{ord(found[0]):03o}", str(point), flags=re.ASCII)
+        line = f"UUID={UUID(volume.uuid)} {escaped} ocfs2 noatime,{','.join(CONTROL_OPTIONS)} 0 0\n"
+        return text + ("\n" if text and not text.endswith("\n") else "") + line
+    options = dict.fromkeys(each for each in (*own.options, *CONTROL_OPTIONS) if each not in {"", "noauto"})
+    if tuple(options) == own.options:
+        return text
+    lines = text.split("\n")
+    fields = lines[own.number - 1].split()
+    lines[own.number - 1] = " ".join((*fields[:3], ",".join(options), *fields[4:]))
+    return "\n".join(lines)
+
+
+def _with_lvmlockd(text: str) -> str:
+    for comment in ("", "#"):
+        setting = rf"(?m)^([ \t]*){comment}[ \t]*use_lvmlockd[ \t]*=[ \t]*\d+"
+        changed, count = re.subn(setting, r"\1use_lvmlockd = 1", text, count=1)
+        if count:
+            return changed
+    return f"{text}\nglobal {{\n\tuse_lvmlockd = 1\n}}\n"

@@ -1,0 +1,121 @@
+"""The five commands of docs/o2cb.md on a running classic cluster of two Debians with systemd; then a reboot.
+
+The first command is typed in a chroot, and its result laid over the machines: it takes an emulated one minutes.
+"""
+
+import os
+import re
+import shutil
+import struct
+import time
+
+import pytest
+
+from tests.package.chroot import built, fresh
+from tests.real.vm import cache, debian, pair
+from tests.real.vm.pair import both, run
+from tests.real.vm.system import System
+from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, stays_mounted
+from tests.unit.test_real_cluster import typed
+
+pytestmark = pytest.mark.apart
+PACKAGES = pair.PACKAGES[debian.SUITE]
+OLD, CONTROL, GROUP = "/dev/vdb1", "/dev/vdb2", "/dev/vdb3"
+SECTORS = 256 << 11
+SMALL = "-q -b 4096 -C 4096 -N 2 -J size=4M --cluster-stack=o2cb --cluster-name=prod"
+NODES = "".join(
+    f"node:\n\tname = n{n}\n\tcluster = prod\n\tnumber = {n - 1}\n\tip_address = 10.0.0.{n}\n\tip_port = 7777\n\n"
+    for n in (1, 2)
+)
+CLASSIC = {
+    "/etc/ocfs2/cluster.conf": f"cluster:\n\tname = prod\n\theartbeat_mode = local\n\tnode_count = 2\n\n{NODES}",
+    "/etc/default/o2cb": "O2CB_ENABLED=true\nO2CB_BOOTCLUSTER=prod\n",
+    "/etc/fstab": f"{OLD} {POINT} ocfs2 _netdev 0 0\n",
+    f"{POINT}/.keep": "",
+    **{f"/etc/systemd/system/corosync{part}.service": "" for part in ("", "-qdevice", "-qnetd")},
+}
+ON_LVM = (
+    "/dev/vg/db /srv/db ocfs2 _netdev,nofail,x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@vg.service 0 0"
+)
+
+
+def commands():
+    """The manual's commands, each with whether it is for every node."""
+    lines = [line.replace("/dev/sdb", CONTROL).replace("/dev/sdc", GROUP).partition("#") for line in typed("o2cb")]
+    return [(command.strip(), "every" in where) for command, _, where in lines]
+
+
+def installed():
+    """What the first command adds to a machine. Beside a running O2CB it enables nothing."""
+    package, (command, _) = built(debian.SUITE), commands()[0]
+
+    def make(new):
+        with fresh(debian.SUITE, PACKAGES) as chroot:
+            shutil.copy(package, chroot.files)
+            chroot.run(f"{command} -y; rm /usr/sbin/policy-rc.d").worked()
+            for name in ("etc", "usr", "var"):
+                shutil.copytree(chroot.changes / name, new / name, symlinks=True)
+        for file in (new / "etc/hosts", new / "etc/resolv.conf", *new.glob("etc/systemd/system/*.wants/*_controld.*")):
+            file.unlink()
+        shutil.rmtree(new / "var/cache", ignore_errors=True)
+
+    return cache.entry(f"programs-o2cb-{cache.digest([str(package), command, *PACKAGES])}", make)
+
+
+def partition(disk, scratch):
+    """Three partitions of 256 MiB, the first with a classic volume."""
+    scratch.touch()
+    os.truncate(scratch, SECTORS << 9)
+    cache.run("mkfs.ocfs2", "-F", *SMALL.split(), str(scratch))
+    os.truncate(disk, (3 * SECTORS + 2048) << 9)
+    table = b"".join(struct.pack("<4xB3xII", 0x83, 2048 + index * SECTORS, SECTORS) for index in range(3))
+    with disk.open("r+b") as file:
+        file.write((bytes(446) + table).ljust(510, b"\0") + b"\x55\xaa")
+    cache.run("dd", f"if={scratch}", f"of={disk}", "bs=1M", "seek=1", "conv=notrunc,sparse")
+
+
+def test_five_commands_give_a_classic_cluster_a_shared_volume_group(vms, tmp_path):
+    def step(node, command):
+        output = run(node, command)
+        print(f"{time.monotonic() - begin:4.0f} s  {node.name}# {command}\n{output}", flush=True)
+        return output
+
+    _, mkfs, setup, vgcreate, start = commands()
+    tree, begin = installed(), time.monotonic()
+    vms.empty_disk()
+    partition(vms.disk, tmp_path / "volume")
+    with System(vms, 1, packages=PACKAGES) as n1, System(vms, 2, packages=PACKAGES) as n2:
+        for node in (n1, n2):
+            node.boot(CLASSIC, tree)
+        both((n1, n2), lambda node: node.until(f"sleep 1; findmnt {POINT} && systemctl is-active multi-user.target"))
+        with stays_mounted(n1), stays_mounted(n2):
+            for command, everywhere in (mkfs, (f"{setup[0]} --yes", setup[1]), vgcreate, start):
+                for node in (n1, n2) if everywhere else (n1,):
+                    step(node, command)
+        assert "vg" in step(n2, "vgs --noheadings -o vg_name --select vg_shared=1")
+
+        step(n1, f"lvcreate -an -L 64M -n db vg; lvchange -asy vg/db; mkfs.ocfs2 {SMALL} /dev/vg/db")
+        step(n2, f"echo {ON_LVM} >>/etc/fstab; lvchange -asy vg/db; systemctl daemon-reload; systemctl start /srv/db")
+        step(n2, "echo kept >/srv/db/file")
+        checked = n2.run("ocfs2_ctl check; ocfs2_ctl status").out
+        print(checked, flush=True)
+
+        console = n2.shut_down(how="reboot")
+        print(*re.findall(r"(?:Unmounted|Stopped|Failed) .*", console), sep="\n", flush=True)
+        n2.boot()
+        assert n2.until("sleep 2; cat /srv/db/file") == "kept"
+        step(n2, f"systemctl is-active o2cb; systemctl is-active ocfs2; systemctl is-active {MOUNT}")
+        assert "life_lost" not in run(n1, f"journalctl -u {OCFS2}")
+        order = (
+            "srv-db.mount",
+            "ocfs2-lvm@vg.service",
+            "lvmlockd.service",
+            OCFS2,
+            O2CB,
+            "control.mount",
+            "o2cb.service",
+        )
+        assert re.findall(rf"(?:Unmounted|Stopped) .*?({'|'.join(order)})", console) == list(order), console
+        assert "FAIL" not in checked
+        assert len(re.findall(r"(?m)^\w{32} +\S+ +n1 n2$", checked)) == 2, "the regions that both nodes use"
+        assert "ordering cycle" not in n2.console

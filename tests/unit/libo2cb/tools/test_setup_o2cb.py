@@ -1,0 +1,132 @@
+"""The plan of `ocfs2_ctl setup o2cb`, on a directory tree, and what the check says of its result."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.check import fstab
+from libo2cb.check.o2cb import check_control_volume
+from libo2cb.check.stacks import check_other_stacks
+from libo2cb.check.volumes import check_volumes
+from libo2cb.config import load, parse
+from libo2cb.fence.setup.changes import Command, FileChange, apply
+from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
+from libo2cb.kernel.superblock import Superblock
+from libo2cb.tools import setup_o2cb
+from libo2cb.tools.common import Failure
+from tests.unit.test_docs import DOCS, ROOT, blocks, rows
+
+VOLUME = Superblock("AB" * 16, "control", 4096, 4096, 4, "o2cb", "prod", False)
+POINT = setup_o2cb.DEFAULT_MOUNT_POINT
+
+
+class Machine:
+    def __init__(self, root):
+        self.root, self.config, self.volume = root, root / "controld.toml", VOLUME
+        self.write("controld.toml", (ROOT / "debian/controld.toml").read_text())
+        self.write(
+            "etc/lvm/lvm.conf", "global {\n\t# Configuration option global/use_lvmlockd.\n\t# use_lvmlockd = 0\n}\n"
+        )
+        self.write("usr/sbin/lvmlockd")
+        for number in (0, 1):
+            for key, value in {"num": number, "local": number, "ipv4_address": "10.0.0.1", "ipv4_port": 7777}.items():
+                self.write(f"sys/kernel/config/cluster/prod/node/n{number}/{key}", str(value))
+
+    def write(self, path, text=""):
+        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / path).write_text(text)
+
+    def plan(self, point=None):
+        return setup_o2cb.plan(self.config, "/dev/sdb", point, self.root)
+
+    def set_up(self, point=None):
+        apply([each for each in self.plan(point) if isinstance(each, FileChange)], yes=True)
+        return (self.root / "etc/fstab").read_text()
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    it = Machine(tmp_path)
+    monkeypatch.setattr(setup_o2cb, "read_superblock", lambda _: it.volume)
+    return it
+
+
+def failures(text, volume=POINT):
+    seen = {"/dev/sdb": VOLUME, "/dev/vg/db": replace(VOLUME, uuid="CD" * 16, label="db")}
+    seen["/dev/sdd"] = Gfs2Superblock("EF" * 16, "prod:web")
+    entries = fstab.parse(text)
+    options = {"driver": "dlm", "cluster": "prod", "nodes": 2, "shared_groups": ["vg"], "classic_volumes": True}
+    lines = [*check_control_volume(entries, volume), *check_volumes(seen, entries, (), **options)]
+    return [line.what for line in lines if line.grade == "wrong"]
+
+
+@pytest.mark.parametrize(
+    ("before", "given", "point"),
+    [
+        ("/dev/sda / ext4 defaults 0 1", None, str(POINT)),
+        ("", "/srv/my control", "/srv/my control"),
+        ("# heartbeat\r\nLABEL=control\t/hb\tocfs2\tnoauto,_netdev\t0 0\r\n", None, "/hb"),
+        ("/dev/sdb /hb ocfs2\n", None, "/hb"),
+    ],
+)
+def test_the_result_passes_the_check_and_a_second_run_changes_no_file(machine, before, given, point):
+    machine.write("etc/fstab", before)
+    text = machine.set_up(given and type(POINT)(given))
+    assert str(load(machine.config).engine.volume) == point
+    assert failures(text, load(machine.config).engine.volume) == []
+    assert "\n\tuse_lvmlockd = 1\n" in (machine.root / "etc/lvm/lvm.conf").read_text()
+    machine.config.write_text(machine.config.read_text() + "[timeouts]\ngrace = 300\n")
+    assert all(isinstance(each, Command) or each.text == each.old_text for each in machine.plan())
+
+
+def test_the_manual_shows_the_file_that_is_written_and_options_that_pass(machine):
+    text = machine.set_up()
+    assert load(machine.config) == parse(dict(blocks(DOCS / "o2cb.md"))["toml o2cb"])
+    options = {row[0]: row[-1].strip("`") for row in rows((DOCS / "o2cb.md").read_text())}
+    assert options["The control volume"] in text
+    text += f"/dev/sdd /web gfs2 {options['GFS2 on a plain disk']}\n"
+    assert failures(text + f"/dev/vg/db /db ocfs2 {options['Either, on a shared logical volume']}") == []
+    assert "would not wait for volume group vg" in failures(text + "/dev/vg/db /db ocfs2 _netdev")[0]
+
+
+@pytest.mark.parametrize(
+    ("options", "found"),
+    [
+        (None, "does not mount"),
+        ("_netdev", "for as long as"),
+        ("x-systemd.requires=ocfs2-cluster.service", "wait for it"),
+    ],
+)
+def test_a_control_volume_that_a_boot_would_not_bring_fails_the_check(options, found):
+    [what] = failures(f"/dev/sdb {POINT} ocfs2 {options}" if options else "")
+    assert found in what
+
+
+def test_the_service_o2cb_is_needed_and_not_in_the_way(machine):
+    assert "is not enabled" in check_other_stacks("dlm", machine.root, classic_volumes=True)[0].what
+    machine.write("etc/default/o2cb", "O2CB_ENABLED=true")
+    machine.write("etc/rc2.d/S01o2cb")
+    assert not [line for line in check_other_stacks("dlm", machine.root, classic_volumes=True) if "o2cb" in line.what]
+
+
+@pytest.mark.parametrize(
+    ("volume", "text", "error"),
+    [
+        (replace(VOLUME, stack="cman"), "", "not a volume of the O2CB cluster prod"),
+        (replace(VOLUME, cluster="other"), "", "not a volume of the O2CB cluster prod"),
+        (replace(VOLUME, slots=1), "", "tunefs.ocfs2 -N 2"),
+        (VOLUME, f"/dev/sdx {POINT} ext4 defaults", "line 1 mounts /dev/sdx"),
+    ],
+)
+def test_what_does_not_fit_is_refused(machine, volume, text, error):
+    machine.volume = volume
+    machine.write("etc/fstab", text)
+    with pytest.raises(Failure, match=re.escape(error)):
+        machine.plan()
+
+
+def test_an_offline_cluster_is_refused(machine):
+    machine.write("sys/kernel/config/cluster/prod/node/n1/local", "0")
+    with pytest.raises(Failure, match="O2CB is not online"):
+        machine.plan()
