@@ -81,6 +81,9 @@ def fetch(suite: str = "") -> Kernel:
 
     def make(new: Path) -> None:
         cache.unpack(package, new)
+        for part in (f"linux-binary-{release}", f"linux-modules-{release}"):  # recent kernels come in several packages
+            if part in package.depends:
+                cache.unpack(cache.candidate(part, suite), new)
         if not (new / "lib").exists():  # Debian 13 has its modules below /usr
             (new / "lib").symlink_to("usr/lib")
         cache.run("depmod", "-b", str(new), release)
