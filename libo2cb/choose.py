@@ -161,7 +161,9 @@ def membership(config: Config, listener: str) -> MembershipPort:
     Raises:
         LibraryMissing: corosync's client libraries are not installed.
     """
-    return cast("MembershipPort", _engine_port(config, engine_kind(config.engine.kind).membership, listener))
+    kind = engine_kind(config.engine.kind)
+    options = {"dlm": True} if kind.dlm_addresses and traits(config.kernel.driver).lockspaces else {}
+    return cast("MembershipPort", _engine_port(config, kind.membership, listener, **options))
 
 
 def channel(config: Config, listener: str) -> ChannelPort:
@@ -169,8 +171,8 @@ def channel(config: Config, listener: str) -> ChannelPort:
     return cast("ChannelPort", _engine_port(config, engine_kind(config.engine.kind).channel, listener))
 
 
-def _engine_port(config: Config, where: str, listener: str) -> object:
+def _engine_port(config: Config, where: str, listener: str, **options: bool) -> object:
     module, _, name = where.partition(":")
     kind = engine_kind(config.engine.kind)
     values = [config] if kind.takes_config else [getattr(config.engine, key) for key in kind.keys]
-    return getattr(import_module(module), name)(*values, listener)
+    return getattr(import_module(module), name)(*values, listener, **options)

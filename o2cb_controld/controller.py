@@ -192,8 +192,9 @@ def _configure(s: Step, event: EngineUp | Configured) -> None:
     """Store corosync's configuration, and log each problem in it when it first appears."""
     state, engine = s.state, s.state.engine
     notes = _notes(state, event)
-    known = {*engine.configured, *invalid_nodes(engine.configured, state.port, state.remedies)}
-    for u in invalid_nodes(event.nodes, state.port, state.remedies):
+    known = {*engine.configured, *invalid_nodes(engine.configured, state.port, state.remedies, state.limits)}
+    state.engine = replace(engine, configured=event.nodes, notes=notes, renumbered=event.renumbered, votes=event.votes)
+    for u in invalid_nodes(event.nodes, state.port, state.remedies, state.limits):
         if u not in known:
             s.do(log(Event.NODE_UNFIT, "warning", number=u.number, name=u.name, cause=f"{u.why}; {u.do}"))
     for n in event.nodes:
@@ -203,7 +204,6 @@ def _configure(s: Step, event: EngineUp | Configured) -> None:
     for note in notes:
         if note not in engine.notes:
             s.do(log(Event.NOTE, "warning", cause=note))
-    state.engine = replace(engine, configured=event.nodes, notes=notes, renumbered=event.renumbered, votes=event.votes)
 
 
 def _notes(state: State, event: EngineUp | Configured) -> tuple[str, ...]:
@@ -247,7 +247,7 @@ def _update_wanted(s: Step) -> None:
     old = {w.number: w for w in state.wanted}
     driver = DRIVERS[state.driver]
     numbers = driver.wanted_numbers(engine.configured, engine.members)
-    state.wanted = driver.directories(wanted_nodes(state.port, engine.configured, numbers, engine.local))
+    state.wanted = driver.directories(wanted_nodes(state.port, engine.configured, numbers, engine.local, state.limits))
     new = {w.number for w in state.wanted}
     state.readdressed &= new
     for number in sorted(old.keys() - new):

@@ -12,7 +12,6 @@ from typing import TypeAlias
 
 from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, Log, log
-from libo2cb.kernel.limits import MAX_NODE, MIN_NODE
 from libo2cb.wording import errno_text, shown
 from o2cb_controld.actions import DropConnection, Grant, SendMessage
 from o2cb_controld.drivers import DRIVERS
@@ -21,7 +20,7 @@ from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
 from o2cb_controld.status.reasons import BEING_CHANGED, describe_change, why_queued, why_suspended
 from o2cb_controld.topology import why_invalid
 from protocol.frozen import frozen, replace
-from protocol.identity import NodeIdentity
+from protocol.identity import NodeIdentity, endpoint
 from protocol.ordering import Queued
 from protocol.ordering import Refused as LockRefused
 
@@ -72,8 +71,8 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
         # change must wait until B has left the mount groups here. Another mount would make it wait forever.
         return Never(
             EBUSY,
-            f"the address of {shown(asked.name)} was changed to {wanted.address}:{wanted.port} while it is in a"
-            " mount group here: unmount its filesystems first, or reset it",
+            f"the address of {shown(asked.name)} was changed to {endpoint(wanted.address, wanted.port)} while it is in"
+            " a mount group here: unmount its filesystems first, or reset it",
         )
     if wanted.key != asked.key:
         return Later(f"the request is for {asked}, but the nodelist here has {state.with_display_name(wanted)}")
@@ -86,8 +85,8 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
 
 
 def _impossible(state: State, asked: NodeIdentity) -> Never | None:
-    if not MIN_NODE <= asked.number <= MAX_NODE or why_invalid(asked):
-        return Never(EINVAL, why_invalid(asked, state.remedies) or "")
+    if reason := why_invalid(asked, state.remedies, state.limits):
+        return Never(EINVAL, reason)
     if state.shutting_down:
         return Never(ESHUTDOWN, "o2cb_controld is shutting down: start it again, then mount")
     if reason := DRIVERS[state.driver].refuses_locks():

@@ -17,7 +17,7 @@ from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import Remedies
+from libo2cb.kernel.limits import NodeLimits, Remedies, node_limits
 from libo2cb.kernel.port import NodeEntry
 from libo2cb.status.setup import DEFAULT_SETUP, Setup
 from o2cb_controld.actions import Action
@@ -321,6 +321,12 @@ class State:
     def remedies(self) -> Remedies:
         """The remedies for invalid configuration values."""
         return remedies_for(self.setup.engine, self.setup.driver)
+
+    @property
+    def limits(self) -> NodeLimits:
+        """The node ids and addresses that the kernel accepts."""
+        engine = self.engine
+        return node_limits(self.driver, next((n.address for n in engine.configured if n.number == engine.local), ""))
 
     def target(self) -> tuple[NodeIdentity, ...]:
         """Return the entries that should exist now. At shutdown that is only the local one, until it is the last."""

@@ -9,10 +9,10 @@ from typing import TypeAlias
 
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.errors import O2cbError
-from libo2cb.kernel.limits import DEFAULT_REMEDIES, Remedies, check_identity
+from libo2cb.kernel.limits import DEFAULT_REMEDIES, O2CB_LIMITS, NodeLimits, Remedies, check_identity
 from libo2cb.kernel.port import NodeEntry
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
-from protocol.identity import Life, NodeIdentity
+from protocol.identity import Life, NodeIdentity, endpoint
 
 ORPHANS = 0
 """Slot for directories that have no number yet and an unwanted name. No lock is ever granted for 0."""
@@ -64,7 +64,7 @@ NOTHING = Nothing()
 
 @frozen
 class InvalidNode:
-    """A configured node that is invalid for o2cb, with the reason and the remedy."""
+    """A configured node that the kernel cannot hold, with the reason and the remedy."""
 
     number: int
     name: str
@@ -94,31 +94,37 @@ def identity_of(node: ConfiguredNode, port: int) -> NodeIdentity:
     return NodeIdentity(node.number, node.address, port, node.name)
 
 
-def _refusal(identity: NodeIdentity, remedies: Remedies) -> O2cbError | None:
+def _refusal(identity: NodeIdentity, remedies: Remedies, limits: NodeLimits) -> O2cbError | None:
     try:
-        check_identity(identity, remedies)
+        check_identity(identity, remedies, limits)
     except O2cbError as e:
         return e
     return None
 
 
 @lru_cache(maxsize=256)  # called for the local node on every step
-def why_invalid(identity: NodeIdentity, remedies: Remedies = DEFAULT_REMEDIES) -> str | None:
-    """Return why this node is invalid for o2cb, with the remedy; None if it is valid."""
-    refusal = _refusal(identity, remedies)
+def why_invalid(
+    identity: NodeIdentity, remedies: Remedies = DEFAULT_REMEDIES, limits: NodeLimits = O2CB_LIMITS
+) -> str | None:
+    """Return why the kernel cannot hold this node, with the remedy; None if it can."""
+    refusal = _refusal(identity, remedies, limits)
     return None if refusal is None else refusal.sentence()
 
 
 def invalid_nodes(
-    nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = DEFAULT_REMEDIES
+    nodes: Iterable[ConfiguredNode], port: int, remedies: Remedies = DEFAULT_REMEDIES, limits: NodeLimits = O2CB_LIMITS
 ) -> tuple[InvalidNode, ...]:
-    """Return the configured nodes that are invalid for o2cb. They do not affect the valid ones."""
-    refused = ((n, _refusal(identity_of(n, port), remedies)) for n in nodes)
+    """Return the configured nodes that the kernel cannot hold. They do not affect the valid ones."""
+    refused = ((n, _refusal(identity_of(n, port), remedies, limits)) for n in nodes)
     return tuple(InvalidNode(n.number, n.name, f"{e.head()}: {e.why}", e.do) for n, e in refused if e is not None)
 
 
 def wanted_nodes(
-    port: int, configured: Iterable[ConfiguredNode], numbers: Iterable[int], local: int
+    port: int,
+    configured: Iterable[ConfiguredNode],
+    numbers: Iterable[int],
+    local: int,
+    limits: NodeLimits = O2CB_LIMITS,
 ) -> tuple[NodeIdentity, ...]:
     """Return the entries that the kernel should have, sorted by number.
 
@@ -127,10 +133,11 @@ def wanted_nodes(
         configured: the nodelist.
         numbers: the nodes that the driver wants.
         local: this node's number; it is always wanted.
+        limits: the driver's.
     """
     here = {*numbers, local}
     identities = (identity_of(n, port) for n in configured if n.number in here)
-    return tuple(sorted(i for i in identities if why_invalid(i) is None))
+    return tuple(sorted(i for i in identities if why_invalid(i, DEFAULT_REMEDIES, limits) is None))
 
 
 class Difference:
@@ -228,7 +235,7 @@ class Difference:
         if (s := self._by_name.get(w.name)) is not None:
             return Conflict(w, s.name, f"the name {w.name}") if s.number else Remove(s.name, w)
         if (s := self._by_endpoint.get((w.address, w.port))) is not None:
-            return Conflict(w, s.name, f"the address {w.address}:{w.port}")
+            return Conflict(w, s.name, f"the address {endpoint(w.address, w.port)}")
         return Make(w)
 
     def _named(self, wanted: NodeIdentity) -> NodeIdentity:

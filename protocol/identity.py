@@ -14,8 +14,8 @@ class NodeIdentity:
     Number, address and port identify the node and its node-entry lock. The name is for display and for the directory.
 
     Attributes:
-        number: 1 to 254. 0 is rejected, because in the kernel it cannot be distinguished from "not set".
-        address: dotted IPv4.
+        number: 1 to 254, or with the DLM to 2**31 - 1. In the kernel 0 cannot be distinguished from "not set".
+        address: dotted IPv4, or with the DLM also IPv6 in its shortest form.
         port: TCP port, 1 to 65534.
         name: directory name, 1 to 64 bytes of UTF-8. May contain spaces, but not "/", NUL or newline.
     """
@@ -31,7 +31,12 @@ class NodeIdentity:
         return (self.number, self.address, self.port)
 
     def __str__(self) -> str:
-        return f"{self.name} (number {self.number}, {self.address}:{self.port})"
+        return f"{self.name} (number {self.number}, {endpoint(self.address, self.port)})"
+
+
+def endpoint(address: str, port: int) -> str:
+    """Format an address with its port: 10.0.0.3:7777, or [fd00::3]:7777."""
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
 @dataclass(frozen=True, slots=True, order=True)

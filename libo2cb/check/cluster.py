@@ -12,7 +12,7 @@ from libo2cb.engine.advice import BRING_UP, device_without_vote, quorum_advice
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
-from libo2cb.kernel.limits import bad_cluster_name, check_identity
+from libo2cb.kernel.limits import bad_cluster_name, check_identity, node_limits
 from libo2cb.status.facts import Facts
 from libo2cb.status.findings_nodes import engine_findings, unreachable_findings
 from libo2cb.status.verdict import Verdict, findings
@@ -59,9 +59,10 @@ def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
         found.append(failed("names", what, f"correct cluster.name in controld.toml, or {remedies.cluster_key}"))
     if all(node.number != engine.local for node in engine.nodes):
         found.append(failed("names", f"this node, id {engine.local}, is not in the nodelist", "add it to the nodelist"))
+    limits = node_limits(config.kernel.driver, next((n.address for n in engine.nodes if n.number == engine.local), ""))
     for node in engine.nodes:
         try:
-            check_identity(NodeIdentity(node.number, node.address, config.cluster.port, node.name), remedies)
+            check_identity(NodeIdentity(node.number, node.address, config.cluster.port, node.name), remedies, limits)
         except O2cbError as error:
             found.append(failed("names", f"{error.head()}: {error.why}", error.do))
         if node.unreached:

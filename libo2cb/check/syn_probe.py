@@ -23,41 +23,46 @@ PAUSE: Final = 0.5
 _SYN, _RST, _ACK = 0x02, 0x04, 0x10
 _HEADER: Final = struct.Struct("!HHIIBBHHH")
 _SO_ATTACH_FILTER: Final = 26
+_TCP_OFFSET: Final = {
+    socket.AF_INET: (0xB1, 0, 0, 0),  # x = length of the IP header
+    socket.AF_INET6: (0x01, 0, 0, 0),  # x = 0: these raw sockets get no IP header
+}
 _SYN_OR_RST: Final = (
-    (0xB1, 0, 0, 0),  # x = length of the IP header
     (0x50, 0, 0, 13),  # a = the TCP flags after it
     (0x45, 0, 1, _SYN | _RST),
     (0x06, 0, 0, 128),  # keep the headers
     (0x06, 0, 0, 0),
 )
-"""A socket filter. Without it, the traffic of a busy DLM would crowd out the packets that we wait for."""
+"""After _TCP_OFFSET, a socket filter. Without it, a busy DLM would crowd out the packets that we wait for."""
 
 
 class SynProbe:
     """Probes one peer, and notices that peer's probes from now on. Needs a running event loop.
 
     Args:
-        here: this node's IPv4 address.
+        here: this node's IP address.
         there: the peer's.
         port: the same on both.
 
     Raises:
-        OSError: not root, no such local address, or no route.
+        OSError: not root, no such local address, no route, or the two are not addresses of one IP version.
     """
 
     def __init__(self, here: str, there: str, port: int) -> None:
         self._port = port
         self._heard = False
         self._answered, self._accepted = asyncio.Event(), asyncio.Event()
-        self._addresses = socket.inet_aton(here) + socket.inet_aton(there)
+        family = socket.AF_INET6 if ":" in here else socket.AF_INET
+        self._addresses = socket.inet_pton(family, here) + socket.inet_pton(family, there)
         with ExitStack() as stack:
             # Reserve the source port, so that the SYN cannot belong to an existing connection.
-            reserved = stack.enter_context(socket.socket())
+            reserved = stack.enter_context(socket.socket(family))
             reserved.bind((here, 0))
             self._source: int = reserved.getsockname()[1]
-            self._raw = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP))
-            program = array("B", b"".join(struct.pack("HBBI", *each) for each in _SYN_OR_RST))
-            where = struct.pack("HP", len(_SYN_OR_RST), program.buffer_info()[0])
+            self._raw = stack.enter_context(socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_TCP))
+            instructions = (_TCP_OFFSET[family], *_SYN_OR_RST)
+            program = array("B", b"".join(struct.pack("HBBI", *each) for each in instructions))
+            where = struct.pack("HP", len(instructions), program.buffer_info()[0])
             self._raw.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, where)
             self._raw.setblocking(False)
             self._raw.bind((here, 0))
@@ -90,6 +95,7 @@ class SynProbe:
 
     def _syn(self) -> bytes:
         fields = (self._source, self._port, int.from_bytes(os.urandom(4)), 0, _HEADER.size << 2, _SYN, 1024)
+        # The pseudo-header of IPv6 has wider fields in another order, which gives the same sum.
         summed = self._addresses + struct.pack("!HH", socket.IPPROTO_TCP, _HEADER.size) + _HEADER.pack(*fields, 0, 0)
         return _HEADER.pack(*fields, -int.from_bytes(summed) % 0xFFFF, 0)  # the checksum of RFC 1071
 
@@ -97,7 +103,8 @@ class SynProbe:
         with suppress(OSError, struct.error):
             for _ in range(64):
                 packet = self._raw.recv(128)
-                source, target, _, _, _, flags, *_ = _HEADER.unpack_from(packet, (packet[0] & 0x0F) * 4)
+                offset = (packet[0] & 0x0F) * 4 if self._raw.family == socket.AF_INET else 0
+                source, target, _, _, _, flags, *_ = _HEADER.unpack_from(packet, offset)
                 if (source, target) == (self._port, self._source):
                     self._answered.set()
                     if flags & _SYN:

@@ -7,7 +7,7 @@ to ENGINES, and allow its name in libo2cb/config/model.py.
 from typing import Final
 
 from libo2cb.drivers import traits
-from libo2cb.kernel.limits import CLUSTER_NAME_BYTES, DEFAULT_REMEDIES, REMEDIES, Remedies
+from libo2cb.kernel.limits import CLUSTER_NAME_BYTES, DEFAULT_REMEDIES, DLM_REMEDIES, REMEDIES, Remedies
 from protocol.frozen import frozen
 
 
@@ -27,6 +27,8 @@ class EngineKind:
         start: advice for starting it. "{sandbox}" is replaced by the sandbox command, "{node}" by this node.
         revive: advice for when it hangs, with the same placeholders.
         remedies: advice for values in its configuration that the kernel cannot use.
+        dlm_remedies: the same with the dlm driver, if they differ.
+        dlm_addresses: its MembershipPort takes `dlm=True`, and then chooses the nodes' addresses for the DLM.
     """
 
     membership: str = ""
@@ -43,6 +45,8 @@ class EngineKind:
     remedies: Remedies = DEFAULT_REMEDIES
     takes_config: bool = False
     classic_volumes: bool = False
+    dlm_remedies: Remedies | None = None
+    dlm_addresses: bool = False
 
 
 ENGINES: Final = {
@@ -53,6 +57,8 @@ ENGINES: Final = {
         dlm_controld=True,
         start="systemctl start corosync; where it runs, do what the reason names",
         remedies=REMEDIES["corosync"],
+        dlm_remedies=DLM_REMEDIES["corosync"],
+        dlm_addresses=True,
     ),
     "o2cb": EngineKind(
         membership="libo2cb.engine.o2cb.ports:membership",
@@ -81,6 +87,7 @@ ENGINES: Final = {
         start="{sandbox} engine {node} start",
         revive="{sandbox} engine {node} resume",
         remedies=REMEDIES["sandbox"],
+        dlm_remedies=DLM_REMEDIES["sandbox"],
     ),
 }
 UNKNOWN: Final = EngineKind()
@@ -100,6 +107,7 @@ def engine_kind(name: str) -> EngineKind:
 def remedies_for(engine: str, driver: str) -> Remedies:
     """Return the remedies for a setup. GFS2 and shared LVM can be in use only with lockspaces on real machines."""
     kind = engine_kind(engine)
-    if kind.real_machines and traits(driver).lockspaces:
-        return kind.remedies._replace(cluster=kind.remedies.cluster + _RENAME_VOLUMES)
-    return kind.remedies
+    if not traits(driver).lockspaces:
+        return kind.remedies
+    remedies = kind.dlm_remedies or kind.remedies
+    return remedies._replace(cluster=remedies.cluster + _RENAME_VOLUMES) if kind.real_machines else remedies

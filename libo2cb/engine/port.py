@@ -23,11 +23,12 @@ class ConfiguredNode:
     """A node in the membership layer's configuration.
 
     Attributes:
-        number: its node id. May be outside o2cb's range (0, or above 254).
+        number: its node id. May be outside the kernel's range.
         name: the node's name.
-        address: its IPv4 address, or whatever the configuration has instead (IPv6, a host name).
+        address: where the other kernels reach it: an IP address, or whatever the configuration has instead.
         unreached: why other nodes cannot reach it at this address; empty if no problem is known.
         do: the remedy for that problem.
+        ring_address: if `address` is its dlm_addr, the address that it would have without that; otherwise empty.
     """
 
     number: int
@@ -35,6 +36,7 @@ class ConfiguredNode:
     address: str
     unreached: str = ""
     do: str = ""
+    ring_address: str = ""
 
 
 @frozen

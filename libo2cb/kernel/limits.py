@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, NamedTuple
 
 from libo2cb.drivers import traits
@@ -12,9 +12,41 @@ from protocol.identity import NodeIdentity
 
 MIN_NODE = 1
 MAX_NODE = 254
+MAX_DLM_NODE = 2**31 - 1
+"""fs/dlm keeps a nodeid in an int. OCFS2 keeps 32 bits in its extended slot map."""
 MAX_PORT = 65534
 NODE_NAME_BYTES = 64
 CLUSTER_NAME_BYTES = 16
+
+
+class NodeLimits(NamedTuple):
+    """The node ids and addresses that the kernel accepts.
+
+    Attributes:
+        holder: the part of the kernel, for messages.
+        max_node: the largest node id.
+        ipv6: whether addresses may be IPv6.
+        local_version: the IP version of this node's address, which all others must have too; 0 if not known.
+    """
+
+    holder: str = "o2cb"
+    max_node: int = MAX_NODE
+    ipv6: bool = False
+    local_version: int = 0
+
+
+O2CB_LIMITS: Final = NodeLimits()
+DLM_LIMITS: Final = NodeLimits("the DLM", MAX_DLM_NODE, ipv6=True)
+
+
+def node_limits(driver: str, local_address: str = "") -> NodeLimits:
+    """Return the limits of a driver. The DLM makes all its connections from the local node's address."""
+    if not traits(driver).lockspaces:
+        return O2CB_LIMITS
+    try:
+        return DLM_LIMITS._replace(local_version=ip_address(local_address).version)
+    except ValueError:
+        return DLM_LIMITS
 
 
 class Remedies(NamedTuple):
@@ -57,6 +89,18 @@ REMEDIES: Final[Mapping[str, Remedies]] = {
     ),
 }
 """Keyed by engine.kind."""
+DLM_REMEDIES: Final[Mapping[str, Remedies]] = {
+    "corosync": REMEDIES["corosync"]._replace(
+        number="on all nodes set nodeid in its node section of corosync.conf, or clear_node_high_bit: yes in the totem"
+        " section, and restart corosync",
+        address="set dlm_addr in its node section of corosync.conf on all nodes, and run corosync-cfgtool -R",
+    ),
+    "sandbox": REMEDIES["sandbox"]._replace(
+        number=f"give it a number from 1 to {MAX_DLM_NODE} in the engine's configuration",
+        address="give it another address: o2cb_sandbox readdress NODE ADDRESS",
+    ),
+}
+"""The same for the dlm driver."""
 
 
 def _bad_name(name: str, limit: int) -> str:
@@ -118,22 +162,24 @@ def name_warnings(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[s
         yield f"o2cluster --update cannot name {shown(cluster)}, for the comma: relabel volumes with tunefs.ocfs2"
 
 
-def check_identity(identity: NodeIdentity, remedies: Remedies = DEFAULT_REMEDIES) -> None:
+def check_identity(
+    identity: NodeIdentity, remedies: Remedies = DEFAULT_REMEDIES, limits: NodeLimits = O2CB_LIMITS
+) -> None:
     """Check that the node tree can hold a node. The error names the node.
 
     Raises:
-        InvalidNodeNum: the number is not 1 to 254.
+        InvalidNodeNum: the number is outside the limits.
         ConfigurationError: the name, address or port is unusable.
     """
     subject = f'node "{shown(identity.name)}" (number {identity.number})'
-    says = "cannot be held by o2cb"
-    if not MIN_NODE <= identity.number <= MAX_NODE:
+    says = f"cannot be held by {limits.holder}"
+    if not MIN_NODE <= identity.number <= limits.max_node:
         zero = "number 0 cannot be told from one that is not set"
-        beyond = f"{identity.number} is outside {MIN_NODE} to {MAX_NODE}"
+        beyond = f"{identity.number} is outside {MIN_NODE} to {limits.max_node}"
         raise InvalidNodeNum(subject, says=says, why=zero if identity.number == 0 else beyond, do=remedies.number)
     if why := _bad_name(identity.name, NODE_NAME_BYTES):
         raise ConfigurationError(subject, says=says, why=why, do=remedies.name)
-    if why := _bad_address(identity.address):
+    if why := _bad_dlm_address(identity.address, limits) if limits.ipv6 else _bad_address(identity.address):
         raise ConfigurationError(subject, says=says, why=why, do=remedies.address)
     if not 1 <= identity.port <= MAX_PORT:
         raise ConfigurationError(
@@ -152,6 +198,26 @@ def _bad_address(address: str) -> str:
     if found.is_multicast or address == "255.255.255.255":
         return f"{address} is the address of many machines"
     return "address 0.0.0.0 cannot be told from one that is not set" if address == "0.0.0.0" else ""  # noqa: S104 (refused)
+
+
+def _bad_dlm_address(address: str, limits: NodeLimits) -> str:
+    """Return why the DLM cannot use an address, or "" if it can."""
+    try:
+        found = ip_address(address)
+    except ValueError:
+        return f'"{shown(address)}" is not an IP address'
+    if limits.local_version not in (0, found.version):
+        return f"{shown(address)} is IPv{found.version}, but the DLM of this node uses IPv{limits.local_version}"
+    return _bad_ipv6_address(address, found) if isinstance(found, IPv6Address) else _bad_address(address)
+
+
+def _bad_ipv6_address(address: str, found: IPv6Address) -> str:
+    if found.is_link_local or found.scope_id:
+        return f"{shown(address)} is valid on one interface only"
+    if found.is_multicast or found.is_unspecified or found.ipv4_mapped:
+        return f"{address} is not the IPv6 address of one machine"
+    # Entries are compared as text, so another spelling would never match what the kernel reports.
+    return "" if address == str(found) else f"{address} has to be written as {found}"
 
 
 def check_identities(identities: Iterable[NodeIdentity]) -> None:

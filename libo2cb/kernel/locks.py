@@ -25,7 +25,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from libo2cb.kernel.limits import MAX_NODE, MIN_NODE
+from libo2cb.kernel.limits import MAX_DLM_NODE, MIN_NODE
 from protocol.frozen import frozen
 
 RECORD: Final = 256
@@ -104,7 +104,7 @@ class LockDirectory:
         """Lock a node entry in order to change it; return None while a grant is held anywhere.
 
         Raises:
-            ValueError: the number is not 1 to 254.
+            ValueError: no driver has a node with this number.
         """
         return self._lock(_node_file(number), fcntl.LOCK_EX)
 
@@ -112,7 +112,7 @@ class LockDirectory:
         """Return a new grant on a node entry, to be sent and then closed; None while the entry is being changed.
 
         Raises:
-            ValueError: the number is not 1 to 254.
+            ValueError: no driver has a node with this number.
         """
         return self._lock(_node_file(number), fcntl.LOCK_SH)
 
@@ -143,8 +143,8 @@ class LockDirectory:
 
 
 def _node_file(number: int) -> str:
-    if not MIN_NODE <= number <= MAX_NODE:
-        raise ValueError(f"node number {number} is outside {MIN_NODE} to {MAX_NODE}")
+    if not MIN_NODE <= number <= MAX_DLM_NODE:
+        raise ValueError(f"node number {number} is outside {MIN_NODE} to {MAX_DLM_NODE}")
     return f"node-{number}.lock"
 
 

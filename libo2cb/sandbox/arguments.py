@@ -87,7 +87,7 @@ def listeners(text: str) -> list[str]:
 
 
 def address(text: str) -> str:
-    """Parse a nodelist address. IPv6 is accepted here, although the configfs tree later rejects it.
+    """Parse a nodelist address. IPv6 is accepted here, although only the dlm driver can use it.
 
     Raises:
         ArgumentTypeError: it is not an IP address.

@@ -10,6 +10,7 @@ from libo2cb.status.findings_groups import NO_ENGINE, QUORUM_ADVICE, blocked
 from libo2cb.status.human import counted, moment
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, TreeNode, Wait
 from libo2cb.status.setup import START_ENGINE
+from protocol.identity import endpoint
 
 RELEASED: Final = "released at "
 IN_USE: Final = "in use: "
@@ -150,8 +151,12 @@ def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
 def _next_step(facts: Facts, node: TreeNode) -> str:
     wanted = node.wanted
     if wanted is None:
-        return f"remove {node.name}" if node.tree != "missing" else f"add {node.name} as {node.address}:{node.port}"
-    steps = f"add {wanted.name} as {wanted.address}:{wanted.port}"
+        return (
+            f"remove {node.name}"
+            if node.tree != "missing"
+            else f"add {node.name} as {endpoint(node.address, node.port)}"
+        )
+    steps = f"add {wanted.name} as {endpoint(wanted.address, wanted.port)}"
     if node.tree != "missing":
         steps = f"remove {node.name}, {steps}"
     reasons = []

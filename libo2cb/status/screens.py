@@ -18,7 +18,7 @@ from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
 from libo2cb.status.verdict import Finding, Verdict, findings
 from protocol.client import MOUNT_SERVICE
-from protocol.identity import UNKNOWN_BOOT
+from protocol.identity import UNKNOWN_BOOT, endpoint
 
 _DEGRADED = "DEGRADED"
 _NO_ANSWER = "NO ANSWER"
@@ -292,7 +292,7 @@ def _node(facts: Facts, node: TreeNode) -> list[str]:
     return [
         f"{node.name}*" if node.local else node.name,
         str(node.number or "-"),
-        f"{node.address}:{node.port}",
+        endpoint(node.address, node.port),
         node_state(facts, node.number) if node.number else "-",
         node.tree,
         _daemon(facts, node.number),
@@ -393,7 +393,7 @@ def _kernel(view: KernelView, region: str) -> list[str]:
     if view.nodes:
         rows = [["NODE", "ID", "ADDRESS"]]
         rows += [
-            [f"{n.name}*" if n.local else n.name, str(n.number or "-"), f"{n.address}:{n.port}"] for n in view.nodes
+            [f"{n.name}*" if n.local else n.name, str(n.number or "-"), endpoint(n.address, n.port)] for n in view.nodes
         ]
         lines += columns(rows)
     if view.regions:

@@ -6,6 +6,7 @@ from libo2cb.wording import errno_text, shown
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.state import Cause, Phase, Pin, Request, State, Tree
 from o2cb_controld.topology import ORPHANS, Conflict, Make, Need, Nothing, Remove, identity_of, why_invalid
+from protocol.identity import endpoint
 
 DEBUGFS = "/sys/kernel/debug"
 BEING_CHANGED = "it is being changed"
@@ -60,7 +61,7 @@ def describe_change(state: State, number: int, need: Need) -> str:
         case Remove(directory, again) if again is not None:
             directory, again = state.display_name(directory), state.with_display_name(again)
             if directory == again.name:
-                return f"change of {shown(directory)} to {again.address}:{again.port}"
+                return f"change of {shown(directory)} to {endpoint(again.address, again.port)}"
             return f"change of {shown(directory)} to {again}"
         case Make(identity) | Conflict(identity):
             return f"addition of {state.with_display_name(identity)}"
@@ -97,7 +98,7 @@ def local_node_problem(state: State) -> str:
     here = next((c for c in engine.configured if c.number == engine.local), None)
     if here is None:
         return f"the nodelist does not contain this node (number {engine.local})"
-    return why_invalid(identity_of(here, state.port), state.remedies) or ""
+    return why_invalid(identity_of(here, state.port), state.remedies, state.limits) or ""
 
 
 def unlisted_members(state: State) -> tuple[int, ...]:

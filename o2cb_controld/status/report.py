@@ -181,7 +181,7 @@ def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tu
             )
         )
     nodes += [_orphan(s) for s in state.entries if s.number == ORPHANS]
-    for u in invalid_nodes(state.engine.configured, state.port, state.remedies):
+    for u in invalid_nodes(state.engine.configured, state.port, state.remedies, state.limits):
         address = next(c.address for c in state.engine.configured if c.number == u.number)
         nodes.append(
             TreeNode(

@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, ClassVar
 
+from libo2cb.kernel.limits import DLM_LIMITS, O2CB_LIMITS, NodeLimits
 from ocfs2_controld.core.events import Event, KernelFound, MountsRead
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin
 from protocol.frozen import frozen
@@ -33,6 +34,7 @@ class Rules:
         members_know_writers: no node can write unless each member's kernel has admitted it, or that member is fenced
             (rules `member` and `sole`).
         always_acknowledges: joins are acknowledged (group/echo.py) even beside daemons older than protocol 1.3.
+        extended_nodes: nodes may have ids above 254, IPv6 addresses and a dlm_addr (group/compatibility.py).
     """
 
     stop_freezes: bool = False
@@ -41,6 +43,12 @@ class Rules:
     locks_per_boot: bool = False
     members_know_writers: bool = False
     always_acknowledges: bool = False
+    extended_nodes: bool = False
+
+    @property
+    def limits(self) -> NodeLimits:
+        """The node ids and addresses that the kernel accepts."""
+        return DLM_LIMITS if self.extended_nodes else O2CB_LIMITS
 
 
 @frozen

@@ -67,7 +67,7 @@ def _begin(s: Step, life: Life, _: str) -> None:
     fence.attempts += 1
     storage.fence_begins(s, life.node)
     s.do(log(Event.FENCE_BEGUN, "warning", life=str(life), attempt=fence.attempts))
-    s.do(RunFence(life, node.name, node.address) if node is not None else RunFence(life, "", ""))
+    s.do(RunFence(life, node.name, node.ring_address or node.address) if node is not None else RunFence(life, "", ""))
 
 
 def _succeed(s: Step, life: Life, text: str) -> None:

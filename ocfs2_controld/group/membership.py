@@ -13,7 +13,6 @@ from libo2cb.engine.port import (
 )
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
-from libo2cb.kernel.limits import MAX_NODE
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.filesystem import Details, MountEvent, Usage
@@ -42,7 +41,7 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
             # CPG group before this event arrives, and what it has received since then must be kept.
             stop.stop_all(s, f"the membership layer is unavailable: {event.reason}")
         case Configured():
-            former = _removed_nodes(engine, event.nodes)
+            former = _removed_nodes(state, event.nodes)
             state.engine = replace(
                 engine,
                 nodes=event.nodes,
@@ -89,7 +88,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         cluster=event.cluster,
         local=event.local,
         nodes=event.nodes,
-        former=_removed_nodes(engine, event.nodes),
+        former=_removed_nodes(s.state, event.nodes),
         two_node=event.two_node,
         notes=event.notes,
         votes=event.votes,
@@ -105,11 +104,11 @@ def _engine_up(s: Step, event: EngineUp) -> None:
             s.state.driver.mount_event(s, MountEvent.REFUSED, fs, Details(code=EINVAL, text=text))
 
 
-def _removed_nodes(engine: Engine, nodes: Sequence[ConfiguredNode]) -> FrozenMap[int, ConfiguredNode]:
+def _removed_nodes(state: State, nodes: Sequence[ConfiguredNode]) -> FrozenMap[int, ConfiguredNode]:
     """Return the known nodes that are not in the new nodelist."""
     stays = {n.number for n in nodes}
-    known = (*engine.former.values(), *engine.nodes)
-    return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= MAX_NODE})
+    known, last = (*state.engine.former.values(), *state.engine.nodes), state.driver.rules.limits.max_node
+    return FrozenMap({n.number: n for n in known if n.number not in stays and n.number <= last})
 
 
 def _handle_members(s: Step, event: Members) -> None:

@@ -7,12 +7,14 @@ each change.
 
 from errno import EINVAL
 
+from libo2cb.engine.kinds import remedies_for
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import MAX_NODE, MIN_NODE, check_identity
+from libo2cb.kernel.limits import MIN_NODE, check_identity
 from ocfs2_controld.core.actions import CloseLock, DropLock, KeepLock, SendOrdering
 from ocfs2_controld.core.cluster import LockKey, Locks
 from ocfs2_controld.core.events import OrderingReceived
+from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from protocol.framing import BadMessage, TextTooLong
 from protocol.frozen import EMPTY, FrozenMap, replace
@@ -74,7 +76,7 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
             )
             refused = locks.refused.put(identity.key, (message.errno, message.reason))
             _set_locks(s, replace(_answered(locks, message.request, identity), refused=refused))
-        case Waiting() if MIN_NODE <= message.number <= MAX_NODE:
+        case Waiting() if MIN_NODE <= message.number <= s.state.driver.rules.limits.max_node:
             _set_locks(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
         case Queued() | Refused():
             pass  # an answer to a cancelled request
@@ -126,7 +128,7 @@ def _answered(locks: Locks, request: int, identity: NodeIdentity) -> Locks:
     return replace(locks, pending=locks.pending.without(request), queued=locks.queued.without(identity.key))
 
 
-def _why_not_encodable(identity: NodeIdentity) -> str:
+def _why_not_encodable(identity: NodeIdentity, state: State) -> str:
     """Return why this identity cannot be encoded in a LOCK, or an empty string. o2cb_controld would refuse it anyway.
 
     B has a name of 65 bytes and asks to join. Trying to send that LOCK would crash the daemon of every member, each of
@@ -136,7 +138,8 @@ def _why_not_encodable(identity: NodeIdentity) -> str:
         encode(Lock(0, identity))
     except (BadMessage, TextTooLong) as error:
         try:
-            check_identity(identity)
+            setup = state.settings.setup
+            check_identity(identity, remedies_for(setup.engine, setup.driver), state.driver.rules.limits)
         except O2cbError as refusal:
             # Omit the subject: the caller names the node, and a name of 255 bytes would leave no room for the reason.
             return f"{refusal.why}; {refusal.do}"
@@ -145,7 +148,7 @@ def _why_not_encodable(identity: NodeIdentity) -> str:
 
 
 def _ask(locks: Locks, identity: NodeIdentity, s: Step) -> Locks:
-    if why := _why_not_encodable(identity):
+    if why := _why_not_encodable(identity, s.state):
         return replace(locks, refused=locks.refused.put(identity.key, (EINVAL, why)))
     request = locks.next_request
     number, address, port = identity.key

@@ -4,11 +4,8 @@ Each ring change and each CPG membership event begins a state exchange, in which
 a Statement. When all have been delivered the change is complete, and other messages can be sent in it.
 """
 
-from collections.abc import Iterable
-
 from libo2cb.engine.port import ChannelMember, ChannelMembers, ChannelRing, Reason
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import MAX_NODE
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import Eviction, Present
 from ocfs2_controld.core.filesystem import Usage
@@ -17,6 +14,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.votes import in_doubt
 from ocfs2_controld.fence import coordinator, storage, timing
 from ocfs2_controld.group import absence, node_locks, quorum
+from ocfs2_controld.group.compatibility import find_incompatible, own_blocks
 from ocfs2_controld.group.log import log_table_change
 from ocfs2_controld.group.reconcile import NOT_ALONE, RUNS_ON, Alone, reconcile
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
@@ -29,7 +27,7 @@ from protocol.group import (
     View,
     ViewMember,
 )
-from protocol.handshake import program_of, standard, started_of
+from protocol.handshake import program_of, started_of
 
 DEVICE_SECONDS = 2.0
 """How long the first Statement waits for the device checks."""
@@ -176,9 +174,9 @@ def send_statement(s: Step) -> None:
         incarnation=state.settings.incarnation,
         nonce=f"{state.settings.incarnation}.{channel.count}",
         identity=identity,
-        blocks=state.settings.blocks,
-        # A nodeid such as 300 cannot be an OCFS2 node. It has never written, so a first mount does not fence it.
-        configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= MAX_NODE),
+        blocks=own_blocks(state, identity),
+        # A node whose id the kernel cannot hold has never written, so a first mount does not fence it.
+        configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= state.driver.rules.limits.max_node),
         table=storage.table_for_statement(state),
         claims=_claims(state),
         away=tuple(sorted(state.away)),
@@ -225,18 +223,6 @@ def _restart_to_rejoin(s: Step, peer: str) -> None:
         )
 
 
-def _incompatible(s: Step, statements: Iterable[Statement]) -> FrozenMap[int, str]:
-    """Return the nodes whose handshake blocks are incompatible with those of the lowest member that has a table."""
-    order = sorted(statements, key=lambda x: (x.table is None, x.life.node))
-    reference, judge = order[0], standard(s.state.settings.port)
-    found: dict[int, str] = {}
-    for x in order[1:]:
-        refusal = judge.compare_nodes(reference.blocks, x.blocks, reference.identity.name, x.identity.name)
-        if refusal is not None:
-            found[x.life.node] = str(refusal)
-    return FrozenMap(found)
-
-
 def _refuse(s: Step, refused: FrozenMap[int, str]) -> None:
     """Record the incompatible members that block the change, and exit if this daemon is one of them."""
     state = s.state
@@ -245,6 +231,26 @@ def _refuse(s: Step, refused: FrozenMap[int, str]) -> None:
         s.do(log(Event.REFUSED_PEER, "error", peer=state.engine.name(node), cause=why))
     if state.engine.local in refused:
         exit_daemon(s, f"this daemon cannot talk to the running cluster: {refused[state.engine.local]}")
+
+
+def _continue_without(s: Step, view: View, older: FrozenMap[int, str]) -> None:
+    """Repeat the state exchange without daemons that cannot work with an extended node, and have their nodes evicted.
+
+    This needs no Expel, which would reset them: all other members decide it on the same Statements. An older daemon
+    completes no change while an extended node is in the CPG group. It would while that node's daemon restarts, and then
+    fence it or mount beside it. Hence the eviction.
+    """
+    state = s.state
+    if state.engine.local in older:  # its release is new enough, but its nodelist is outdated
+        _refuse(s, older)
+        return
+    for node, why in sorted(older.items()):
+        s.do(log(Event.REFUSED_PEER, "error", peer=state.engine.name(node), cause=why))
+        if node not in state.evictions:
+            state.evictions = state.evictions.put(node, Eviction(s.now + EVICT_SECONDS, why, daemon=False))
+    dropped = {member for member in view.members if member.node in older}
+    state.channel = replace(state.channel, expelled=state.channel.expelled | dropped)
+    begin_exchange(s)
 
 
 def _alone(state: State, view: View) -> Alone:
@@ -260,8 +266,12 @@ def _complete_change(s: Step, view: View) -> None:
     """Complete the change: every member of the view has sent its Statement, and these alone determine the table."""
     state = s.state
     statements = [x for _, x in sorted(state.channel.statements.items())]
-    if refused := _incompatible(s, statements):
-        _refuse(s, refused)
+    incompatible = find_incompatible(statements, state.settings.port)
+    if incompatible.refused:
+        _refuse(s, incompatible.refused)
+        return
+    if incompatible.older:
+        _continue_without(s, view, incompatible.older)
         return
     outcome = reconcile(view, list(state.channel.statements.values()), state.driver.rules, _alone(state, view))
     if state.driver.rules.locks_per_boot:

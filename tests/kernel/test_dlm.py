@@ -425,7 +425,7 @@ def test_nodes_as_the_port_makes_them(dlm: DlmLab) -> None:
     dlm.nodes.add_node(1, ["127.0.0.1"], local=True)
     assert dlm.nodes.nodes() == [
         DlmNode(1, ("127.0.0.1",), local=True),
-        DlmNode(2, ("127.0.0.2", "fd00:0000:0000:0000:0000:0000:0000:0002"), local=False),
+        DlmNode(2, ("127.0.0.2", "fd00::2"), local=False),
     ]
     for number, addresses, local in ((2, ["127.0.0.9"], False), (3, ["fd00::2"], False), (3, ["127.0.0.3"], True)):
         with pytest.raises(AlreadyThere):

@@ -1,4 +1,4 @@
-"""Chooses the IPv4 address at which the other nodes' kernels reach each node. It does no I/O.
+"""Chooses the address at which the other nodes' kernels reach each node. It does no I/O.
 
 The sources, in order of preference:
 
@@ -10,6 +10,9 @@ Loopback addresses are skipped, unless all nodes are on one machine:
 
     Debian's installer maps A's own name to 127.0.1.1 in A's /etc/hosts. B knows A as 10.0.0.1, and corosync uses
     IPv6. If A's own node entry had 127.0.1.1, its kernel would listen there, and B's mount would wait in vain.
+
+The DLM has two more choices: a node's dlm_addr overrides all this, and a node without an IPv4 address is reached over
+IPv6. IPv4 comes first so that a node with both has the address that older releases give it.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -20,7 +23,7 @@ from typing import Final, TypeAlias
 from protocol.frozen import frozen
 
 Names: TypeAlias = Mapping[str, str | Sequence[str]]
-"""Maps each host name to one or several IPv4 addresses."""
+"""Maps each host name to one or several addresses."""
 _HOSTS: Final = "/etc/hosts"
 
 
@@ -33,12 +36,14 @@ class Entry:
         number: its nodeid; 0 without one.
         name: its name; empty without one.
         addresses: ring0_addr and so on, in this order.
+        dlm_address: its dlm_addr; empty without one.
     """
 
     position: int
     number: int
     name: str
     addresses: tuple[str, ...]
+    dlm_address: str = ""
 
     @property
     def host(self) -> str:
@@ -51,7 +56,7 @@ class NodeAddress:
     """The address chosen for a node.
 
     Attributes:
-        address: an IPv4 address or, if there is none, whatever the nodelist has instead.
+        address: an IP address or, if there is none, whatever the nodelist has instead.
         why: why other nodes cannot reach it there; empty if no problem is known.
         do: the remedy for that problem.
     """
@@ -108,6 +113,11 @@ def _is_unassignable(address: IPv4Address) -> bool:
     return address.is_unspecified or address.is_multicast or address.is_reserved
 
 
+def _shortest(address: str) -> str:
+    """Return an IP address in the form in which it is compared, and anything else unchanged."""
+    return str(_parsed(address) or address)
+
+
 def _candidates(entry: Entry, used: Sequence[str], resolved: Names) -> _Candidates:
     several = (resolved.get(name, ()) for name in entry.addresses)
     names = [a for found in several for a in ((found,) if isinstance(found, str) else found)]
@@ -149,6 +159,42 @@ def choose_addresses(
     return _flag_duplicates(found)
 
 
+def over_ipv6(
+    entries: Sequence[Entry], found: Mapping[int, NodeAddress], used: Mapping[int, Sequence[str]], resolved: Names
+) -> dict[int, NodeAddress]:
+    """Return `found`, with an IPv6 address for each node that has no IPv4 address."""
+    any_ipv4 = any(is_outside(place.address) for place in found.values())
+    chosen = dict(found)
+    for entry in entries:
+        place = found[entry.number]
+        # A loopback address may come from this machine's /etc/hosts alone, so the rest of the cluster decides.
+        if is_ipv4(place.address) and (any_ipv4 or not is_loopback(place.address)):
+            continue
+        if unknown := [name for name in entry.addresses if is_host_name(name) and name not in resolved]:
+            # It may yet turn out to have an IPv4 address.
+            chosen[entry.number] = place if is_ipv4(place.address) else NodeAddress(unknown[0])
+        elif address := next(filter(_is_routable_ipv6, (*entry.addresses, *used.get(entry.number, ()))), ""):
+            chosen[entry.number] = NodeAddress(_shortest(address))
+    return chosen
+
+
+def _is_routable_ipv6(address: str) -> bool:
+    found = _parsed(address)
+    return isinstance(found, IPv6Address) and not (found.is_link_local or found.is_loopback)
+
+
+def for_dlm(
+    entries: Sequence[Entry], found: Mapping[int, NodeAddress], local: int, has: Callable[[str], bool]
+) -> dict[int, NodeAddress]:
+    """Return `found`, with its dlm_addr for each node that has one."""
+    chosen = {**found, **{e.number: NodeAddress(_shortest(e.dlm_address)) for e in entries if e.dlm_address}}
+    own = chosen.get(local)
+    if own and not own.why and _parsed(own.address) and not has(own.address):
+        do = "write an address that it has in corosync.conf, or bring up the interface"
+        chosen[local] = NodeAddress(own.address, f"no interface of this node has {own.address}", do)
+    return _flag_duplicates(chosen, lambda address: _parsed(address) is not None)
+
+
 def _local_address(entry: Entry, known: _Candidates, used: Sequence[str], has: Callable[[str], bool]) -> NodeAddress:
     """Choose the local node's address. The kernel listens on it, so this machine must have it."""
     written, asked = (list(filter(is_outside, some)) for some in (known.written, known.asked))
@@ -171,12 +217,12 @@ def _local_address(entry: Entry, known: _Candidates, used: Sequence[str], has: C
     return NodeAddress(address)
 
 
-def _flag_duplicates(found: dict[int, NodeAddress]) -> dict[int, NodeAddress]:
+def _flag_duplicates(found: dict[int, NodeAddress], usable: Callable[[str], bool] = is_ipv4) -> dict[int, NodeAddress]:
     """Flag each node whose address duplicates another's, since the kernel's tree accepts only one of them."""
     at: dict[str, int] = {}
     for number, place in sorted(found.items()):
         first = at.setdefault(place.address, number)
-        if first != number and not place.why and is_ipv4(place.address):
+        if first != number and not place.why and usable(place.address):
             why = f"the node with nodeid {first} is at {place.address} as well"
             do = f"give each its own address in corosync.conf, or in {_HOSTS} of all nodes"
             found[number] = NodeAddress(place.address, why, do)

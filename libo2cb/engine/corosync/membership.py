@@ -36,13 +36,15 @@ class CorosyncMembership:
     Args:
         listener: the name of this daemon, used to name the port's thread.
         enter: called first on each of the port's threads; tests use it to enter a node's namespaces.
+        dlm: the addresses are for the DLM, so they may be IPv6 or come from dlm_addr.
 
     Raises:
         LibraryMissing: a client library of corosync is not installed.
     """
 
-    def __init__(self, listener: str, enter: Callable[[], None] | None = None) -> None:
+    def __init__(self, listener: str, enter: Callable[[], None] | None = None, *, dlm: bool = False) -> None:
         libraries()
+        self._dlm = dlm
         self._resolver = Resolver(enter)
         self._questions = count(1)
         self._of_cuts: Callable[[frozenset[Cut]], None] | None = None
@@ -75,7 +77,7 @@ class CorosyncMembership:
         await self._session.close(leave=False)
 
     def _make_link(self) -> "_MembershipLink":
-        self._link = _MembershipLink(self._session, self._resolver, self._questions)
+        self._link = _MembershipLink(self._session, self._resolver, self._questions, dlm=self._dlm)
         self._link.of_cuts = self._of_cuts
         return self._link
 
@@ -88,7 +90,10 @@ class _MembershipLink(Connection):
     _quorum: Quorum
     _configuration: Configuration
 
-    def __init__(self, session: Connector[MembershipEvent], resolver: Resolver, questions: "count[int]") -> None:
+    def __init__(
+        self, session: Connector[MembershipEvent], resolver: Resolver, questions: "count[int]", *, dlm: bool
+    ) -> None:
+        self._dlm = dlm
         self._session = session
         self._resolver = resolver
         self._questions = questions
@@ -136,7 +141,9 @@ class _MembershipLink(Connection):
         keys = {key: value for prefix in nodelist.PREFIXES for key, value in self._cmap.read(prefix).items()}
         used = {number: self._cfg.addresses(number) for number in nodelist.by_host_name(keys)}
         resolved = self._resolver.addresses(nodelist.host_names(keys, used))
-        return nodelist.read(keys, self._local, os.uname().nodename, resolved, used=used, has=has_address)
+        return nodelist.read(
+            keys, self._local, os.uname().nodename, resolved, used=used, has=has_address, dlm=self._dlm
+        )
 
     def _reply(self, *, allow: bool) -> None:
         """Answer a shutdown request. Our own connection is the fallback, because replying leaks it (see answer.py)."""

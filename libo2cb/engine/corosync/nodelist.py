@@ -1,7 +1,7 @@
 """Builds the list of configured nodes from corosync's cmap keys. It does no I/O.
 
 corosync stores its nodelist as `nodelist.node.POSITION.{nodeid,name,ring0_addr,ring1_addr,...}`. The position has no
-meaning: it shifts when an earlier node is removed.
+meaning: it shifts when an earlier node is removed. Keys that corosync does not know, such as our dlm_addr, are kept.
 
 names.py chooses each node's name, and addresses.py its address.
 """
@@ -11,7 +11,16 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from libo2cb.engine.corosync import votes
-from libo2cb.engine.corosync.addresses import Entry, Names, choose_addresses, is_host_name, is_ipv4, is_outside
+from libo2cb.engine.corosync.addresses import (
+    Entry,
+    Names,
+    choose_addresses,
+    for_dlm,
+    is_host_name,
+    is_ipv4,
+    is_outside,
+    over_ipv6,
+)
 from libo2cb.engine.corosync.callbacks import Value
 from libo2cb.engine.corosync.names import name_nodes
 from libo2cb.engine.port import ConfiguredNode
@@ -29,7 +38,7 @@ TRACKED: Final = ("config.", "nodelist.", "runtime.votequorum.two_node")
 MAX_RING_MEMBERS: Final = 128
 """The largest ring that libcpg supports (CPG_MEMBERS_MAX)."""
 TWO: Final = 2
-_KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|name|ring(\d+)_addr)")
+_KEY: Final = re.compile(r"nodelist\.node\.(\d+)\.(nodeid|name|dlm_addr|ring(\d+)_addr)")
 
 
 @frozen
@@ -93,6 +102,7 @@ def read(
     *,
     used: Mapping[int, Sequence[str]] | None = None,
     has: Callable[[str], bool] = lambda _: True,
+    dlm: bool = False,
 ) -> Configuration:
     """Build the configuration from cmap keys.
 
@@ -100,9 +110,10 @@ def read(
         keys: keys and values of cmap.
         local: this node's number.
         host: this node's host name.
-        resolved: IPv4 addresses of host names.
+        resolved: the addresses of host names.
         used: the addresses that corosync itself uses, by node number.
         has: tests whether this machine has an address.
+        dlm: choose the addresses for the DLM.
     """
     entries: dict[int, Entry] = {}
     notes = [
@@ -112,16 +123,23 @@ def read(
         if (other := entries.setdefault(entry.number, entry)) is not entry
     ]
     unresolved: set[str] = set()
-    found = choose_addresses(tuple(entries.values()), local, used or {}, resolved, has)
-    names, more = name_nodes(tuple(entries.values()), local, host, found)
+    listed = tuple(entries.values())
+    on_ring = choose_addresses(listed, local, used or {}, resolved, has)
+    # Fencing goes by names, so they come from the same addresses with every driver, and with or without dlm_addr.
+    names, more = name_nodes(listed, local, host, on_ring)
+    if dlm:
+        on_ring = over_ipv6(listed, on_ring, used or {}, resolved)
+    found = for_dlm(listed, on_ring, local, has) if dlm else on_ring
     notes.extend(more)
     nodes: dict[int, ConfiguredNode] = {}
     for number, entry in entries.items():
         place = found[number]
-        node = nodes[number] = ConfiguredNode(number, names[number], place.address, place.why, place.do)
-        unknown = [] if is_ipv4(node.address) else [a for a in entry.addresses if is_host_name(a)]
+        ring_address = "" if place.address == on_ring[number].address else on_ring[number].address
+        node = nodes[number] = ConfiguredNode(number, names[number], place.address, place.why, place.do, ring_address)
+        settled = is_ipv4(node.address) or (dlm and (entry.dlm_address or ":" in node.address))
+        unknown = [] if settled else [a for a in entry.addresses if is_host_name(a)]
         unresolved.update(unknown or ((entry.host or place.address,) if place.why else ()))
-        notes.extend(_address_notes(entry, node, unknown))
+        notes.extend(_address_notes(entry, node, unknown, dlm=dlm))
     configured = tuple(nodes[number] for number in sorted(nodes))
     cluster = keys.get("totem.cluster_name", "")
     if not cluster:
@@ -175,6 +193,7 @@ def _entries(keys: Mapping[str, Value]) -> list[Entry]:
                 number if isinstance(number, int) else 0,
                 name if isinstance(name, str) else "",
                 tuple(value for _, value in rings if isinstance(value, str)),
+                str(values.get("dlm_addr", "")),
             )
         )
     return entries
@@ -185,14 +204,18 @@ def _title(entry: Entry) -> str:
     return entry.name or next(iter(entry.addresses), "one without an address")
 
 
-def _address_notes(entry: Entry, node: ConfiguredNode, unknown: list[str]) -> Iterator[str]:
+def _address_notes(entry: Entry, node: ConfiguredNode, unknown: list[str], *, dlm: bool) -> Iterator[str]:
+    if entry.dlm_address and dlm:
+        return
+    if entry.dlm_address:
+        yield f'node {node.name}: dlm_addr is ignored, because kernel.driver is not "dlm"'
     first = entry.addresses[0] if entry.addresses else "nothing"
     if is_ipv4(node.address) and node.address != first and not is_host_name(first):
         yield f"node {node.name}: ring0_addr says {first}, so OCFS2 uses its other link, {node.address}"
     if unknown:
         yield (
-            f"node {node.name}: no IPv4 address was found for {' or '.join(unknown)}; write addresses in "
-            "corosync.conf, or the names in /etc/hosts of all nodes"
+            f"node {node.name}: no {'' if dlm else 'IPv4 '}address was found for {' or '.join(unknown)}; write "
+            "addresses in corosync.conf, or the names in /etc/hosts of all nodes"
         )
 
 

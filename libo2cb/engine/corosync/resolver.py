@@ -1,4 +1,4 @@
-"""Resolves the nodelist's host names to IPv4 addresses, and tests whether this machine has an address."""
+"""Resolves the nodelist's host names, and tests whether this machine has an address."""
 
 import errno
 import socket
@@ -28,10 +28,10 @@ class Resolver:
 
     def resolve(self, names: Iterable[str], patience: float = RESOLVE_TIME) -> Mapping[str, str]:
         """Return one IPv4 address for each name that resolves. Blocks for up to `patience` seconds."""
-        return {name: found[0] for name, found in self.addresses(names, patience).items()}
+        return {name: found[0] for name, found in self.addresses(names, patience).items() if ":" not in found[0]}
 
     def addresses(self, names: Iterable[str], patience: float = RESOLVE_TIME) -> Mapping[str, tuple[str, ...]]:
-        """Return all IPv4 addresses of each name that resolves. Blocks for up to `patience` seconds."""
+        """Return the IPv4 addresses of each name that resolves, or else its IPv6 ones. Waits up to `patience` s."""
         wanted = sorted(set(names))
         if wanted:
             with self._answered:
@@ -54,24 +54,32 @@ class Resolver:
             if self._enter is not None:
                 self._enter()
             for name in names:
-                try:
-                    # Pass bytes: for a str, Python would import its IDNA codec long after the daemon became ready.
-                    host = name.encode("utf-8", "surrogateescape")
-                    found = socket.getaddrinfo(host, None, socket.AF_INET, socket.SOCK_STREAM)
-                except OSError:
-                    continue
-                with self._answered:
-                    self._found[name] = tuple(dict.fromkeys(str(answer[4][0]) for answer in found))
+                found = _look_up(name, socket.AF_INET)
+                # A name server's failure must not move a node that is known by an IPv4 address to IPv6.
+                if not found and all(":" in address for address in self._found.get(name, ())):
+                    found = _look_up(name, socket.AF_UNSPEC)
+                if found:
+                    with self._answered:
+                        self._found[name] = tuple(a for a in found if ":" not in a) or found
         finally:
             with self._answered:
                 self._asking = False
                 self._answered.notify_all()
 
 
-def has_address(address: str) -> bool:
-    """Return whether this machine has the IPv4 address, or True if that is unknown. Sends no packets."""
+def _look_up(name: str, family: socket.AddressFamily) -> tuple[str, ...]:
     try:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        # Pass bytes: for a str, Python would import its IDNA codec long after the daemon became ready.
+        found = socket.getaddrinfo(name.encode("utf-8", "surrogateescape"), None, family, socket.SOCK_STREAM)
+    except OSError:
+        return ()
+    return tuple(dict.fromkeys(str(answer[4][0]) for answer in found))
+
+
+def has_address(address: str) -> bool:
+    """Return whether this machine has the address, or True if that is unknown. Sends no packets."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((address, 0))
     except OSError as error:
         return error.errno != errno.EADDRNOTAVAIL

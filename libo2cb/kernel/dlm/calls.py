@@ -4,6 +4,7 @@ In both, paths are relative to /sys.
 """
 
 from collections.abc import Callable, Sequence
+from ipaddress import IPv6Address
 from typing import Final, Protocol, TypeVar
 
 from libo2cb.errors import KernelRefusal, Kind, NotThere
@@ -124,8 +125,9 @@ class Calls:
     def node(self, number: int) -> DlmNode | None:
         """Read a node entry; return None if it does not exist."""
         try:
-            # addr_list has lines such as "AF_INET\t10.0.0.1".
-            addresses = tuple(line.split()[-1] for line in self.read(*COMMS, str(number), "addr_list").splitlines())
+            # addr_list has lines such as "AF_INET\t10.0.0.1". IPv6 addresses come with all their zeros.
+            lines = self.read(*COMMS, str(number), "addr_list").splitlines()
+            addresses = tuple(_shortest(line.split()[-1]) for line in lines)
             written = int(self.read(*COMMS, str(number), "nodeid")) == number
             local = int(self.read(*COMMS, str(number), "local")) != 0
         except NotThere:
@@ -146,3 +148,7 @@ class Calls:
             if node := self.node(int(name)):
                 found.append(node)
         return sorted(found)
+
+
+def _shortest(address: str) -> str:
+    return str(IPv6Address(address)) if ":" in address else address

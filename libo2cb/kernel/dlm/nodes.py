@@ -10,10 +10,10 @@ from typing import Final
 from libo2cb.errors import AlreadyThere, KernelRefusal, Kind, NoRoom, NotThere, Pinned
 from libo2cb.kernel.dlm.calls import CLUSTER, CLUSTERS, COMMS, LOCKSPACES, SPACES, STACK, Calls, DlmFs
 from libo2cb.kernel.dlm.port import DlmNode, Transport
-from libo2cb.kernel.limits import check_cluster_name
+from libo2cb.kernel.limits import MAX_DLM_NODE, check_cluster_name
 from libo2cb.kernel.tree import path_to
 
-MAX_NODE_NUMBER: Final = 2**31 - 1
+MAX_NODE_NUMBER: Final = MAX_DLM_NODE
 MAX_ADDRESSES: Final = 3
 _SOCKADDR_BYTES: Final = 128
 

@@ -47,6 +47,7 @@ class DlmDriver(Driver):
         locks_per_boot=True,
         members_know_writers=True,
         always_acknowledges=True,
+        extended_nodes=True,
     )
 
     def begin(self, state: State) -> None:

@@ -10,7 +10,7 @@ killed. Its successor finds no link, but the old entry still exists.
 """
 
 from libo2cb.events import Event, log
-from libo2cb.kernel.limits import MAX_NODE, MIN_NODE
+from libo2cb.kernel.limits import MAX_DLM_NODE, MIN_NODE
 from ocfs2_controld.core.actions import SendOrdering
 from ocfs2_controld.core.events import Call
 from ocfs2_controld.core.filesystem import Usage
@@ -37,7 +37,7 @@ def lives_to_forget(state: State, fs: str) -> list[Life]:
     lives = [x for x in g.lost if not x.unknown]
     if since_start(local).inherited:
         nodes = {*since_start(local).inherited, *(n.number for n in state.engine.nodes)} - {x.node for x in lives}
-        lives += [Life(n, UNKNOWN_BOOT) for n in sorted(nodes) if MIN_NODE <= n <= MAX_NODE]
+        lives += [Life(n, UNKNOWN_BOOT) for n in sorted(nodes) if MIN_NODE <= n <= MAX_DLM_NODE]
     # Rule `settled`: if another boot of the node shares a group with this node, `blocking_lockspace` has admitted it.
     # Nothing needs removing then, whatever a merged table says, and its link would keep the entry forever.
     return [x for x in lives if x.node != state.engine.local and _co_member(state, x.node) in (None, x)]

@@ -156,7 +156,7 @@ class ReadinessIsTruth(Rule):
         named = daemon.queued | daemon.unfit
         standing = {d.number: d for d in node.tree.values() if d.complete}
         known = node.configured if daemon.classic else told.members
-        wanted = {n for n in known if 1 <= n <= _LARGEST}
+        wanted = {n for n in known if 1 <= n <= _LARGEST or n in daemon.wanted}  # the DLM takes larger ones
         ready = f"{O2CB} on {node.name} is ready"
         own = standing.get(node.number)
         if node.number and (own is None or not own.local) and node.number not in daemon.queued:

@@ -110,7 +110,7 @@ class NothingForgotten(Rule):
             if daemon is None or told is None or not told.quorate or node.dead or node.paused:
                 continue
             known = node.configured if daemon.classic else told.members
-            wanted = {n for n in known if 1 <= n <= _LARGEST} - daemon.unfit
+            wanted = {n for n in known if 1 <= n <= _LARGEST or n in daemon.wanted} - daemon.unfit
             for number in sorted(wanted):
                 yield from self._missing(node, number, told.order)
             for name, it in sorted(node.tree.items()):

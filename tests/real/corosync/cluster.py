@@ -48,11 +48,18 @@ class Member:
         number: its nodeid.
         name: its name; the machine's hostname is the same.
         addresses: of its links, one for each.
+        dlm_address: its dlm_addr, if it has one.
     """
 
     number: int
     name: str
     addresses: tuple[str, ...]
+    dlm_address: str = ""
+
+    @property
+    def all_addresses(self) -> tuple[str, ...]:
+        """Those that its machine has."""
+        return (*self.addresses, self.dlm_address) if self.dlm_address else self.addresses
 
     @classmethod
     def of(cls, number: int) -> Self:
@@ -69,7 +76,8 @@ class Settings:
         transport: udpu forms a ring within 0.3 s, knet needs a second more.
         token: milliseconds until a lost token is noticed; a death is seen about twice as late.
         two_node: two nodes, each a quorum alone, without waiting for the other at start.
-        quorum, system: further lines of these sections.
+        quorum, system, totem: further lines of these sections.
+        nodeids: whether they are written. If not, each member's number has to be the one that corosync derives.
     """
 
     cluster: str = "demo"
@@ -78,6 +86,8 @@ class Settings:
     two_node: bool = False
     quorum: tuple[str, ...] = ()
     system: tuple[str, ...] = ()
+    totem: tuple[str, ...] = ()
+    nodeids: bool = True
 
 
 def configuration(members: Iterable[Member], settings: Settings) -> str:
@@ -89,10 +99,13 @@ def configuration(members: Iterable[Member], settings: Settings) -> str:
     lines = ["totem {", "  version: 2", f"  cluster_name: {settings.cluster}", f"  transport: {settings.transport}"]
     if settings.transport == "knet":
         lines += ["  crypto_model: nss", "  crypto_cipher: none", "  crypto_hash: none"]
+    lines += [f"  {line}" for line in settings.totem]
     lines += [f"  token: {settings.token}", "  token_coefficient: 0", "}", "nodelist {"]
     for it in members:
         links = [f"    ring{link}_addr: {address}" for link, address in enumerate(it.addresses)]
-        lines += ["  node {", f"    name: {it.name}", f"    nodeid: {it.number}", *links, "  }"]
+        links += [f"    dlm_addr: {it.dlm_address}"] if it.dlm_address else []
+        nodeid = [f"    nodeid: {it.number}"] if settings.nodeids else []
+        lines += ["  node {", f"    name: {it.name}", *nodeid, *links, "  }"]
     lines += ["}", "quorum {", "  provider: corosync_votequorum"]
     if settings.two_node:
         lines += ["  two_node: 1", "  wait_for_all: 0"]
@@ -205,7 +218,7 @@ class Cluster:
         """One more machine. It is in nobody's configuration before `configure`, not in its own either."""
         directory = self.directory / "corosync" / member.name
         (directory / "etc" / "uidgid.d").mkdir(parents=True)
-        machine = self.machines.add(member.number, member.name, member.addresses, directory)
+        machine = self.machines.add(member.number, member.name, member.all_addresses, directory)
         self.seats[member.number] = Seat(member, machine, directory)
         return self.seats[member.number]
 

@@ -11,10 +11,10 @@ from typing import Final
 
 _MEMBERS: Final = re.compile(r"\[QUORUM\] Members\[\d+\]:((?: \d+)+)")
 _QUORATE: Final = re.compile(r"This node is within the (non-)?primary component")
-_FORMED: Final = re.compile(r"\[TOTEM \] A new membership \((\d+)\.([0-9a-f]+)\) was formed")
-_RING: Final = re.compile(r"^Ring ID: +(\d+)\.([0-9a-f]+)$", re.MULTILINE)
+_FORMED: Final = re.compile(r"\[TOTEM \] A new membership \(([0-9a-f]+)\.([0-9a-f]+)\) was formed")
+_RING: Final = re.compile(r"^Ring ID: +([0-9a-f]+)\.([0-9a-f]+)$", re.MULTILINE)
 _YES: Final = re.compile(r"^Quorate: +Yes$", re.MULTILINE)
-_NODE: Final = re.compile(r"^ +(\d+) +\d+ ", re.MULTILINE)
+_NODE: Final = re.compile(r"^ *(\d+) +\d+ ", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,4 +53,4 @@ def answered(text: str) -> Ring | None:
 
 
 def _name(representative: str, sequence: str) -> str:
-    return f"{representative}.{int(sequence, 16)}"
+    return f"{int(representative, 16)}.{int(sequence, 16)}"

@@ -68,7 +68,8 @@ class Supply:
 
     def nodes(self) -> list[tuple[int, str, str]]:
         """Number, name and address of all nodes, as the history tells them."""
-        return [(it.number, it.name, next(a for a in it.addresses if ":" not in a)) for it in self._cluster.members]
+        members = self._cluster.members
+        return [(it.number, it.name, it.dlm_address or min(it.addresses, key=lambda a: ":" in a)) for it in members]
 
     def number(self, name: str) -> int:
         """A node's number."""

@@ -83,15 +83,3 @@ def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> N
         print(f"named on both nodes after {time.monotonic() - cut:.1f} s")
         network.unmute(1, ["10.99.0.2"])
         n1.until_o2cb("no link is cut", lambda report: not report.cut_links)
-
-
-@pytest.mark.long
-def test_a_cluster_with_ipv6_alone_is_refused_by_name() -> None:
-    with RealLab.of(1, daemons=False) as lab:
-        with_dlm(lab, "fd00::")
-        n1 = lab["n1"]
-        assert finding(n1, "fd00::1 is IPv6").tells("add one as ring1_addr")
-        n1.until_ocfs2("the engine is heard", lambda report: report.engine.quorate)
-        mount = n1.begin_mount(lab.volume("vm"), "/vm")
-        assert mount.wait() == 32
-        assert "fd00::1 is IPv6" in mount.said()

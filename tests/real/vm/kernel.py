@@ -57,7 +57,8 @@ class Kernel:
     @property
     def packed(self) -> Path:
         """The file that a boot loader starts."""
-        return self.root / "boot" / f"vmlinuz-{self.release}"
+        in_boot = self.root / "boot" / f"vmlinuz-{self.release}"
+        return in_boot if in_boot.exists() else self.modules / "vmlinuz"
 
     @property
     def modules(self) -> Path:
@@ -81,9 +82,9 @@ def fetch(suite: str = "") -> Kernel:
 
     def make(new: Path) -> None:
         cache.unpack(package, new)
-        for part in (f"linux-binary-{release}", f"linux-modules-{release}"):  # recent kernels come in several packages
-            if part in package.depends:
-                cache.unpack(cache.candidate(part, suite), new)
+        if f"linux-binary-{release}" in package.depends:  # recent kernels come in parts
+            for part in ("base", "binary", "modules"):
+                cache.unpack(cache.candidate(f"linux-{part}-{release}", suite), new)
         if not (new / "lib").exists():  # Debian 13 has its modules below /usr
             (new / "lib").symlink_to("usr/lib")
         cache.run("depmod", "-b", str(new), release)

@@ -40,6 +40,8 @@ from tests.real.vm.machine import Hardware
 DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
 THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
 """The packages of Debian's dlm_controld and dlm_tool."""
+NEWEST: Final = "trixie-backports"
+"""The suite with the newest kernel."""
 _CLOCK: Final = "/sys/devices/system/clocksource/clocksource0/current_clocksource"
 _NOWHERE: Final = "02:00:00:00:00:00"
 _THEIR_FENCE: Final = """#!/bin/sh
@@ -60,12 +62,14 @@ class Rig:
         megabytes: of each disk.
         label: of the volumes: "pcmk" or "cman".
         slots: journals of each volume.
-        suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12.
+        suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
         control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
         parks: whether the service manager keeps descriptors.
         traced: whether our daemons run under strace, which slows them.
         packages: of Debian, whose files the guests have beside this machine's.
         networks: one for each link of corosync; a node's number is appended.
+        dlm_network: likewise for dlm_addr; empty for none.
+        first_id: the nodeid of n1; the others follow. Methods still take the N of nN.
         transport: of corosync; two links need knet.
         token: of corosync, in milliseconds.
         fencing: the lines of that table in controld.toml.
@@ -85,11 +89,19 @@ class Rig:
     traced: bool = False
     packages: tuple[str, ...] = ()
     networks: tuple[str, ...] = ("10.9.0.",)
+    dlm_network: str = ""
+    first_id: int = 1
     transport: Transport = "udpu"
     token: int = TOKEN
     fencing: str = 'kind = "command"\ncommand = ["/bin/sh", "/out/fence.sh"]\ntimeout = 600.0\nretry = 1.0'
     timeouts: str = "grace = 600\njoin_delay = 600\njoin = 120"
     more: str = ""
+
+    def member(self, number: int) -> Member:
+        """The nodelist entry of nN."""
+        addresses = tuple(f"{network}{number}" for network in self.networks)
+        dlm_address = f"{self.dlm_network}{number}" if self.dlm_network else ""
+        return Member(self.first_id + number - 1, f"n{number}", addresses, dlm_address)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,10 +138,7 @@ class StockCluster(Cluster):
         self._saved: Path | None = None
         self.fences = threading.Event()
         self.fences.set()
-        self.members = {
-            number: Member(number, f"n{number}", tuple(f"{network}{number}" for network in rig.networks))
-            for number in range(1, rig.nodes + 1)
-        }
+        self.members = {number: rig.member(number) for number in range(1, rig.nodes + 1)}
         self.disks = [
             SharedDisk(lab.home / f"disk{it}", f"/dev/vd{chr(ord('a') + it)}", f"/mnt/{it}", uuid4().hex.upper())
             for it in range(rig.volumes + rig.blank)
@@ -178,7 +187,8 @@ class StockCluster(Cluster):
     def formed(self, *numbers: int) -> None:
         """Wait until these nodes, or all that are on, see each other and nobody else."""
         on = sorted(numbers) or self.on
-        self.until(f"{on} see each other", lambda: all(self.ring(number) == on for number in on))
+        ids = [self.members[number].number for number in on]
+        self.until(f"{on} see each other", lambda: all(self.ring(number) == ids for number in on))
 
     def _hardware(self, number: int) -> Hardware:
         images = [disk.image for disk in self.disks]
@@ -200,7 +210,7 @@ class StockCluster(Cluster):
         for name in ("fence", "log"):
             (guest.out / name).mkdir()
         (guest.out / "fence.sh").write_text(FENCE)
-        addresses = [f"{it}/64 nodad" if ":" in it else f"{it}/24" for it in self.members[number].addresses]
+        addresses = [f"{it}/64 nodad" if ":" in it else f"{it}/24" for it in self.members[number].all_addresses]
         script = f"""
             set -e
             modprobe -a {" ".join(DLM.modules)}
@@ -387,7 +397,8 @@ class StockCluster(Cluster):
         for each in self.on:
             with suppress(GuestDied):
                 self.guests[each].messages()
-        return sum(f"End replay journal (node {number}," in line for life in self.lives for line in life.kernel)
+        replayed = f"End replay journal (node {self.members[number].number},"
+        return sum(replayed in line for life in self.lives for line in life.kernel)
 
     def replayed(self, number: int, count: int = 1) -> None:
         """Wait until they are so many."""

@@ -3,7 +3,7 @@
 import os
 import shutil
 import subprocess
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import pytest
@@ -16,7 +16,15 @@ from libo2cb.errors import (
     InvalidNodeNum,
     O2cbError,
 )
-from libo2cb.kernel.limits import REMEDIES, check_cluster_name, check_identities, check_identity, name_warnings
+from libo2cb.kernel.limits import (
+    O2CB_LIMITS,
+    REMEDIES,
+    check_cluster_name,
+    check_identities,
+    check_identity,
+    name_warnings,
+    node_limits,
+)
 from protocol.identity import NodeIdentity
 
 GOOD = NodeIdentity(3, "10.0.0.3", 7777, "n3")
@@ -168,3 +176,28 @@ def test_a_name_with_something_in_it_that_nobody_sees_is_told() -> None:
     assert "cluster shop\\xa0" in cluster
     assert "U+00A0 (no-break space)" in cluster
     assert "node n2\\u200b" in node
+
+
+@pytest.mark.parametrize(
+    ("number", "address", "local", "why"),
+    [
+        (2**31 - 1, "fd00::3", "fd00::1", ""),
+        (255, "10.0.0.3", "db1", ""),
+        (2**31, "10.0.0.3", "10.0.0.1", "outside 1 to 2147483647"),
+        (3, "fd00::3", "10.0.0.1", "the DLM of this node uses IPv4"),
+        (3, "10.0.0.3", "fd00::1", "the DLM of this node uses IPv6"),
+        (3, "fe80::3", "", "one interface only"),
+        (3, "fd00::3%eth0", "", "one interface only"),
+        (3, "::", "", "not the IPv6 address of one machine"),
+        (3, "ff02::1", "", "not the IPv6 address of one machine"),
+        (3, "::ffff:10.0.0.3", "", "not the IPv6 address of one machine"),
+        (3, "fd00:0::3", "", "written as fd00::3"),
+        (3, "10.0.0.3/24", "", "not an IP address"),
+        (3, "224.0.0.1", "", "many machines"),
+    ],
+)
+def test_the_limits_of_the_dlm(number: int, address: str, local: str, why: str) -> None:
+    refused = pytest.raises((InvalidNodeNum, ConfigurationError), match=why) if why else nullcontext()
+    with refused:
+        check_identity(NodeIdentity(number, address, 7777, "n3"), limits=node_limits("dlm", local))
+    assert node_limits("links", local) == node_limits("classic", local) == O2CB_LIMITS

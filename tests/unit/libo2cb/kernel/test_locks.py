@@ -113,11 +113,11 @@ def test_trap_a_new_inode_would_split_the_lock(locks: LockDirectory, tmp_path: P
         assert is_free(locks, 1), "this is why nobody may ever unlink these files"
 
 
-@pytest.mark.parametrize("number", [0, -1, 255])
+@pytest.mark.parametrize("number", [0, -1, 2**31])
 def test_numbers_that_no_node_has(locks: LockDirectory, number: int) -> None:
-    with pytest.raises(ValueError, match="outside 1 to 254"):
+    with pytest.raises(ValueError, match="outside 1 to 2147483647"):
         locks.shared(number)
-    with pytest.raises(ValueError, match="outside 1 to 254"):
+    with pytest.raises(ValueError, match="outside 1 to 2147483647"):
         locks.exclusive(number)
 
 

@@ -470,7 +470,7 @@ def test_what_was_read_while_it_changed_is_never_told() -> None:
 
         worker = Worker("w")
         session = SimpleNamespace(worker=worker, pause=lambda _: None, resume=lambda _: None, emit=sink)
-        link: Any = _MembershipLink(session, Resolver(), count(1))  # type: ignore[arg-type]
+        link: Any = _MembershipLink(session, Resolver(), count(1), dlm=False)  # type: ignore[arg-type]
         link._cmap, link._cfg, link._attached = Keys(), None, True
         link._configuration = nodelist.read({}, 1, "n1", {})
         link._handle_key_change(KeyChanged("config.reload_in_progress"))
@@ -509,6 +509,23 @@ def test_host_names_are_resolved_and_a_silent_resolver_is_not_waited_for(monkeyp
     assert resolver.resolve(["db1"], PATIENCE) == {"db1": "10.0.0.1"}
     assert resolver.resolve(["silent", "db3"], PATIENCE).keys() == {"silent", "db3"}
     assert resolver.addresses(["db3"], PATIENCE) == {"db3": ("10.0.0.1",)}, "said for each kind of socket, it is one"
+
+
+def test_a_name_without_ipv4_gives_ipv6_but_a_known_ipv4_address_stays(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = {"six": ["fd00::6"], "both": ["fd00::4", "10.0.0.4"]}
+
+    def getaddrinfo(host: bytes, _port: None, family: int, *_: Any) -> list[Any]:
+        found = [a for a in hosts[host.decode()] if family == socket.AF_UNSPEC or ":" not in a]
+        if not found:
+            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+        return [(0, 0, 0, "", (address, 0)) for address in found]
+
+    monkeypatch.setattr("libo2cb.engine.corosync.resolver.socket.getaddrinfo", getaddrinfo)
+    resolver, expected = Resolver(), {"six": ("fd00::6",), "both": ("10.0.0.4",)}
+    assert resolver.addresses(hosts, PATIENCE) == expected
+    hosts["both"].pop()
+    assert resolver.addresses(hosts, PATIENCE) == expected
+    assert resolver.resolve(hosts, PATIENCE) == {"both": "10.0.0.4"}
 
 
 def test_the_systems_resolver_knows_this_machine() -> None:

@@ -213,3 +213,44 @@ def test_whatever_the_keys_are_each_entry_is_a_node_or_is_named(keys: dict[str, 
     assert [n.number for n in found.nodes] == sorted({n.number for n in found.nodes})
     assert all(n.name for n in found.nodes)
     assert len({n.name for n in found.nodes}) == len(found.nodes)
+
+
+@pytest.mark.parametrize(
+    ("rings", "used", "resolved", "address"),
+    [
+        (("FD00:0::1",), (), {}, "fd00::1"),
+        (("fe80::1", "fd00::1"), (), {}, "fd00::1"),
+        (("fd00::1", "10.1.0.1"), (), {}, "10.1.0.1"),
+        (("db1",), ("fd00::1",), {"db1": ("fd00::9",)}, "fd00::1"),
+        (("db1",), ("fd00::1",), {"db1": ("127.0.1.1",)}, "fd00::1"),
+        (("db1",), ("fd00::1",), {"db1": ("10.1.0.1",)}, "10.1.0.1"),
+        (("fd00::1", "db1"), (), {}, "db1"),
+        (("db1",), ("fd00::1",), {}, "db1"),
+    ],
+)
+def test_the_dlm_uses_ipv6_once_it_is_known_that_there_is_no_ipv4(rings, used, resolved, address) -> None:
+    keys = cluster(entry(0, 1, "n1", *rings), entry(1, 2, "n2", "fd00::2"))
+    found = nodelist.read(keys, 1, "n1", resolved, used={1: used}, dlm=True)
+    assert found.nodes[0] == ConfiguredNode(1, "n1", address)
+    assert found.unresolved == {address} & {"db1"}
+
+
+def test_dlm_addr_changes_the_address_for_the_dlm_alone_and_never_a_name() -> None:
+    keys = cluster(entry(0, 1, "", "10.0.0.1"), N2) | {"nodelist.node.0.dlm_addr": "10.1.0.1"}
+    assert nodelist.read(keys, 1, "n1", {}, dlm=True).nodes == (
+        ConfiguredNode(1, "10.0.0.1", "10.1.0.1", ring_address="10.0.0.1"),
+        ConfiguredNode(2, "n2", "10.0.0.2"),
+    )
+    nodes, notes = read(keys)
+    assert nodes[0].address == "10.0.0.1"
+    assert "dlm_addr is ignored" in notes
+
+
+def test_a_dlm_addr_that_is_missing_here_or_used_twice_is_named() -> None:
+    keys = cluster(N1, N2) | {f"nodelist.node.{position}.dlm_addr": "fd01::1" for position in (0, 1)}
+    found = nodelist.read(keys, 1, "n1", {}, has=lambda address: ":" not in address, dlm=True)
+    assert [node.unreached for node in found.nodes] == [
+        "no interface of this node has fd01::1",
+        "the node with nodeid 1 is at fd01::1 as well",
+    ]
+    assert found.unresolved, "the interface may come up later"
