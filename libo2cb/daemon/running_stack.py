@@ -151,9 +151,8 @@ def _other_in_use(config: Config) -> Config | None:
     # With the o2cb engine, lockspaces under another cluster stack were made through corosync.
     if _users(config) and not (_on_o2cb(config) and _cluster_stack(config) not in {"", _CLASSIC_STACK}):
         return None
-    return next(
-        (other for other in _candidates(config) if _users(other) and _settings(other) != _settings(config)), None
-    )
+    others = (other for other in _candidates(config) if _settings(other) != _settings(config))
+    return next(filter(_users, others), None)
 
 
 def _candidates(config: Config) -> Iterator[Config]:

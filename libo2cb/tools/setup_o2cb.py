@@ -53,7 +53,10 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
         what = f"/etc/fstab line {other.number} mounts {other.source} on {other.mount_point}"
         raise Failure(f"{what}: correct that line, or choose another --mount-point")
     configuration = edit_file(config_path, lambda text: _configuration(text, point))
-    if conflict := running_stack.conflict(parse(configuration.text, config_path)):
+    config = parse(configuration.text, config_path)
+    if (driver := running_stack.running(config).kernel.driver) != config.kernel.driver:
+        raise Failure(f"o2cb_controld runs this cluster, with the driver {driver}: hand it to the o2cb service first")
+    if conflict := running_stack.conflict(config):
         raise Failure(f"{conflict.why}: unmount those volumes and stop those lockspaces first")
 
     changes: list[Change] = [

@@ -10,6 +10,8 @@ from libo2cb.check.o2cb import check_control_volume
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load, parse
+from libo2cb.daemon import running_stack
+from libo2cb.events import Event, log
 from libo2cb.fence.setup.changes import Command, FileChange, apply
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import Superblock
@@ -129,4 +131,12 @@ def test_what_does_not_fit_is_refused(machine, volume, text, error):
 def test_an_offline_cluster_is_refused(machine):
     machine.write("sys/kernel/config/cluster/prod/node/n1/local", "0")
     with pytest.raises(Failure, match="O2CB is not online"):
+        machine.plan()
+
+
+def test_a_cluster_of_the_classic_driver_is_refused(machine, monkeypatch):
+    """Its nodes would leave the kernel with the daemon that made them."""
+    monkeypatch.setattr(running_stack, "_path", lambda _: machine.root / "record")
+    running_stack.follow(parse('engine.kind = "corosync"\nkernel.driver = "classic"'), log(Event.CLUSTER_MADE))
+    with pytest.raises(Failure, match="with the driver classic"):
         machine.plan()
