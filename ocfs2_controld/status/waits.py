@@ -32,6 +32,7 @@ MANAGED_STACK: Final = "cman"
 """The cluster stack for whose volumes ocfs2-tools always sends MOUNT (docs/other-drivers.md)."""
 MOUNT_SECONDS: Final = 60.0
 """A mount(2) that takes longer than this is doing more than replaying a journal."""
+_JOINING_OR_LEAVING: Final = (Usage.JOINING, Usage.WITHDRAWING, Usage.LEAVING)
 
 
 @frozen
@@ -71,7 +72,7 @@ def waiting_since(state: State) -> Iterator[float]:
     for local in state.locals.values():
         if local.usage is not Usage.USED:
             yield local.since
-        elif local.stopped_at is not None:
+        if local.stopped_at is not None and local.usage not in _JOINING_OR_LEAVING:
             yield local.stopped_at
     yield from (mount.since for mount in state.driver.pending_mounts(state))
     yield from state.unmanaged_mounts.values()
@@ -147,7 +148,8 @@ def _filesystem_waits(state: State, fs: str, local: Local, now: float) -> Iterat
         if now - local.since >= MOUNT_SECONDS:
             do = "see what the mount waits for in the kernel (dmesg), or kill its client"
         yield Wait(f"mount of {name}", local.since, why, do, fs)
-    elif local.stopped_at is not None and local.region:
+    # A group can stop at any time during a mount or a device check. The reasons of a join or leave already cover it.
+    if local.stopped_at is not None and local.region and local.usage not in _JOINING_OR_LEAVING:
         why = group_wait(state, fs, now) or local.stop_cause
         yield Wait(f"START of {name}", local.stopped_at, why, remedies.for_group(state, fs, now), fs)
 

@@ -51,13 +51,10 @@ def test_a_node_that_had_unmounted_before_it_was_called_off_may_mount_again():
 @pytest.mark.long
 @pytest.mark.parametrize("seeds", [250, pytest.param(2000, marks=pytest.mark.apart)])
 def test_no_seed_of_many_breaks_a_law(seeds: int) -> None:
-    failed = [
-        line for line in everywhere(10_000, 10_000 + seeds) if not line.startswith("seed 11541: Broken: law 17: ")
-    ]
+    failed = list(everywhere(10_000, 10_000 + seeds))
     assert failed == [], "look at one: python -m tests.simulation --seed N --shrink"
 
 
-@pytest.mark.xfail(reason="a group that stops while a client's mount is unfinished is not logged as waiting")
 def test_a_group_that_stops_during_a_mount_says_what_it_waits_for() -> None:
     assert failure_of(Run(11541)) is None
 

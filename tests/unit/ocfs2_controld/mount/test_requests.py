@@ -7,6 +7,7 @@ from errno import EBUSY, EINVAL, ENOENT, ETIMEDOUT
 
 import pytest
 
+from libo2cb.engine.port import EngineDown
 from libo2cb.events import Event, Log
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
@@ -114,6 +115,24 @@ def test_a_filesystem_seen_mounted_and_then_gone_is_left_without_an_unmount() ->
     desk.mounted()
     desk.settle()
     assert desk.left
+
+
+@pytest.mark.parametrize("usage", [Usage.MOUNTING, Usage.MOUNTING_AGAIN, Usage.RELEASING], ids=lambda x: x.name)
+def test_a_stopped_group_is_reported_beside_the_wait_for_its_client_or_device(usage):
+    desk = Desk()
+    if usage is not Usage.MOUNTING:
+        desk.used("ocfs2")
+    if usage is Usage.RELEASING:
+        desk.here.busy.add("F")
+        desk.mounted()
+    else:
+        told_caller(desk)
+    desk.wait(10)
+    desk.ocfs2(1, EngineDown("it was killed"))
+    desk.wait(6)
+    assert desk.usage() is usage
+    waits = [dict(a.fields)["what"] for a in desk.done if isinstance(a, Log) and a.event is Event.WAITING]
+    assert [what.split()[0] for what in waits] == ["leave" if usage is Usage.RELEASING else "mount", "the", "START"]
 
 
 def test_umount_l_keeps_the_group_until_the_kernel_says_that_the_device_is_free() -> None:
