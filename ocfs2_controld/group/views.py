@@ -16,7 +16,8 @@ from ocfs2_controld.fence import coordinator, storage, timing
 from ocfs2_controld.group import absence, node_locks, quorum
 from ocfs2_controld.group.compatibility import find_incompatible, own_blocks
 from ocfs2_controld.group.log import log_table_change
-from ocfs2_controld.group.reconcile import NOT_ALONE, RUNS_ON, Alone, reconcile
+from ocfs2_controld.group.reconcile import NOT_ALONE, Alone, reconcile
+from ocfs2_controld.group.reconcile_group import RUNS_ON
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
 from protocol.frozen import EMPTY, FrozenMap, replace
 from protocol.group import (

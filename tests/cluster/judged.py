@@ -12,7 +12,7 @@ from libo2cb.events import Event, Log
 from o2cb_controld.controller import STABLE_SECONDS
 from o2cb_controld.state import ShutdownPhase
 from ocfs2_controld.core import events as told
-from ocfs2_controld.group.reconcile import RUNS_ON
+from ocfs2_controld.group.reconcile_group import RUNS_ON
 from ocfs2_controld.status.waits import waits
 from protocol.group import StartName
 from protocol.identity import Life

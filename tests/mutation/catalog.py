@@ -16,6 +16,7 @@ STOP = "ocfs2_controld/group/stop.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 HANDSHAKE = "protocol/handshake.py"
 CHANGE = "ocfs2_controld/group/reconcile.py"
+RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 TABLE = "ocfs2_controld/core/table.py"
 MIND = "ocfs2_controld/controller.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
@@ -360,7 +361,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-joiner-is-reset",
         "rule requeue",
-        CHANGE,
+        RECONCILE_GROUP,
         "        elif claims[x].inside is Inside.MEMBER:\n",
         "        else:\n",
     ),
@@ -409,7 +410,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-restarted-daemon-was-never-away",
         "rule fresh",
-        CHANGE,
+        RECONCILE_GROUP,
         "    fresh = any(x in known.statements and known.statements[x].table is None for x in after.members)\n",
         "    fresh = False\n",
     ),
@@ -430,28 +431,28 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "all-start-again-for-who-is-back",
         "rule away",
-        CHANGE,
+        RECONCILE_GROUP,
         "    if changed and _runs_on(g, after, known):\n",
         "    if False:\n",
     ),
     _m(
         "who-was-in-a-start-runs-on",
         "rule away",
-        CHANGE,
+        RECONCILE_GROUP,
         "    rests = g.phase in (Phase.RUN, Phase.LOCK) and after.members",
         "    rests = after.members",
     ),
     _m(
         "who-was-restarted-has-stopped",
         "law 6",
-        CHANGE,
+        RECONCILE_GROUP,
         " or (self.minor >= RUNS_ON and statement.table is None)",
         "",
     ),
     _m(
         "a-new-rule-among-old-daemons",
         "rule away",
-        CHANGE,
+        RECONCILE_GROUP,
         "    return known.minor >= RUNS_ON and rests",
         "    return rests",
     ),
@@ -500,14 +501,14 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-joiner-without-a-table",
         "rule fresh",
-        CHANGE,
+        RECONCILE_GROUP,
         "    if joiner is not None and (joiner not in known.statements or known.statements[joiner].table is None):",
         "    if joiner is not None and joiner not in known.statements:",
     ),
     _m(
         "the-stopped-are-not-started",
         "rule restart",
-        CHANGE,
+        RECONCILE_GROUP,
         "    if stopped:\n",
         "    if False:\n",
     ),
@@ -521,14 +522,14 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "a-join-goes-on-through-a-death",
         "rule requeue",
-        CHANGE,
+        RECONCILE_GROUP,
         "        unanswered = [x for x in after.members if x in claims and claims[x].inside is Inside.JOINING]\n",
         "        unanswered: list[Life] = []\n",
     ),
     _m(
         "a-joiner-is-no-member-yet",
         "rule joinfence",
-        CHANGE,
+        RECONCILE_GROUP,
         "    for x in (*g.members, *g.lost):\n        statement = known.statements.get(x)\n",
         "    for x in (*(m for m in g.members if m != g.joiner), *g.lost):\n"
         "        statement = known.statements.get(x)\n",
@@ -613,7 +614,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     _m(
         "who-is-being-fenced-goes-on",
         "rule winner",
-        CHANGE,
+        RECONCILE_GROUP,
         "        return life in self.begun or Life(life.node, UNKNOWN_BOOT) in self.begun\n",
         "        return False\n",
     ),

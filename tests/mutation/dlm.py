@@ -9,7 +9,7 @@ ECHO = "ocfs2_controld/group/echo.py"
 FORGETTING = "ocfs2_controld/drivers/dlm/recovery.py"
 LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
-CHANGE = "ocfs2_controld/group/reconcile.py"
+RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 LIVES = "o2cb_controld/drivers/dlm.py"
@@ -20,7 +20,7 @@ OF_DLM = (
     Mutation(
         "any-table-has-missed-nobody",
         "law 11, rule member",
-        CHANGE,
+        RECONCILE_GROUP,
         "return member and known.members_know_writers",
         "return known.members_know_writers",
     ),
@@ -246,7 +246,7 @@ OF_DLM = (
     Mutation(
         "an-unfinished-join-is-undone",
         "law 11, rule joined",
-        CHANGE,
+        RECONCILE_GROUP,
         "if x == g.joiner and statement is not None and fs not in statement.claims:",
         "if x == g.joiner and (statement is None or fs not in statement.claims):",
     ),
@@ -358,7 +358,7 @@ OF_DLM = (
     Mutation(
         "who-is-fenced-and-back-has-left",
         "law 19, rule replay",
-        CHANGE,
+        RECONCILE_GROUP,
         "elif known.rules.replays_fenced and x in known.fenced:",
         "elif False:",
     ),
@@ -393,14 +393,14 @@ OF_DLM = (
     Mutation(
         "who-has-to-reset-is-off",
         "law 11, rule doomed",
-        CHANGE,
+        RECONCILE_GROUP,
         "    lost |= _still_writing(g, out, known)\n",
         "",
     ),
     Mutation(
         "the-unseen-are-reset",
         "law 5, rule unseen",
-        CHANGE,
+        RECONCILE_GROUP,
         "if holds and unseen else",
         "if False else",
     ),

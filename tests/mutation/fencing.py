@@ -7,6 +7,7 @@ REQUESTS = "ocfs2_controld/fence/requests.py"
 STORAGE = "ocfs2_controld/fence/storage.py"
 TIMING = "ocfs2_controld/fence/timing.py"
 RECONCILE = "ocfs2_controld/group/reconcile.py"
+RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 RULES = "libo2cb/fence/scsi/rules.py"
 VOTES = "ocfs2_controld/core/votes.py"
 
@@ -21,7 +22,7 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "a-first-joiner-waits-for-nobody",
         "law 11, rule minority",
-        RECONCILE,
+        RECONCILE_GROUP,
         "        lost |= known.before_first_mount\n",
         "        pass\n",
     ),

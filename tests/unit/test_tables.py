@@ -176,7 +176,7 @@ FURTHER = {
 def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
     """Transitions of these three kinds that are seen while the test runs."""
     found: dict[str, set[tuple[Enum, Enum]]] = {name: set() for name in FURTHER}
-    step, reconcile, answer = phases._step, change._reconcile_group, requests.answer_mount
+    step, reconcile, answer = phases._step, change.reconcile_group, requests.answer_mount
 
     def note(name: str, before: Enum, after: Enum) -> None:
         if before is not after:
@@ -200,7 +200,7 @@ def moved(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[tuple[Enum, Enum]]]:
             note("answer", before, s.state.sessions[client].role)
 
     monkeypatch.setattr(phases, "_step", spied_step)
-    monkeypatch.setattr(change, "_reconcile_group", spied_reconcile)
+    monkeypatch.setattr(change, "reconcile_group", spied_reconcile)
     monkeypatch.setattr(mounts, "answer_mount", spied_answer)
     return found
 
