@@ -27,8 +27,6 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     for since in state.away.values():
         yield since + grace
     yield from (out.due for out in state.evictions.values())
-    if state.locals and state.service is False:
-        yield state.service_at
     for since in waiting_since(state):
         # Check again at the same interval, since the reason may have changed.
         patience = state.settings.report_after
@@ -38,10 +36,6 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
 def _filesystem_deadlines(state: State) -> Iterator[float]:
     # This runs after each step and most filesystems have nothing due, so keep it to plain tests.
     for local in state.locals.values():
-        if local.deadline is not None:
-            yield local.deadline
-        if local.check_at is not None:
-            yield local.check_at
         if local.retry_at is not None:
             yield local.retry_at
         if local.awaited_since is not None:

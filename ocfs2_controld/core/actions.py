@@ -91,10 +91,12 @@ class CheckDevice:
     Attributes:
         fs: the filesystem.
         path: its device as the client named it; empty when no client did.
+        device: what that path resolved to; empty if unknown.
     """
 
     fs: str
     path: str
+    device: str
 
 
 @frozen

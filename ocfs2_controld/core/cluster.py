@@ -26,7 +26,6 @@ class Engine:
         nodes: the configured nodes.
         former: the last entries of nodes that were removed from the configuration, by nodeid.
         two_node: either of two nodes has quorum alone, so only a fence resolves a partition.
-        notes: warnings about the configuration, for the operator.
         ring: the ring that the following fields describe; None before the first membership event.
         quorate: whether that ring has quorum.
         members: the nodes in that ring.
@@ -46,7 +45,6 @@ class Engine:
     nodes: tuple[ConfiguredNode, ...] = ()
     former: FrozenMap[int, ConfiguredNode] = EMPTY
     two_node: bool = False
-    notes: tuple[str, ...] = ()
     ring: Ring | None = None
     quorate: bool = False
     members: frozenset[int] = frozenset()
@@ -146,7 +144,6 @@ class Locks:
         queued: why o2cb_controld cannot grant yet.
         refused: errno and reason of the locks that it has refused.
         next_request: the next request id. Ids are never reused, so an old answer cannot be mistaken for a new one.
-        waiting: by nodeid, why o2cb_controld has a change queued behind our lock.
     """
 
     connected: bool = False
@@ -156,7 +153,6 @@ class Locks:
     queued: FrozenMap[LockKey, str] = EMPTY
     refused: FrozenMap[LockKey, tuple[int, str]] = EMPTY
     next_request: int = 1
-    waiting: FrozenMap[int, str] = EMPTY
 
 
 class FencePhase(Enum):

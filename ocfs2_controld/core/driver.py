@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, ClassVar
 
 from libo2cb.kernel.limits import DLM_LIMITS, O2CB_LIMITS, NodeLimits
 from ocfs2_controld.core.events import Event, KernelFound, MountsRead
-from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin
-from protocol.frozen import frozen
+from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Service
+from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import Group, Leave, Withdraw
 from protocol.identity import Life
 
@@ -106,6 +106,9 @@ class Driver(ABC):
     def give_up_join_by(self, s: "Step", fs: str, deadline: float) -> None:
         """Bring the timeout of this node's join forward, if it is later than this."""
 
+    def engine_connected(self, s: "Step") -> None:
+        """The membership layer has connected, and has reported the cluster's name."""
+
     def ordering_reset(self, s: "Step") -> None:
         """The connection to o2cb_controld was made or lost, so no earlier request will be answered."""
 
@@ -175,6 +178,18 @@ class Driver(ABC):
     def needs_o2cb(self, state: "State", fs: str) -> bool:
         """Whether a filesystem waits for o2cb_controld for another reason than a node-entry lock."""
         return False
+
+    def services(self, state: "State", fs: str) -> FrozenMap[str, Service]:
+        """The references to a filesystem, by service name, if the driver counts them."""
+        return EMPTY
+
+    def device_user(self, state: "State", fs: str) -> str:
+        """What still uses the device of a filesystem in RELEASING; empty while that is not known."""
+        return ""
+
+    def mount_deadline(self, state: "State", fs: str) -> float | None:
+        """When the client's MOUNT that waits for this node's join or leave times out; None without one."""
+        return None
 
     def pending_mounts(self, state: "State") -> Iterable[PendingMount]:
         """The MOUNTs that wait for admission, oldest first."""

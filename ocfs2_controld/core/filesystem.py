@@ -74,19 +74,9 @@ class Local:
         running: the group runs here; false from STOP to START.
         found_running: it was running in the kernel when this daemon started, and has not been stopped since.
         started: the newest START made here.
-        connection: the client whose MOUNT is being served (JOINING to MOUNTING, MOUNTING_AGAIN), while connected.
-        waiting: a client whose MOUNT waits for our leave.
-        service: the service of the client that is being served.
-        services: the references to it, by service name.
         mount_points: where the mount table shows it.
-        gone: it appeared in the mount table after MOUNT was answered, or since the last UNMOUNT, and has disappeared.
-        device: the device's identity, for comparison; empty when unknown.
-        cluster: the volume's cluster, as named by a client before corosync had reported ours.
         path: the device as the first client named it.
         label: the volume's label, where known.
-        deadline: when the waiting MOUNT times out.
-        check_at: when to check again whether the device is free; None while a check is running.
-        busy: what used the device at the last check.
         refusal: call, errno and text of the kernel's last refusal, until the call succeeds.
         refused_since: when the kernel first refused.
         retry_at: when to try the refused call again.
@@ -107,19 +97,9 @@ class Local:
     running: bool = False
     found_running: bool = False
     started: StartName = NO_START
-    connection: int | None = None
-    waiting: int | None = None
-    service: str = ""
-    services: FrozenMap[str, Service] = EMPTY
     mount_points: tuple[str, ...] = ()
-    gone: bool = False
-    device: str = ""
-    cluster: str = ""
     path: str = ""
     label: str = ""
-    deadline: float | None = None
-    check_at: float | None = None
-    busy: str = ""
     refusal: tuple[str, int, str] | None = None
     refused_since: float | None = None
     retry_at: float | None = None
@@ -132,11 +112,6 @@ class Local:
     needs: frozenset[NodeIdentity] = frozenset()
     echo: Echo | None = None
     driver_state: object = None
-
-    @property
-    def used(self) -> bool:
-        """Whether it has a known mount or reference."""
-        return bool(self.mount_points or self.services)
 
 
 IDLE = Local()

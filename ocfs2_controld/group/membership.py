@@ -1,7 +1,6 @@
 """Events of the membership layer, and the nodes that count as lost because of them."""
 
 from collections.abc import Sequence
-from errno import EINVAL
 
 from libo2cb.engine.port import (
     Configured,
@@ -15,12 +14,10 @@ from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
-from ocfs2_controld.core.filesystem import Details, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.fence import timing
 from ocfs2_controld.group import eviction, quorum, stop
-from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Identify, Lost
 from protocol.identity import Life
@@ -47,7 +44,6 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
                 nodes=event.nodes,
                 former=former,
                 two_node=event.two_node,
-                notes=event.notes,
                 votes=event.votes,
                 detection=event.detection,
             )
@@ -90,7 +86,6 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         nodes=event.nodes,
         former=_removed_nodes(s.state, event.nodes),
         two_node=event.two_node,
-        notes=event.notes,
         votes=event.votes,
         detection=event.detection,
     )
@@ -98,10 +93,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
     if s.state.member in s.state.channel.expelled:
         # The Expel arrived before this daemon knew its nodeid, so it did not recognize itself as the target.
         stop.reset_node(s, "it was expelled before it could answer")
-    for fs, local in s.state.locals.items():
-        if local.usage is Usage.JOINING and local.cluster not in ("", event.cluster):
-            text = wrong_cluster(local.cluster, event.cluster)
-            s.state.driver.mount_event(s, MountEvent.REFUSED, fs, Details(code=EINVAL, text=text))
+    s.state.driver.engine_connected(s)
 
 
 def _removed_nodes(state: State, nodes: Sequence[ConfiguredNode]) -> FrozenMap[int, ConfiguredNode]:

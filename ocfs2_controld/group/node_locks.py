@@ -30,16 +30,14 @@ def _set_locks(s: Step, locks: Locks) -> None:
 
 def connected(s: Step) -> None:
     """Handle a new connection. The locks that are still needed are requested at the end of the step."""
-    _set_locks(
-        s, replace(s.state.locks, connected=True, why="", pending=EMPTY, queued=EMPTY, refused=EMPTY, waiting=EMPTY)
-    )
+    _set_locks(s, replace(s.state.locks, connected=True, why="", pending=EMPTY, queued=EMPTY, refused=EMPTY))
     s.state.driver.ordering_reset(s)
     s.needs_changed = True
 
 
 def disconnected(s: Step, why: str) -> None:
     """Handle the loss of o2cb_controld. The locks that we hold stay valid, because they are descriptors."""
-    _set_locks(s, replace(s.state.locks, connected=False, why=why, pending=EMPTY, queued=EMPTY, waiting=EMPTY))
+    _set_locks(s, replace(s.state.locks, connected=False, why=why, pending=EMPTY, queued=EMPTY))
     s.state.driver.ordering_reset(s)
 
 
@@ -77,7 +75,7 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
             refused = locks.refused.put(identity.key, (message.errno, message.reason))
             _set_locks(s, replace(_answered(locks, message.request, identity), refused=refused))
         case Waiting() if MIN_NODE <= message.number <= s.state.driver.rules.limits.max_node:
-            _set_locks(s, replace(locks, waiting=locks.waiting.put(message.number, message.reason)))
+            pass  # a change is queued behind our lock, which is released as soon as possible anyway
         case Queued() | Refused():
             pass  # an answer to a cancelled request
         case Waiting():
@@ -171,7 +169,7 @@ def _close(s: Step, locks: Locks, key: LockKey) -> Locks:
     s.do(CloseLock(key), log(Event.LOCK_CLOSED, number=number, address=address, port=port))
     if locks.connected:
         s.do(SendOrdering(Unlocked(number)))
-    return replace(locks, held=locks.held - {key}, waiting=locks.waiting.without(number))
+    return replace(locks, held=locks.held - {key})
 
 
 def release_for_new_boots(s: Step, lives: set[Life]) -> None:

@@ -142,8 +142,10 @@ def is_checking_devices(state: State, now: float) -> bool:
     if state.table is not None:
         return False
     return any(
-        local.usage is Usage.RELEASING and not local.busy and now < local.since + DEVICE_SECONDS
-        for local in state.locals.values()
+        local.usage is Usage.RELEASING
+        and not state.driver.device_user(state, fs)
+        and now < local.since + DEVICE_SECONDS
+        for fs, local in state.locals.items()
     )
 
 

@@ -9,9 +9,9 @@ from ocfs2_controld.mount.requests import MAX_FILESYSTEMS, MAX_SERVICES
 
 def check_limits(state: State, fs: str, service: str) -> tuple[int, str] | None:
     """Return an errno and message if one more filesystem, or one more service of it, would exceed a limit."""
-    local = state.locals.get(fs)
-    if local is not None:
-        if service in local.services or len(local.services) < MAX_SERVICES:
+    if fs in state.locals:
+        services = state.driver.services(state, fs)
+        if service in services or len(services) < MAX_SERVICES:
             return None
         return (
             ENOSPC,

@@ -114,8 +114,8 @@ class Executor:
                 self._result(ev.ServiceAnswer(self._hold_service()))
             case do.ReleaseService():
                 self.release_service()
-            case do.CheckDevice(fs, path):
-                parts.tasks.check_device(fs, path, state.local(fs).device)
+            case do.CheckDevice(fs, path, device):
+                parts.tasks.check_device(fs, path, device)
             case do.KeepRefs(fs, count):
                 return parts.tasks.keep_refs(parts.worker, ports.driver, fs, count)
             case do.WatchProcess(pid, started):

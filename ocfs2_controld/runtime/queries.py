@@ -20,6 +20,7 @@ from libo2cb.status.process import DaemonRun
 from ocfs2_controld.core.cluster import Present
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.mount.clients import FSTYPE
 from ocfs2_controld.status.report import Facts, build
 from protocol.client import (
     MAX_ITEM,
@@ -36,8 +37,6 @@ from protocol.framing import cut, to_bytes, to_text
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import GroupTable
 from protocol.identity import Life
-
-FSTYPE = "ocfs2"
 
 Query: TypeAlias = ListFs | ListMounts | ListClusters | Report | Dump
 
@@ -71,7 +70,7 @@ def listing(state: State, query: ListFs | ListMounts | ListClusters) -> tuple[st
             local = state.locals.get(uuid.upper())
             if local is None:
                 return ListError(ENOENT, f"Filesystem {uuid} is unknown or not mounted anywhere")
-            return tuple(sorted({*local.mount_points, *local.services}))
+            return tuple(sorted({*local.mount_points, *state.driver.services(state, uuid.upper())}))
 
 
 class _Counts(Protocol):

@@ -282,11 +282,17 @@ def admission_wait(state: State, fs: str, now: float) -> str:
     return previous_boot_wait(state, g.members)
 
 
+def device_wait(state: State, fs: str) -> str:
+    """Return why the device of an unmounted filesystem is not free yet."""
+    user = state.driver.device_user(state, fs) or "its user is not known yet"
+    return f"the device is still in use after its unmount: {user}"
+
+
 def why_mount_waits(state: State, fs: str, now: float) -> str:
     """Return what a MOUNT of this filesystem waits for."""
     local, g = state.local(fs), state.group(fs)
     if local.usage is Usage.RELEASING:
-        return f"the device is still in use after its unmount: {local.busy or 'its user is not known yet'}"
+        return device_wait(state, fs)
     if local.usage is Usage.LEAVING:
         return f"this node's own leave of {title(state, fs)}: {group_wait(state, fs, now) or 'in progress'}"
     if state.service is not True:

@@ -235,7 +235,7 @@ def _group(state: State, fs: str, now: float, facts: Facts) -> Group:
         members=tuple(_member(state, g, x, local) for x in sorted({*g.members})),
         lost=tuple(_lost(state, x, now, facts) for x in one_per_node((*g.lost, *unfenced(state, g.lost)))),
         mount_points=local.mount_points if local else (),
-        holders=_holders(local),
+        holders=_holders(state, fs),
         change=_change(state, g),
         conditions=_conditions(conditions),
         forgotten=next(forgotten, None),
@@ -299,8 +299,8 @@ def _has_stopped(state: State, g: TableGroup, life: Life) -> bool:
     return any(m.node == life.node for m in state.channel.statements)
 
 
-def _holders(local: Local | None) -> tuple[Holder, ...]:
-    services = local.services.items() if local is not None else ()
+def _holders(state: State, fs: str) -> tuple[Holder, ...]:
+    services = state.driver.services(state, fs).items()
     return tuple(Holder(service=name, pid=s.pid or None, program=s.program or None) for name, s in sorted(services))
 
 
@@ -341,7 +341,7 @@ def _waits_for(state: State, fs: str, now: float, local: Local | None) -> str:
     if local is None:
         return reasons.group_wait(state, fs, now)
     if local.usage is Usage.RELEASING:
-        return f"the device, which is still in use: {local.busy or 'its user is not known'}"
+        return f"the device, which is still in use: {state.driver.device_user(state, fs) or 'its user is not known'}"
     if local.usage is Usage.LEAVING:
         return reasons.exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave")
     if local.usage in (Usage.JOINING, Usage.WITHDRAWING):
@@ -352,14 +352,15 @@ def _waits_for(state: State, fs: str, now: float, local: Local | None) -> str:
 def _queue(state: State, fs: str, now: float, facts: Facts) -> tuple[Joiner, ...]:
     g, local = state.group(fs), state.local(fs)
     lives = [*((g.joiner,) if g.joiner is not None else ()), *g.queue]
-    mine = local.usage in (Usage.JOINING, Usage.WITHDRAWING) or local.waiting is not None
+    deadline = state.driver.mount_deadline(state, fs)
+    mine = local.usage in (Usage.JOINING, Usage.WITHDRAWING) or deadline is not None
     if mine and state.me not in lives:
         lives.append(state.me)
     found = []
     for life in lives:
         if life == state.me:
             seconds, why = now - local.since, reasons.why_mount_waits(state, fs, now)
-            gives_up = None if local.deadline is None else max(0.0, local.deadline - now)
+            gives_up = None if deadline is None else max(0.0, deadline - now)
         else:
             seconds, gives_up = now - facts.joiners.get((fs, life), now), None
             wait = reasons.group_wait(state, fs, now)

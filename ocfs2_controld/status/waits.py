@@ -16,6 +16,7 @@ from ocfs2_controld.status.reasons import (
     admission_wait,
     away_wait,
     detection_wait,
+    device_wait,
     exchange_wait,
     fence_wait,
     group_wait,
@@ -136,7 +137,7 @@ def _filesystem_waits(state: State, fs: str, local: Local, now: float) -> Iterat
             f"MOUNT of {name}", local.since, why_mount_waits(state, fs, now), remedies.for_group(state, fs, now), fs
         )
     elif local.usage is Usage.RELEASING:
-        why = f"the device is still in use after its unmount: {local.busy or 'its user is not known'}"
+        why = device_wait(state, fs)
         do = "stop whatever still uses the device (umount -l, other namespaces); if the device is gone, restore it"
         yield Wait(f"leave of {name}", local.since, why, do, fs)
     elif local.usage is Usage.LEAVING:

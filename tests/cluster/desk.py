@@ -131,6 +131,11 @@ class Desk(World):
         """Filesystem F on n1."""
         return self.state.local(F)
 
+    @property
+    def services(self):
+        """The references to F on n1."""
+        return self.state.driver.services(self.state, F)
+
     def usage(self) -> Usage:
         """What n1 does with F."""
         return self.local.usage

@@ -131,7 +131,7 @@ class Shells(Machines):
                 node.ocfs2_inbox.append(ocev.ServiceAnswer(held is not None))
             case ocdo.ReleaseService():
                 node.kernel = node.kernel.close("service", False, "ocfs2")
-            case ocdo.CheckDevice(fs, _):
+            case ocdo.CheckDevice(fs):
                 busy = any(uuid(f) == fs for f in node.busy)
                 node.ocfs2_inbox.append(ocev.DeviceAnswer(fs, not busy, "somebody holds it" if busy else ""))
             case ocdo.RunFence(life, name, _):

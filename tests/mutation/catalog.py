@@ -211,7 +211,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "drop-what-an-earlier-run-left",
         "law 5",
         MOUNTS,
-        "    if not s.state.local(fs).used:\n        release(s, fs)\n        return\n    for service",
+        "    if not _is_used(s, fs):\n        release(s, fs)\n        return\n    for service",
         "    release(s, fs)\n    return\n    for service",
     ),
     _m(
@@ -666,7 +666,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "a-silent-client-has-not-mounted",
         "law 12",
         MOUNTS,
-        "        _add_service(s, fs, local.service, s.state.sessions.get(local.connection or 0))\n"
+        "        _add_service(s, fs, mount.service, s.state.sessions.get(mount.connection or 0))\n"
         "    _client_done(s, fs)",
         "        pass\n    s.local(fs).mount_points = ()\n    _client_done(s, fs)",
     ),
@@ -751,7 +751,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "no-deadline",
         "law 18",
         DRIVER,
-        "        if local.deadline is not None and local.deadline <= s.now:\n"
+        "        if mount.deadline is not None and mount.deadline <= s.now:\n"
         "            dispatch(s, MountEvent.DEADLINE, fs)\n",
         "",
     ),

@@ -49,10 +49,11 @@ _KEYED = {("Locks", "pending"): REQUEST, ("State", "sessions"): CONNECTION, ("St
 _SKIPPED = {
     "Channel": {"since"},
     "Engine": {"why", "reason", "gone_at", "spoken"},
-    "Local": {"since", "stopped_at", "stop_cause", "path", "label", "refused_since", "busy", "check_at"},
+    "Local": {"since", "stopped_at", "stop_cause", "path", "label", "refused_since"},
+    "MountState": {"busy", "check_at"},
     "Session": {"since", "peer"},
     "Service": {"pid", "started"},
-    "Locks": {"why", "queued", "waiting"},
+    "Locks": {"why", "queued"},
     "Fence": {"since", "attempts", "text"},
     "Eviction": {"why"},
     "DlmState": {"refused_joins"},

@@ -5,7 +5,7 @@ away or owes an answer, *late* for a node that has to go. A *quick* node reads a
 daemons are the real minds, but no interleaving of theirs is searched.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import combinations
 
@@ -17,6 +17,7 @@ from ocfs2_controld.core import events as ocev
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.state import State as OcState
+from ocfs2_controld.drivers.links.state import mount_state
 from protocol.frozen import FrozenMap
 from protocol.group import Phase
 from protocol.identity import Life, Ring
@@ -24,6 +25,15 @@ from tests.cluster.world import OCFS2, Choice, SimNode, uuid
 from tests.search.judge import FS
 from tests.search.machines import Killed, Machines
 from tests.search.scene import Budget, Option, Scene
+
+
+def _time_out(local):
+    mount = mount_state(local)
+    return local if mount.deadline is None else replace(local, driver_state=replace(mount, deadline=0.0))
+
+
+def _retry_now(local):
+    return local if local.retry_at is None else replace(local, retry_at=0.0)
 
 
 class SearchWorld(Machines):
@@ -287,7 +297,7 @@ class SearchWorld(Machines):
             case ("client dies", me):
                 self._hang_up(int(me), mounts=True)
             case ("deadline", me):
-                self._expire(int(me), "deadline")
+                self._expire(int(me), _time_out)
             case ("grace", me):
                 self._grace(int(me))
             case ("look o", me):
@@ -304,7 +314,7 @@ class SearchWorld(Machines):
                 state = self.nodes[int(me)].ocfs2
                 assert state is not None
                 self.nodes[int(me)].ocfs2 = replace(state, service_at=0.0)
-                self._expire(int(me), "retry_at")
+                self._expire(int(me), _retry_now)
             case ("ocfs2 acts", me):
                 self._ocfs2_act(self.nodes[int(me)])
                 self.ocfs2(int(me))
@@ -339,14 +349,11 @@ class SearchWorld(Machines):
             if client.mounts == mounts:
                 self.client_dies(number, connection)
 
-    def _expire(self, number: int, timer: str) -> None:
+    def _expire(self, number: int, expire: Callable[[Local], Local]) -> None:
         """Move one timer of each filesystem that has it set to now."""
         state = self.nodes[number].ocfs2
         assert state is not None
-        changed: dict[str, Local] = {
-            fs: x if getattr(x, timer) is None else replace(x, **{timer: 0.0})  # type: ignore[arg-type]  # a time
-            for fs, x in state.locals.items()
-        }
+        changed = {fs: expire(x) for fs, x in state.locals.items()}
         self.nodes[number].ocfs2 = replace(state, locals=FrozenMap(changed))
         self.ocfs2(number, ocev.Tick())
 

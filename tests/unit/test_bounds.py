@@ -185,13 +185,12 @@ def test_a_long_life_leaves_nothing_in_either_mind() -> None:
 
 
 @pytest.mark.parametrize("number", [0, 255, 2**31 - 1])
-def test_a_hint_about_a_number_that_no_node_has_is_counted_and_not_kept(number: int) -> None:
+def test_a_hint_about_a_number_that_no_node_has_is_a_violation(number: int) -> None:
     desk = Desk()
     desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(number, "why"), descriptor=False))
-    assert dict(desk.state.locks.waiting) == {}
     assert desk.state.counts["violations"] == 1
     desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(254, "why"), descriptor=False))
-    assert dict(desk.state.locks.waiting) == {254: "why"}
+    assert desk.state.counts["violations"] == 1
 
 
 def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,6 +32,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links import mounts
 from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.drivers.links.holders import kind_of
+from ocfs2_controld.drivers.links.state import MountState, mount_state, update
 from ocfs2_controld.fence import coordinator
 from ocfs2_controld.group import reconcile as change
 from ocfs2_controld.mount import clients, requests
@@ -327,31 +328,29 @@ def a_local(r: random.Random, state: Usage) -> Local:
         for name in some(r, ("ocfs2", "/mnt/a", "fsck.ocfs2", "mine"))
         if state is Usage.USED or (state is Usage.MOUNTING_AGAIN and r.random() < 0.5)
     }
-    return Local(
-        state,
-        region=state is not Usage.IDLE,
+    mount = MountState(
         connection=1 if serving else None,
         waiting=1 if waiting else None,
         service=r.choice(("ocfs2", "/mnt/a", "fsck.ocfs2")),
         services=FrozenMap(services),
-        mount_points=some(r, ("/mnt/a", "/mnt/b")),
         gone=r.random() < 0.5,
         device=r.choice(("", "dev", "other")),
-        path="/dev/x",
         deadline=r.choice((None, 5.0)),
     )
+    points = some(r, ("/mnt/a", "/mnt/b"))
+    return Local(state, region=state is not Usage.IDLE, mount_points=points, path="/dev/x", driver_state=mount)
 
 
 def a_role(local: Local) -> Role:
     """The role of client 1, as its filesystem has it."""
     if local.usage in (Usage.MOUNTING, Usage.MOUNTING_AGAIN):
         return Role.MOUNTING
-    return Role.WAITING if 1 in (local.connection, local.waiting) else Role.FREE
+    return Role.WAITING if 1 in (mount_state(local).connection, mount_state(local).waiting) else Role.FREE
 
 
 def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingKind.MANUAL) -> State:
     peers = {n: told.Peer(n, 0, float(n), "x", trusted=True) for n in (1, 2)}
-    sent = Session(peers[1], a_role(local), F, local.service)
+    sent = Session(peers[1], a_role(local), F, mount_state(local).service)
     member = ViewMember(1, 1)
     up = r.random() < 0.8
     return State(
@@ -376,7 +375,8 @@ def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: 
             for _ in range(ROUNDS):
                 local = a_local(r, state)
                 if happening is filesystem.MountEvent.ADOPTED:
-                    local = replace(local, region=True, connection=None, waiting=None, services=FrozenMap())
+                    local.region = True
+                    update(local, connection=None, waiting=None, services=FrozenMap())
                 details = filesystem.Details(
                     connection=2 if happening in others else 1,
                     service=r.choice(("ocfs2", "/mnt/a", "fsck.ocfs2", "mine")),
@@ -394,7 +394,7 @@ def test_every_request_leads_a_connection_where_the_table_says(spies: dict[str, 
     for _ in range(ROUNDS * 60):
         local = a_local(r, r.choice(tuple(Usage)))
         s, fs = Step(a_state(r, local), 10.0), r.choice((F, F, F, uuid("G"), "rubbish"))
-        service = r.choice((local.service, "ocfs2", "mine"))
+        service = r.choice((mount_state(local).service, "ocfs2", "mine"))
         message: ClientMessage = r.choice(
             (
                 Mount("ocfs2", fs, CLUSTER, "/dev/x", service),

@@ -4,7 +4,8 @@ Clients drive everything: a MOUNT joins the group, and the mount table tells whe
 has no STOP, so a stopped group freezes nothing, and a START is done as soon as the links are right.
 """
 
-from errno import ESHUTDOWN
+from collections.abc import Iterator
+from errno import EINVAL, ESHUTDOWN
 
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
@@ -20,12 +21,15 @@ from ocfs2_controld.core.events import (
     ServiceAnswer,
     Tick,
 )
-from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, ServiceKind, Usage
+from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, Service, ServiceKind, Usage
+from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links import holders
 from ocfs2_controld.drivers.links.mounts import dispatch
+from ocfs2_controld.drivers.links.state import mount_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.kernel_calls import RETRY_FIRST
+from ocfs2_controld.status.reasons import wrong_cluster
 from protocol.frozen import FrozenMap
 from protocol.group import Group, Started
 from protocol.identity import Life
@@ -61,7 +65,14 @@ class LinksDriver(Driver):
         """Follow the table in mounts.py."""
         dispatch(s, event, fs, details)
         if event is MountEvent.MOUNT and not s.state.engine.cluster and fs in s.state.locals:
-            s.local(fs).cluster = details.cluster  # checked once corosync has reported our cluster's name
+            update(s.local(fs), cluster=details.cluster)
+
+    def engine_connected(self, s: Step) -> None:
+        """Refuse the MOUNTs of other clusters' volumes that arrived before our cluster's name was known."""
+        ours = s.state.engine.cluster
+        for fs, local in s.state.locals.items():
+            if local.usage is Usage.JOINING and (cluster := mount_state(local).cluster) not in ("", ours):
+                dispatch(s, MountEvent.REFUSED, fs, Details(code=EINVAL, text=wrong_cluster(cluster, ours)))
 
     def mount_points_changed(self, s: Step, fs: str, before: tuple[str, ...], _table: MountsRead) -> None:
         """Only the first mount and the last unmount matter."""
@@ -74,8 +85,8 @@ class LinksDriver(Driver):
     def give_up_join_by(self, s: Step, fs: str, deadline: float) -> None:
         """Shorten the deadline of the client's MOUNT, which also ends the join."""
         local = s.local_unmarked(fs)
-        if local.deadline is not None:
-            local.deadline = min(local.deadline, deadline)
+        if (current := mount_state(local).deadline) is not None:
+            update(local, deadline=min(current, deadline))
 
     def settle(self, s: Step) -> None:
         """Hold the service lock exactly while some filesystem needs o2cb_controld."""
@@ -87,12 +98,35 @@ class LinksDriver(Driver):
             state.service = None
             s.do(HoldService())
 
+    def deadlines(self, state: State) -> Iterator[float]:
+        """The timeouts of MOUNTs, the next device checks, and the retry of the service lock."""
+        for local in state.locals.values():
+            mount = mount_state(local)
+            if mount.deadline is not None:
+                yield mount.deadline
+            if mount.check_at is not None:
+                yield mount.check_at
+        if state.locals and state.service is False:
+            yield state.service_at
+
     def start(self, s: Step, fs: str, g: Group) -> None:
         """Report the START as made: the links are all that the kernel needs."""
         local = s.state.local(fs)
         if not local.running:  # otherwise it already runs on this START; an older one would have been stopped
             kernel_calls.mark_running(s, fs, g)
         s.send(Started(fs, g.start))
+
+    def services(self, state: State, fs: str) -> FrozenMap[str, Service]:
+        """The mounts, tools and manual references that clients have reported."""
+        return mount_state(state.local(fs)).services
+
+    def device_user(self, state: State, fs: str) -> str:
+        """The result of the last CheckDevice."""
+        return mount_state(state.local(fs)).busy
+
+    def mount_deadline(self, state: State, fs: str) -> float | None:
+        """The timeout of the MOUNT that waits for the join, or for the leave before it."""
+        return mount_state(state.local(fs)).deadline
 
 
 LINKS = LinksDriver()
@@ -105,7 +139,7 @@ def _adopt(s: Step, found: KernelFound) -> None:
         local.region, local.links, local.mount_points = True, FrozenMap(links), s.state.mounts.get(fs, ())
         local.found_running = True  # with this driver, only the daemon ever stops a group
         local.path, local.label = found.sources.get(fs, ("", ""))
-        local.services = holders.adopted(found.tools.get(fs, ()), found.manual_refs.get(fs, 0))
+        update(local, services=holders.adopted(found.tools.get(fs, ()), found.manual_refs.get(fs, 0)))
         local.since = local.stopped_at = s.now
         s.do(log(Logged.ADOPTED, fs=fs, links=list(numbers)))
         dispatch(s, MountEvent.ADOPTED, fs)
@@ -113,7 +147,7 @@ def _adopt(s: Step, found: KernelFound) -> None:
 
 def _process_ended(s: Step, event: ProcessEnded) -> None:
     for fs, local in s.state.locals.items():
-        for name, service in local.services.items():
+        for name, service in mount_state(local).services.items():
             ours = (service.pid, service.started) == (event.pid, event.started)
             if ours and service.kind is ServiceKind.TOOL:
                 dispatch(s, MountEvent.HOLDER_GONE, fs, Details(service=name))
@@ -131,8 +165,9 @@ def _service_answered(s: Step, held: bool) -> None:
 
 def _run_timers(s: Step) -> None:
     for fs, local in s.state.locals.items():
-        if local.deadline is not None and local.deadline <= s.now:
+        mount = mount_state(local)
+        if mount.deadline is not None and mount.deadline <= s.now:
             dispatch(s, MountEvent.DEADLINE, fs)
-        if local.check_at is not None and local.check_at <= s.now:
-            s.local(fs).check_at = None
-            s.do(CheckDevice(fs, local.path))
+        if mount.check_at is not None and mount.check_at <= s.now:
+            update(s.local(fs), check_at=None)
+            s.do(CheckDevice(fs, local.path, mount.device))

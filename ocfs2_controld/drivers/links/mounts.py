@@ -29,7 +29,6 @@ from ocfs2_controld.core.actions import CheckDevice, HoldService, KeepRefs, Watc
 from ocfs2_controld.core.filesystem import (
     NO_DETAILS,
     Details,
-    Local,
     MountEvent,
     Role,
     Service,
@@ -39,6 +38,7 @@ from ocfs2_controld.core.filesystem import (
 )
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.holders import count_manual, holders, kind_of, mounts, released_by
+from ocfs2_controld.drivers.links.state import MountState, mount_state, update
 from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, set_usage, with_warning
 from ocfs2_controld.status.reasons import why_mount_waits
 from protocol.client import MOUNT_SERVICE
@@ -58,10 +58,9 @@ def begin_join(s: Step, fs: str, d: Details) -> None:
     """Defer the client's answer and begin the join. The service lock keeps o2cb_controld running from here on."""
     defer_answer(s, fs, d)
     local = set_usage(s, fs, Usage.JOINING)
-    local.connection, local.service = d.connection, d.service
-    local.device, local.path, local.label = d.device, d.path, d.label
-    local.mount_points = s.state.mounts.get(fs, ())
-    local.deadline = s.now + s.state.settings.mount_seconds
+    local.path, local.label, local.mount_points = d.path, d.label, s.state.mounts.get(fs, ())
+    deadline = s.now + s.state.settings.mount_seconds
+    update(local, connection=d.connection, service=d.service, device=d.device, deadline=deadline)
     if s.state.service is False:
         s.state.service = None
         s.do(HoldService())
@@ -69,19 +68,18 @@ def begin_join(s: Step, fs: str, d: Details) -> None:
 
 def joined(s: Step, fs: str, _: Details) -> None:
     """Answer the mounter last (invariant 10): every member has linked this node, and it has linked every member."""
-    client = s.state.local(fs).connection
+    client = _mount(s, fs).connection
     if client is None:
         # The client left before it was answered, so nothing will be mounted.
-        set_usage(s, fs, Usage.LEAVING).deadline = None
+        update(set_usage(s, fs, Usage.LEAVING), deadline=None)
         return
-    local = set_usage(s, fs, Usage.MOUNTING)
-    local.deadline, local.gone = None, False
+    update(set_usage(s, fs, Usage.MOUNTING), deadline=None, gone=False)
     answer_mount(s, fs, client, 0, with_warning(s, "OK"), role=Role.MOUNTING)
 
 
 def mount_seen(s: Step, fs: str, _: Details) -> None:
     """Note the mount. It is presumably the client's own, so its MRESULT will be trusted."""
-    s.local(fs).gone = False
+    update(s.local(fs), gone=False)
 
 
 def result_ok(s: Step, fs: str, d: Details) -> None:
@@ -89,18 +87,18 @@ def result_ok(s: Step, fs: str, d: Details) -> None:
 
     Client A mounts, B unmounts at once, and only then A's MRESULT arrives. No later mount table would show it go.
     """
-    if s.state.local(fs).gone and kind_of(d.service) is ServiceKind.MOUNT:
+    if _mount(s, fs).gone and kind_of(d.service) is ServiceKind.MOUNT:
         _client_done(s, fs)
         return
     _add_service(s, fs, d.service, s.state.sessions.get(d.connection))
-    set_usage(s, fs, Usage.USED).connection = None
+    update(set_usage(s, fs, Usage.USED), connection=None)
 
 
 def add_user(s: Step, fs: str, d: Details) -> None:
     """Handle a further mount of, or reference to, a filesystem that is in use."""
-    local = s.state.local(fs)
-    known = local.services.get(d.service)
-    if local.device and d.device and local.device != d.device:
+    local, mount = s.state.local(fs), _mount(s, fs)
+    known = mount.services.get(d.service)
+    if mount.device and d.device and mount.device != d.device:
         text = f'Trying to mount fs "{fs}" on device {d.path}, but it is in use on {local.path}'
         answer_mount(s, fs, d.connection, EINVAL, text)
         return
@@ -112,35 +110,31 @@ def add_user(s: Step, fs: str, d: Details) -> None:
     if (session := s.session(d.connection)) is not None:
         session.fs, session.service, session.since = fs, d.service, s.now
     local = set_usage(s, fs, Usage.MOUNTING_AGAIN)
-    local.connection, local.service, local.gone = d.connection, d.service, False
-    local.device = local.device or d.device
-    local.path = local.path or d.path
-    local.label = local.label or d.label
+    local.path, local.label = local.path or d.path, local.label or d.label
+    update(local, connection=d.connection, service=d.service, gone=False, device=mount.device or d.device)
     answer_mount(s, fs, d.connection, ALREADY, with_warning(s, "Already mounted, go ahead"), role=Role.MOUNTING)
 
 
 def unmount(s: Step, fs: str, d: Details) -> None:
     """Handle UNMOUNT. It alone releases a holder; a mount must also disappear from the mount table."""
-    local = s.state.local(fs)
+    points, mount = s.state.local(fs).mount_points, _mount(s, fs)
     if kind_of(d.service) is not ServiceKind.MOUNT:
-        name = released_by(local.services, d.service)
+        name = released_by(mount.services, d.service)
         if name is None:
             answer_unmount(s, fs, d, ENOENT, f"Filesystem {fs} is not held by {d.service}")
             return
-        _put_services(s, fs, local.services.without(name))
+        _put_services(s, fs, mount.services.without(name))
         answer_unmount(s, fs, d, 0, "OK")
         _release_if_unused(s, fs)
         return
-    known = d.service in local.services
-    if not known and not local.mount_points and not mounts(local.services) and not local.gone:
+    if not points and not mounts(mount.services) and not mount.gone:
         answer_unmount(s, fs, d, ENOENT, f"Filesystem {fs} is not mounted on {d.service}")
         return
     answer_unmount(s, fs, d, 0, "OK")
-    local = s.local(fs)
-    local.gone = False
+    update(s.local(fs), gone=False)
     # It may still be mounted elsewhere: 1.8.7 sends "ocfs2" for all its mounts, and the mount table counts them.
-    if not local.mount_points or d.service not in (*local.mount_points, MOUNT_SERVICE):
-        local.services = local.services.without(d.service)
+    if not points or d.service not in (*points, MOUNT_SERVICE):
+        update(s.local(fs), services=mount.services.without(d.service))
     _release_if_unused(s, fs)
 
 
@@ -158,22 +152,19 @@ def mount_gone(s: Step, fs: str, d: Details) -> None:
 def release(s: Step, fs: str) -> None:
     """Check the device of a filesystem without known users. A lazy unmount or another namespace may still use it."""
     local = set_usage(s, fs, Usage.RELEASING)
-    local.connection, local.services, local.gone = None, EMPTY, False
-    local.check_at, local.busy, local.deadline = None, "", None
-    s.do(CheckDevice(fs, local.path))
+    update(local, connection=None, services=EMPTY, gone=False, check_at=None, busy="", deadline=None)
+    s.do(CheckDevice(fs, local.path, mount_state(local).device))
 
 
 def free(s: Step, fs: str, _: Details) -> None:
     """Leave the group, now that the device is unused."""
-    local = set_usage(s, fs, Usage.LEAVING)
-    local.check_at, local.busy = None, ""
+    update(set_usage(s, fs, Usage.LEAVING), check_at=None, busy="")
 
 
 def left(s: Step, fs: str, _: Details) -> None:
     """Finish the leave, and begin the join of a client that has been waiting for it."""
-    waiting = s.state.local(fs).waiting
-    local = set_usage(s, fs, Usage.IDLE if waiting is None else Usage.JOINING)
-    local.connection, local.waiting = waiting, None
+    waiting = _mount(s, fs).waiting
+    update(set_usage(s, fs, Usage.IDLE if waiting is None else Usage.JOINING), connection=waiting, waiting=None)
 
 
 # The other transitions.
@@ -193,60 +184,52 @@ def _busy(s: Step, fs: str, d: Details) -> None:
 
 
 def _refused(s: Step, fs: str, d: Details) -> None:
-    client = s.state.local(fs).connection
-    _forget_client(set_usage(s, fs, Usage.IDLE))
-    answer_mount(s, fs, client, d.code or ESHUTDOWN, d.text)
+    set_usage(s, fs, Usage.IDLE)
+    _fail_mount(s, fs, d.code or ESHUTDOWN, d.text)
 
 
 def _give_up(s: Step, fs: str, _: Details) -> None:
-    client, text = s.state.local(fs).connection, _log_timeout(s, fs)
+    text = _log_timeout(s, fs)
     if not _join_was_sent(s, fs):
-        _forget_client(set_usage(s, fs, Usage.IDLE))
-        answer_mount(s, fs, client, ETIMEDOUT, text)
+        set_usage(s, fs, Usage.IDLE)
+        _fail_mount(s, fs, ETIMEDOUT, text)
     elif not s.state.complete:
         # A membership change is pending and the outcome unknown, so answer the client now and leave the group.
-        _forget_client(set_usage(s, fs, Usage.WITHDRAWING))
-        answer_mount(s, fs, client, ETIMEDOUT, text)
+        set_usage(s, fs, Usage.WITHDRAWING)
+        _fail_mount(s, fs, ETIMEDOUT, text)
     else:
-        local = set_usage(s, fs, Usage.WITHDRAWING)
-        local.deadline, local.busy = s.now + WITHDRAW_SECONDS, text
+        update(set_usage(s, fs, Usage.WITHDRAWING), deadline=s.now + WITHDRAW_SECONDS, busy=text)
 
 
 def _give_up_late(s: Step, fs: str, _: Details) -> None:
-    local = s.local(fs)
-    client = local.connection
-    _forget_client(local)
-    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the membership layer is not responding")
+    _fail_mount(s, fs, ETIMEDOUT, _mount(s, fs).busy or "the membership layer is not responding")
 
 
 def _withdrawn(s: Step, fs: str, _: Details) -> None:
-    client = s.state.local(fs).connection
-    local = set_usage(s, fs, Usage.IDLE)
-    _forget_client(local)
-    answer_mount(s, fs, client, ETIMEDOUT, local.busy or "the mount was abandoned")
+    set_usage(s, fs, Usage.IDLE)
+    _fail_mount(s, fs, ETIMEDOUT, _mount(s, fs).busy or "the mount was abandoned")
 
 
 def _mounter_gone(s: Step, fs: str, _: Details) -> None:
     s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited"))
-    _forget_client(set_usage(s, fs, Usage.WITHDRAWING if _join_was_sent(s, fs) else Usage.IDLE))
+    update(set_usage(s, fs, Usage.WITHDRAWING if _join_was_sent(s, fs) else Usage.IDLE), connection=None, deadline=None)
 
 
 def _withdrawer_gone(s: Step, fs: str, _: Details) -> None:
     s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT was being withdrawn"))
-    _forget_client(s.local(fs))
+    update(s.local(fs), connection=None, deadline=None)
 
 
 def _result_failed(s: Step, fs: str, _: Details) -> None:
-    """Handle a failed mount."""
     _client_done(s, fs)
 
 
 def _mounting_client_gone(s: Step, fs: str, _: Details) -> None:
     """Handle a client that was answered 0 or 114 and exited without MRESULT: the mount table decides (invariant 12)."""
-    local = s.state.local(fs)
+    points, mount = s.state.local(fs).mount_points, _mount(s, fs)
     s.do(log(Event.CLIENT_LOST, "warning", fs=fs, cause="between MOUNT and MRESULT"))
-    if local.mount_points and local.service in (*local.mount_points, MOUNT_SERVICE):
-        _add_service(s, fs, local.service, s.state.sessions.get(local.connection or 0))
+    if points and mount.service in (*points, MOUNT_SERVICE):
+        _add_service(s, fs, mount.service, s.state.sessions.get(mount.connection or 0))
     _client_done(s, fs)
 
 
@@ -266,33 +249,30 @@ def _unmount_again(s: Step, fs: str, d: Details) -> None:
 def _note_mount_gone(s: Step, fs: str, _: Details) -> None:
     """Note that a mount is gone. If another is in progress, its outcome decides."""
     s.do(log(Event.MOUNT_GONE, fs=fs))
-    local = s.local(fs)
-    local.services, local.gone = holders(local.services), True
+    update(s.local(fs), services=holders(_mount(s, fs).services), gone=True)
 
 
 def _holder_gone(s: Step, fs: str, d: Details) -> None:
-    local = s.local(fs)
-    local.services = local.services.without(d.service)
-    if local.usage is Usage.USED:
+    update(s.local(fs), services=_mount(s, fs).services.without(d.service))
+    if s.state.local(fs).usage is Usage.USED:
         _release_if_unused(s, fs)
 
 
 def _mounted_after_all(s: Step, fs: str, _: Details) -> None:
     """Return to USED: the filesystem is mounted again, or still, while we wait for the device."""
-    waiting = s.state.local(fs).waiting
-    local = set_usage(s, fs, Usage.USED)
-    local.waiting = local.deadline = local.check_at = None
+    waiting = _mount(s, fs).waiting
+    update(set_usage(s, fs, Usage.USED), waiting=None, deadline=None, check_at=None)
     if waiting is not None:
         session = s.state.sessions.get(waiting)
         add_user(s, fs, Details(waiting, session.service if session else MOUNT_SERVICE))
 
 
 def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
-    local = s.state.local(fs)
-    if local.waiting is not None:
+    local, mount = s.state.local(fs), _mount(s, fs)
+    if mount.waiting is not None:
         _busy(s, fs, d)
         return
-    if local.usage is Usage.RELEASING and local.device and d.device and local.device != d.device:
+    if local.usage is Usage.RELEASING and mount.device and d.device and mount.device != d.device:
         # A snapshot with the same UUID. Checking its device instead would find it free, and leave the group while in
         # use.
         text = f'Trying to mount fs "{fs}" on device {d.path}, but it is still in use on {local.path}'
@@ -300,47 +280,56 @@ def _wait_for_leave(s: Step, fs: str, d: Details) -> None:
         return
     defer_answer(s, fs, d)
     local = s.local(fs)
-    local.waiting, local.service = d.connection, d.service
-    local.device, local.path, local.label = d.device, d.path, d.label or local.label
-    local.deadline = s.now + s.state.settings.mount_seconds
+    local.path, local.label = d.path, d.label or local.label
+    deadline = s.now + s.state.settings.mount_seconds
+    update(local, waiting=d.connection, service=d.service, device=d.device, deadline=deadline)
 
 
 def _waiter_gives_up(s: Step, fs: str, _: Details) -> None:
-    text, local = _log_timeout(s, fs), s.local(fs)
-    waiter, local.waiting, local.deadline = local.waiting, None, None
+    text, waiter = _log_timeout(s, fs), _mount(s, fs).waiting
+    update(s.local(fs), waiting=None, deadline=None)
     answer_mount(s, fs, waiter, ETIMEDOUT, text)
 
 
 def _waiter_gone(s: Step, fs: str, _: Details) -> None:
     s.do(log(Event.CLIENT_LOST, fs=fs, cause="while its MOUNT waited for this node's leave"))
-    local = s.local(fs)
-    local.waiting = local.deadline = None
+    update(s.local(fs), waiting=None, deadline=None)
 
 
 def _still_busy(s: Step, fs: str, d: Details) -> None:
     local = s.local(fs)
-    local.check_at = s.now + min(CHECK_MAX, max(CHECK_FIRST, (s.now - local.since) / 2))
-    local.busy = d.text
+    update(local, check_at=s.now + min(CHECK_MAX, max(CHECK_FIRST, (s.now - local.since) / 2)), busy=d.text)
 
 
 def _adopt(s: Step, fs: str, _: Details) -> None:
     """Keep a region found at startup if it is mounted or referenced; otherwise treat it as just unmounted."""
-    if not s.state.local(fs).used:
+    if not _is_used(s, fs):
         release(s, fs)
         return
-    for service in set_usage(s, fs, Usage.USED).services.values():
+    for service in mount_state(set_usage(s, fs, Usage.USED)).services.values():
         if service.kind is ServiceKind.TOOL:
             s.do(WatchProcess(service.pid, service.started))
 
 
 def _client_done(s: Step, fs: str) -> None:
     """Finish with the client that was being served, and release the filesystem if nothing else uses it."""
-    set_usage(s, fs, Usage.USED).connection = None
+    update(set_usage(s, fs, Usage.USED), connection=None)
     _release_if_unused(s, fs)
 
 
-def _forget_client(local: Local) -> None:
-    local.connection = local.deadline = None
+def _mount(s: Step, fs: str) -> MountState:
+    return mount_state(s.state.local(fs))
+
+
+def _is_used(s: Step, fs: str) -> bool:
+    return bool(s.state.local(fs).mount_points or _mount(s, fs).services)
+
+
+def _fail_mount(s: Step, fs: str, code: int, text: str) -> None:
+    """Answer the client that is being served with an error, and forget it."""
+    client = _mount(s, fs).connection
+    update(s.local(fs), connection=None, deadline=None)
+    answer_mount(s, fs, client, code, text)
 
 
 def _join_was_sent(s: Step, fs: str) -> bool:
@@ -360,8 +349,8 @@ def _log_timeout(s: Step, fs: str) -> str:
 
 def _put_services(s: Step, fs: str, services: FrozenMap[str, Service]) -> None:
     """Set the filesystem's services. A manual reference is counted in the kernel before its client is answered."""
-    local = s.local(fs)
-    before, local.services = count_manual(local.services), services
+    before = count_manual(_mount(s, fs).services)
+    update(s.local(fs), services=services)
     if count_manual(services) != before:
         s.do(KeepRefs(fs, count_manual(services)))
 
@@ -370,13 +359,13 @@ def _add_service(s: Step, fs: str, service: str, session: Session | None) -> Non
     kind = kind_of(service)
     peer = session.peer if session else None
     record = Service(kind, peer.pid if peer else 0, peer.started if peer else 0.0, peer.program if peer else "")
-    _put_services(s, fs, s.state.local(fs).services.put(service, record))
+    _put_services(s, fs, _mount(s, fs).services.put(service, record))
     if kind is ServiceKind.TOOL and record.pid:
         s.do(WatchProcess(record.pid, record.started))
 
 
 def _release_if_unused(s: Step, fs: str) -> None:
-    if not s.state.local(fs).used:
+    if not _is_used(s, fs):
         release(s, fs)
 
 

@@ -236,11 +236,11 @@ def test_a_newcomer_cannot_put_out_who_has_a_table() -> None:
 
 
 def test_what_the_engine_says_of_its_configuration_is_kept() -> None:
-    up = EngineUp("demo", 1, NODES[:2], two_node=True, notes=("n2 calls itself web2",))
+    up = EngineUp("demo", 1, NODES[:2], two_node=True)
     state, _ = told(controller.begin(Settings("boot1", "run1", 101, LINKS)), up)
-    assert (state.engine.two_node, state.engine.notes) == (True, up.notes)
+    assert state.engine.two_node
     state, _ = told(state, Configured(NODES))
-    assert (state.engine.two_node, state.engine.notes) == (False, ())
+    assert not state.engine.two_node
 
 
 @pytest.mark.parametrize("number", [0, 255, 300, 174260255])

@@ -114,7 +114,7 @@ class Walk:
             if caller.connection not in self.gone:
                 caller.close()
         desk.mounted()
-        for service in list(desk.local.services):
+        for service in list(desk.services):
             if kind_of(service) is ServiceKind.MANUAL:
                 desk.call().unmount(service)
         for caller in self.callers:

@@ -90,7 +90,7 @@ def test_an_unmount_counts_by_the_mount_table_however_often_it_is_said() -> None
         assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
         desk.settle()
         assert desk.usage() is Usage.USED
-        assert list(desk.local.services) == ["ocfs2"], "who lists the mounts still sees it"
+        assert list(desk.services) == ["ocfs2"], "who lists the mounts still sees it"
     desk.mounted()
     desk.settle()
     assert desk.left
@@ -263,13 +263,13 @@ def test_clients_of_2007_mount_unmount_and_are_told_apart_by_their_mount_points(
     assert [code for code, _ in second.mount("/mnt/b")] == [ALREADY]
     desk.mounted("/mnt/a", "/mnt/b")
     assert second.result(0, "/mnt/b") == [(0, "OK")]
-    assert sorted(desk.local.services) == ["/mnt/a", "/mnt/b"]
+    assert sorted(desk.services) == ["/mnt/a", "/mnt/b"]
 
     desk.mounted("/mnt/b")
     assert desk.call("umount.ocfs2").unmount("/mnt/a") == [(0, "OK")]
     desk.settle()
     assert desk.usage() is Usage.USED
-    assert sorted(desk.local.services) == ["/mnt/b"]
+    assert sorted(desk.services) == ["/mnt/b"]
     desk.mounted()
     assert desk.call("umount.ocfs2").unmount("/mnt/b") == [(0, "OK")]
     desk.settle()
@@ -290,7 +290,7 @@ def test_a_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
     desk = Desk()
     desk.used("/mnt/a")
     told_caller(desk, "/mnt/b").close()
-    assert sorted(desk.local.services) == ["/mnt/a"]
+    assert sorted(desk.services) == ["/mnt/a"]
     assert desk.usage() is Usage.USED
 
 
@@ -358,7 +358,7 @@ def test_mounts_and_holders_each_keep_the_group() -> None:
     desk.mounted()
     assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")], "it comes from inside the last umount(2)"
     assert desk.call("ocfs2_hb_ctl").unmount()[0][0] == ENOENT
-    assert sorted(desk.local.services) == sorted([MINE, "fsck.ocfs2"])
+    assert sorted(desk.services) == sorted([MINE, "fsck.ocfs2"])
     assert desk.call("fsck.ocfs2").unmount("fsck.ocfs2") == [(0, "OK")]
     desk.settle()
     assert desk.usage() is Usage.USED
@@ -410,7 +410,7 @@ def test_a_client_that_dies_after_its_status_is_resolved_by_the_kernel(mounted: 
     desk.settle()
     if mounted:
         assert desk.usage() is Usage.USED
-        assert list(desk.local.services) == ["ocfs2"]
+        assert list(desk.services) == ["ocfs2"]
         desk.mounted()
         desk.settle()
     assert desk.left
@@ -427,7 +427,7 @@ def test_a_client_that_dies_after_114_costs_the_others_nothing(mounted: bool, se
     caller.close()
     desk.settle()
     assert desk.usage() is Usage.USED
-    assert "fsck.ocfs2" not in desk.local.services, "a tool's word is MRESULT"
+    assert "fsck.ocfs2" not in desk.services, "a tool's word is MRESULT"
     assert desk.call().mount()[0][0] == ALREADY, "and the next is served"
 
 

@@ -82,13 +82,13 @@ def test_a_region_held_by_hand_outlives_the_daemon_and_ends_by_any_name() -> Non
     assert desk.usage() is Usage.USED
     assert desk.here.kernel.links == {(F, "n1")}
     names = [f"{holders.UNNAMED} #{n}" for n in (1, 2)]
-    assert sorted(desk.local.services) == names
+    assert sorted(desk.services) == names
     assert desk.call("fsck.ocfs2").unmount("fsck.ocfs2")[0][0] == ENOENT, "a tool is not held by hand"
     assert desk.call().unmount()[0][0] == ENOENT, "nor is a mount"
     assert desk.call().unmount(MINE) == [(0, "OK")]
-    assert list(desk.local.services) == names[1:]
+    assert list(desk.services) == names[1:]
     restarted(desk)
-    assert sorted(desk.local.services) == names[:1]
+    assert sorted(desk.services) == names[:1]
     assert desk.call().unmount(YOURS) == [(0, "OK")]
     desk.settle()
     assert desk.left
@@ -102,7 +102,7 @@ def test_a_name_that_is_known_ends_itself_and_no_unnamed_one() -> None:
     hold(desk, YOURS)
     assert kept(desk) == [2], "the old one counts on"
     assert desk.call().unmount(YOURS) == [(0, "OK")]
-    assert [s.named for s in desk.local.services.values()] == [False]
+    assert [s.named for s in desk.services.values()] == [False]
     assert desk.call().unmount(YOURS) == [(0, "OK")], "said again it ends the old one: nobody can tell them apart"
     desk.settle()
     assert desk.left
@@ -136,7 +136,7 @@ def test_a_tool_that_is_found_at_work_holds_until_its_process_ends() -> None:
     desk.here.tools[F] = (told.Tool("fsck.ocfs2", 4711, 12.0),)
     restarted(desk)
     assert desk.usage() is Usage.USED
-    assert desk.local.services["fsck.ocfs2"].kind is ServiceKind.TOOL
+    assert desk.services["fsck.ocfs2"].kind is ServiceKind.TOOL
     assert do.WatchProcess(4711, 12.0) in desk.done
     code, text = desk.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
     assert (code, "pid 4711" in text) == (EBUSY, True)
