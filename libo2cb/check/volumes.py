@@ -19,6 +19,7 @@ from libo2cb.daemon.threads import in_thread
 from libo2cb.drivers import traits
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
 from libo2cb.kernel.superblock import (
+    MAX_SHORT_NODE_ID,
     Corrupt,
     NotOcfs2,
     Superblock,
@@ -104,6 +105,7 @@ def check_volumes(
     devices: Mapping[str, object] = EMPTY,
     shared_groups: Collection[str] = (),
     classic_volumes: bool = False,
+    largest_id: int = 0,
 ) -> Iterator[CheckLine]:
     """A line for each volume, and for each mistake in fstab. Pure.
 
@@ -117,6 +119,7 @@ def check_volumes(
         devices: see `identities`. Other paths with the same UUID count as names of one device.
         shared_groups: see `shared_volume_groups`.
         classic_volumes: O2CB serves the OCFS2 volumes, and the driver only GFS2 and LVM.
+        largest_id: of the configured nodes.
     """
     disks = _disks(seen, devices)
     volumes = {paths[0]: it for paths in disks.values() if isinstance(it := seen[paths[0]], Volume)}
@@ -135,6 +138,10 @@ def check_volumes(
             yield grade("volumes", f"{title} {misfit[0]}", misfit[1])
         elif it.local:
             yield note("volumes", f"{title} is a local volume: mounting it on two nodes destroys it")
+        elif isinstance(it, Superblock) and not it.extended_slot_map and largest_id > MAX_SHORT_NODE_ID:
+            what = f"{title} cannot record node id {largest_id}: the journal of that node would not be replayed"
+            do = f"unmount it everywhere; tunefs.ocfs2 --fs-features=extended-slotmap {shlex.quote(path)}"
+            yield failed("volumes", what, do)
         elif isinstance(it, Superblock) and it.slots < nodes:
             what = f"{title} has {counted(it.slots, 'slot')} for {nodes} nodes: not all can mount it"
             yield note("volumes", what, f"unmount it everywhere; tunefs.ocfs2 -N {nodes} {shlex.quote(path)}")

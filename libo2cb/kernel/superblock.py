@@ -35,12 +35,15 @@ OLD_SIGNATURE = b"OracleCFS"
 OLD_SIGNATURE_OFFSET = 8
 REVISION = (0, 90)
 MAX_SLOTS = 255
+MAX_SHORT_NODE_ID = 0xFFFE
+"""The largest node id that the old slot map can record. OCFS2 truncates a larger one, and never recovers that node."""
 MIN_CLUSTER_BITS = 12
 MAX_CLUSTER_BITS = 20
 
 INCOMPAT_HEARTBEAT_DEVICE = 0x0002
 INCOMPAT_LOCAL_MOUNT = 0x0008
 INCOMPAT_USERSPACE_STACK = 0x0080
+INCOMPAT_EXTENDED_SLOT_MAP = 0x0100
 INCOMPAT_CLUSTER_INFO = 0x4000
 GLOBAL_HEARTBEAT = 0x01
 
@@ -66,6 +69,7 @@ class Superblock:
         stack: cluster stack, 4 characters: "o2cb", "pcmk", "cman"; "" for a local volume.
         cluster: cluster name, up to 16 bytes; "" for a local volume, or a classic one without a name.
         global_heartbeat: whether the o2cb stack heartbeats on dedicated devices.
+        extended_slot_map: whether its slot map has 32 bits for a node id.
     """
 
     uuid: str
@@ -76,6 +80,7 @@ class Superblock:
     stack: str
     cluster: str
     global_heartbeat: bool
+    extended_slot_map: bool = True
 
     @property
     def local(self) -> bool:
@@ -257,6 +262,7 @@ def _decode(block: bytes, size: int, name: str) -> Superblock:
         stack=stack or "",
         cluster=cluster,
         global_heartbeat=bool(flags & GLOBAL_HEARTBEAT),
+        extended_slot_map=bool(incompat & INCOMPAT_EXTENDED_SLOT_MAP),
     )
 
 

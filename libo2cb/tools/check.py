@@ -132,4 +132,5 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         devices=volumes.identities(path for path, it in seen.items() if isinstance(it, volumes.Volume)),
         shared_groups=groups,
         classic_volumes=engine_kind(config.engine.kind).classic_volumes,
+        largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
     )

@@ -45,6 +45,13 @@ def test_beside_a_good_volume(second, text, found):
     assert [f"{line.grade} {line.topic}" for line in lines if line.grade != "fine"] == found
 
 
+@pytest.mark.parametrize(("extended", "top", "grade"), [(0, 65534, "fine"), (0, 65535, "wrong"), (1, 65535, "fine")])
+def test_large_node_ids_need_the_extended_slot_map(extended, top, grade):
+    seen = {"/dev/a": replace(VM, extended_slot_map=bool(extended))}
+    (line,) = check_volumes(seen, (), (), driver="dlm", cluster="prod", nodes=3, largest_id=top)
+    assert line.grade == grade
+
+
 WEB = Gfs2Superblock("EF" * 16, "prod:web")
 GOOD = "_netdev,x-systemd.requires=ocfs2-cluster.service"
 ON_LVM = "_netdev,x-systemd.requires=ocfs2-lvm@my-vg.service"
