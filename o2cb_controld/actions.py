@@ -57,7 +57,7 @@ class ListLinks:
 
 @frozen
 class MakeNode:
-    """mkdir, then write all attributes in the order that the kernel requires. Result: Made or CallFailed."""
+    """mkdir, then write all attributes in the order that the kernel requires. Result: NodeMade or CallFailed."""
 
     identity: NodeIdentity
     local: bool
@@ -65,7 +65,7 @@ class MakeNode:
 
 @frozen
 class RemoveNode:
-    """rmdir. Result: Removed or CallFailed.
+    """rmdir. Result: NodeRemoved or CallFailed.
 
     Attributes:
         number: the node whose lock is held; 0 for a directory without a number.
@@ -99,7 +99,7 @@ class SendMessage:
 
 @frozen
 class DropConnection:
-    """Close a connection that violated the protocol. Result: Closed."""
+    """Close a connection that violated the protocol. Result: ConnectionClosed."""
 
     connection: int
     why: str

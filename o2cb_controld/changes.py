@@ -2,16 +2,20 @@
 
 The transitions, in order:
 
-    bar         it may not start yet: corosync is down, or another entry still has the name or address
+    defer       it may not start yet: corosync is down, or another entry still has the name or address
     lock        it may start: request the node-entry lock exclusively
-    pin         the lock is busy, or links exist: wait, and retry every second
+    wait        the lock is busy, or links exist: wait, and retry every second
     list_links  the lock is held: list the links
     release     the change is no longer needed or allowed: release the lock
-    change      no link exists: remove the obsolete directory, or create the wanted one
-    refused     the kernel returned an error: release the lock, and retry after a delay
-    recreate   the directory is removed: create its replacement under the same lock
-    done        the wanted entry exists: release the lock
+    apply       no link exists: remove the obsolete directory, or create the wanted one
+    back_off    the kernel returned an error: release the lock, and retry after a delay
+    recreate    the directory is removed: create its replacement under the same lock
+    finish      the wanted entry exists: release the lock
     cancel      the existing entry became wanted again while the change waited
+
+Why an entry cannot be removed early: the two daemons learn of a node's failure in no fixed order. If the entry goes
+while a filesystem still refers to it, a stock kernel hangs applications or crashes. A kernel with heartbeat links
+refuses the removal, and keeps the old address when the node returns.
 
 Rule 1: an entry is changed only while its lock is held, and only after a listing under that lock found no links.
 Neither check is enough alone:
@@ -159,9 +163,9 @@ def back_off(s: Step, number: int, _: Input, cause: Cause) -> None:
     DRIVERS[s.state.driver].change_failed(s, number)
     _unlock(s, number)
     if cause != slot.cause:
-        name, words = _name(s.state, number), errno_text(cause.errno)
+        name, error = _name(s.state, number), errno_text(cause.errno)
         s.do(
-            log(Event.NODE_REFUSED, "warning", number=number, name=name, errno=cause.errno, cause=words),
+            log(Event.NODE_REFUSED, "warning", number=number, name=name, errno=cause.errno, cause=error),
             _queued_log(s.state, number, cause),
         )
     slot.backoff = min(slot.backoff * 2 or RETRY_SECONDS, MAX_BACKOFF_SECONDS)

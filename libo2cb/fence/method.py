@@ -1,4 +1,7 @@
-"""The interface of a fence method. To add one, write a subclass in methods/ and list it in methods/__init__.py.
+"""The interface of a fence method.
+
+To add one, write a subclass in methods/, list it in methods/__init__.py, and allow its name as `Fencing.kind` in
+libo2cb/config/fencing.py.
 
 Every call may block, so the daemon makes it in a thread. An object lives for one call: what must last is kept in files.
 """

@@ -57,7 +57,7 @@ class OrderingServer:
             to.send(record, lock)  # closes the lock once it is sent, or can no longer be
             return True
         if lock is not None:
-            lock.close()  # Closed has been or will be posted
+            lock.close()  # ConnectionClosed has been or will be posted
         return False
 
     def grant(self, grant: Grant, take: Callable[[], Descriptor | None]) -> None:
@@ -82,7 +82,7 @@ class OrderingServer:
         """Do nothing: a connection matters only once it sends a request."""
 
     def closed(self, connection: Connection) -> None:
-        """Post Closed, which discards the connection's requests."""
+        """Post ConnectionClosed, which discards the connection's requests."""
         self._sink.post(ev.ConnectionClosed(connection.id))
 
     def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:

@@ -43,12 +43,12 @@ def describe_cause(cause: Cause) -> str:
         return f"cannot read the disk heartbeat of {names} from {DEBUGFS}"
     if cause.errno == EBUSY:
         return "the kernel returns EBUSY although no filesystem links it: its connection may still be open"
-    said = f"the kernel returns {errno_text(cause.errno)}"
+    error = f"the kernel returns {errno_text(cause.errno)}"
     meaning = {
         EADDRNOTAVAIL: "no interface of this machine has its address",
         EADDRINUSE: "another program listens on its port",
     }.get(cause.errno)
-    return f"{meaning}: {said}" if meaning else said
+    return f"{meaning}: {error}" if meaning else error
 
 
 def describe_change(state: State, number: int, need: Need) -> str:

@@ -161,8 +161,8 @@ def _result(s: Step, event: ClientEvent) -> None:
         if (mine := s.session(event.connection)) is not None:
             mine.role, mine.since = Role.FREE, s.now
         s.do(log(Event.MOUNT_RESULT, fs=session.fs, code=m.code, service=m.service))
-        happening = MountEvent.RESULT_FAILED if m.code else MountEvent.RESULT_OK
-        s.state.driver.mount_event(s, happening, session.fs, Details(event.connection, m.service, m.code))
+        result = MountEvent.RESULT_FAILED if m.code else MountEvent.RESULT_OK
+        s.state.driver.mount_event(s, result, session.fs, Details(event.connection, m.service, m.code))
         s.do(Answer(event.connection, 0, "OK"))
 
 

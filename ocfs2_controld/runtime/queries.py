@@ -111,14 +111,14 @@ class FirstSeen:
             begun = self._table.begun if self._table is not None else EMPTY
             if begun or self.failures:
                 asked = needs_fence(state.table) if state.table is not None else ()
-                taken_back = {x for x in begun if state.table is None or x not in state.table.begun}
-                failures = {x: self.failures.get(x, 0) + (x in taken_back) for x in asked}
+                retracted = {x for x in begun if state.table is None or x not in state.table.begun}
+                failures = {x: self.failures.get(x, 0) + (x in retracted) for x in asked}
                 self.failures = {x: count for x, count in failures.items() if count}
             self._table = state.table
             groups = state.table.groups if state.table is not None else EMPTY
             joining = [(fs, g) for fs, g in groups.items() if g.queue or g.joiner]
-            wishes = [(fs, x) for fs, g in joining for x in (*g.queue, g.joiner) if x is not None]
-            self.joiners = {key: self.joiners.get(key, now) for key in wishes}
+            requests = [(fs, x) for fs, g in joining for x in (*g.queue, g.joiner) if x is not None]
+            self.joiners = {key: self.joiners.get(key, now) for key in requests}
 
 
 class QueryHandler:

@@ -54,8 +54,8 @@ def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> Non
     if state.local(fs).usage is Usage.USED:
         leave(s, fs)  # the lockspace that we know ended without an event, just before this daemon started
     update(state, join=WaitingJoin(fs, s.now + state.settings.join_seconds))
-    if unfit := _invalid(state, fs):
-        refuse(s, fs, *unfit)
+    if invalid := _invalid(state, fs):
+        refuse(s, fs, *invalid)
 
 
 def _invalid(state: State, fs: str) -> tuple[int, str] | None:
@@ -106,9 +106,9 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     if engine.ring is not None and not engine.quorate:
         return ENOTCONN, f"no quorum ({len(engine.members)}/{len(engine.nodes)} nodes present)"
     # A node that was never seen may be about to start its daemon.
-    owed = unfenced(state, (x for x in state.group(join.fs).lost if not x.unknown))
-    if owed and state.settings.fencing is FencingKind.MANUAL:
-        return EAGAIN, fence_wait(state, owed[0], now)
+    pending = unfenced(state, (x for x in state.group(join.fs).lost if not x.unknown))
+    if pending and state.settings.fencing is FencingKind.MANUAL:
+        return EAGAIN, fence_wait(state, pending[0], now)
     if join.deadline <= now:
         after = "" if votes.unacknowledged(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
         return ETIMEDOUT, f"gave up{after}: {why_mount_waits(state, join.fs, now)}"
@@ -191,8 +191,8 @@ def _answer(s: Step, fs: str, waits: Waits, errno: int = 0, why: str | None = No
     """
     update(s.state, join=None)
     update(s.state, refused_joins=tuple(x for x in dlm_state(s.state).refused_joins if x.fs != fs))
-    said = log(Event.LOCKSPACE_ANSWERED, "error" if errno else "info", fs=fs, what=waits.value, errno=errno, cause=why)
-    s.do(CallKernel(Call.ANSWER, fs, errno), said)
+    line = log(Event.LOCKSPACE_ANSWERED, "error" if errno else "info", fs=fs, what=waits.value, errno=errno, cause=why)
+    s.do(CallKernel(Call.ANSWER, fs, errno), line)
 
 
 def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:

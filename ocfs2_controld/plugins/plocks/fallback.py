@@ -79,14 +79,14 @@ class Fallback:
         self._file.write(reply)
 
     def _on_channel_event(self, event: ChannelEvent) -> None:
-        words = []
+        records = []
         if isinstance(event, ChannelMembers | ChannelRing):
-            words = [LockRecord(Verb.HELLO)]
+            records = [LockRecord(Verb.HELLO)]
         elif isinstance(event, Delivered):
             try:
                 asks = [w for w in decode(event.payload) if w.verb == Verb.ASK and w.to == self._local_node]
             except BadLockMessage:
                 return
-            words = [answer_ask(event.sender.node, ask, may_hold=self._may_hold) for ask in asks]
-        for message in encode(words):
+            records = [answer_ask(event.sender.node, ask, may_hold=self._may_hold) for ask in asks]
+        for message in encode(records):
             self._channel.send(message)

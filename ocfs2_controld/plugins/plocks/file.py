@@ -115,18 +115,18 @@ class LockedFile:
             if request.wait:
                 self._out.add(LockRecord(Verb.DROP, node, request.fsid, serial, self.number))
 
-    def handle_word(self, node: int, word: LockRecord) -> None:
+    def handle_record(self, node: int, record: LockRecord) -> None:
         """Handle ASK, GIVE, BUSY or DROP."""
-        if word.verb == Verb.ASK:
-            self._own_queue().add_remote(RemoteRequest(node, word), self.locks)
-        elif word.verb == Verb.DROP:
-            if dropped := self.queue.remote.get((node, word.serial)):
+        if record.verb == Verb.ASK:
+            self._own_queue().add_remote(RemoteRequest(node, record), self.locks)
+        elif record.verb == Verb.DROP:
+            if dropped := self.queue.remote.get((node, record.serial)):
                 self.queue.remove(dropped, self.locks)
-        elif (request := self._peers.asks.get(node, {}).get(word.serial)) and request.number == self.number:
-            if word.verb == Verb.GIVE:
-                self._receive_right(request, node, word)
+        elif (request := self._peers.asks.get(node, {}).get(record.serial)) and request.number == self.number:
+            if record.verb == Verb.GIVE:
+                self._receive_right(request, node, record)
             elif not request.wait:
-                self._refuse(request, node, HeldLock(word.start, word.end, word.exclusive, word.pid))
+                self._refuse(request, node, HeldLock(record.start, record.end, record.exclusive, record.pid))
             elif node not in request.blocked_by:
                 request.blocked_by += (node,)
 
@@ -258,8 +258,8 @@ class LockedFile:
         self.queue.schedule(request)
         return serial
 
-    def _receive_right(self, request: LocalRequest, node: int, word: LockRecord) -> None:
-        self._gain(node, word.start, word.end, exclusive=word.exclusive)
+    def _receive_right(self, request: LocalRequest, node: int, record: LockRecord) -> None:
+        self._gain(node, record.start, record.end, exclusive=record.exclusive)
         if request.blocked_by == (node,):
             # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other again, so A is first.
             for other in self.rights.keys() - {node}:

@@ -75,9 +75,11 @@ def answer_list(manager: LockManager, node: int, question: LockRecord) -> Steps:
     manager.out.add(LockRecord(Verb.LIST_END, *head, value=count))
 
 
-def from_word(node: int, word: LockRecord) -> ListedLock:
+def from_record(node: int, record: LockRecord) -> ListedLock:
     """Return the lock that a LISTED describes."""
-    return ListedLock(word.number, word.start, word.end, word.exclusive, node, word.pid, word.value, word.wait)
+    return ListedLock(
+        record.number, record.start, record.end, record.exclusive, node, record.pid, record.value, record.wait
+    )
 
 
 def unanswered(manager: LockManager, present: frozenset[int]) -> dict[tuple[int, int], float]:

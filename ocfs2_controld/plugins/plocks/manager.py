@@ -7,7 +7,7 @@ no message is needed for a file that one node uses, for a file that all nodes on
 
 No table is replicated, because message order cannot decide a lock here. When A and B are partitioned, each may receive
 its own last request and not the other's. Both would grant, and the partition can heal without a fence. Rights need only
-that the words of one sender arrive in order; any of them may be lost.
+that the records of one sender arrive in order; any of them may be lost.
 
 A joining node and a restarted daemon have no rights, so they ask. A node is asked until the group table shows that it
 has left or was fenced, and that is when its locks end.
@@ -231,39 +231,39 @@ class LockManager:
                 volume.peers.forget_files(node)
 
     def resync(self, now: float) -> Steps:
-        """Have every node ask again, because words may have been lost."""
+        """Have every node ask again, because records may have been lost."""
         self.out.add(LockRecord(Verb.HELLO))
         for volume, file in self._contended():
             yield from self._void_asks(file, None)
             yield from self._run_queue(volume, file, now)
 
-    def handle_message(self, node: int, words: Iterable[LockRecord], now: float) -> Steps:
+    def handle_message(self, node: int, records: Iterable[LockRecord], now: float) -> Steps:
         """Handle another node's message."""
         touched: dict[LockedFile, Volume] = {}
-        for word in words:
-            if word.verb == Verb.ASK:
-                self._clock = max(self._clock, word.value)
-            if word.to not in (self.local_node, ALL_NODES):
+        for record in records:
+            if record.verb == Verb.ASK:
+                self._clock = max(self._clock, record.value)
+            if record.to not in (self.local_node, ALL_NODES):
                 continue
-            if word.verb in _FILE_VERBS:
-                self._handle_file_word(node, word, touched)
-            elif word.verb == Verb.HELLO:
+            if record.verb in _FILE_VERBS:
+                self._handle_file_record(node, record, touched)
+            elif record.verb == Verb.HELLO:
                 yield from self._handle_hello(node, touched)
-            elif volume := self.volumes.get(word.fsid):
-                yield from volume.peers.handle_word(node, word, volume.files)
+            elif volume := self.volumes.get(record.fsid):
+                yield from volume.peers.handle_record(node, record, volume.files)
             yield
         for file, volume in touched.items():
             yield from self._run_queue(volume, file, now)
 
-    def _handle_file_word(self, node: int, word: LockRecord, touched: dict[LockedFile, Volume]) -> None:
-        volume = self.volumes.get(word.fsid)
-        if volume and word.verb == Verb.ASK:
-            volume.peers.record_use(node, word.number)
-        if volume and (file := volume.files.get(word.number)):
-            file.handle_word(node, word)
+    def _handle_file_record(self, node: int, record: LockRecord, touched: dict[LockedFile, Volume]) -> None:
+        volume = self.volumes.get(record.fsid)
+        if volume and record.verb == Verb.ASK:
+            volume.peers.record_use(node, record.number)
+        if volume and (file := volume.files.get(record.number)):
+            file.handle_record(node, record)
             touched[file] = volume
-        elif word.verb == Verb.ASK:
-            self.out.add(LockRecord(Verb.GIVE, node, word.fsid, word.serial, word.number, 0, LAST_BYTE, True))
+        elif record.verb == Verb.ASK:
+            self.out.add(LockRecord(Verb.GIVE, node, record.fsid, record.serial, record.number, 0, LAST_BYTE, True))
 
     def _handle_hello(self, node: int, touched: dict[LockedFile, Volume]) -> Steps:
         for volume in self.volumes.values():

@@ -1,4 +1,4 @@
-"""The words that wait to be sent to other nodes."""
+"""The records that wait to be sent to other nodes."""
 
 from typing import Final
 
@@ -20,7 +20,7 @@ class Outbox:
 
     def __init__(self, serial: int) -> None:
         self.due = False
-        self._words: list[LockRecord] = []
+        self._records: list[LockRecord] = []
         self._serial = serial
 
     def next_serial(self) -> int:
@@ -28,12 +28,12 @@ class Outbox:
         self._serial += 1
         return self._serial
 
-    def add(self, word: LockRecord, *, urgent: bool = True) -> None:
-        """Queue a word. One that is not urgent is sent with the next that is."""
-        self._words.append(word)
-        self.due = self.due or urgent or len(self._words) > MAX_DELAYED
+    def add(self, record: LockRecord, *, urgent: bool = True) -> None:
+        """Queue a record. One that is not urgent is sent with the next that is."""
+        self._records.append(record)
+        self.due = self.due or urgent or len(self._records) > MAX_DELAYED
 
     def take(self) -> list[LockRecord]:
-        """Remove and return all words."""
-        words, self._words, self.due = self._words, [], False
-        return words
+        """Remove and return all records."""
+        records, self._records, self.due = self._records, [], False
+        return records

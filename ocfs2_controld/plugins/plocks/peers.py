@@ -83,25 +83,25 @@ class Peers:
         if node in self._uses:
             self._uses[node].numbers.add(number)
 
-    def handle_word(self, node: int, word: LockRecord, files: Collection[int]) -> Steps:
+    def handle_record(self, node: int, record: LockRecord, files: Collection[int]) -> Steps:
         """Handle WHICH, USES, USES_END or UNUSED."""
         uses = self._uses.get(node)
-        if word.verb == Verb.WHICH:
-            self._unanswered[node] = word.serial
+        if record.verb == Verb.WHICH:
+            self._unanswered[node] = record.serial
             yield from self._report_files(node, files)
-            if uses is not None and not uses.complete and not word.wait:
+            if uses is not None and not uses.complete and not record.wait:
                 # Our own question may have arrived before that node knew the lockspace. `wait` marks the repeat.
                 uses = self._uses[node] = FilesInUse(self._out.next_serial())
                 self._out.add(LockRecord(Verb.WHICH, node, self.fsid, uses.serial, wait=True))
         elif uses is None:
             return
-        elif word.verb == Verb.UNUSED:
-            uses.numbers.discard(word.number)
-        elif word.verb == Verb.USES and word.serial == uses.serial:
-            uses.numbers.add(word.number)
+        elif record.verb == Verb.UNUSED:
+            uses.numbers.discard(record.number)
+        elif record.verb == Verb.USES and record.serial == uses.serial:
+            uses.numbers.add(record.number)
             uses.reported += 1
-        elif word.verb == Verb.USES_END and word.serial == uses.serial:
-            uses.complete = uses.reported == word.value
+        elif record.verb == Verb.USES_END and record.serial == uses.serial:
+            uses.complete = uses.reported == record.value
 
     def _report_files(self, node: int, files: Collection[int]) -> Steps:
         """Answer a WHICH, but only a member's: any other node would not learn of the files that we take later."""

@@ -23,7 +23,7 @@ from protocol.plocks import BadLockMessage, LockRecord, Verb, decode, encode
 
 LIST_SECONDS: Final = 2.0
 """How long to wait for the lists of other nodes."""
-WORDS_PER_MESSAGE: Final = 512
+RECORDS_PER_MESSAGE: Final = 512
 """Fewer than fit, so that encoding or decoding one message is a short step."""
 MAX_BATCHES: Final = 16
 """Batches of requests that one job reads."""
@@ -116,7 +116,7 @@ class LockService:
         self._submit(partial(self._apply_groups, groups), send=bool(self.device.table.undecided))
 
     def poll(self) -> None:
-        """Send the words that were delayed, and try again to grow the journal."""
+        """Send the records that were delayed, and try again to grow the journal."""
         self._submit(lambda *_: iter(()))
 
     async def list_remote(self, fsid: int, nodes: set[int]) -> tuple[list[ListedLock], set[int]]:
@@ -160,9 +160,9 @@ class LockService:
         if table.undecided or manager.out.due or device.no_room or table.quota.exceeded:
             self._on_wait()
 
-    def _send(self, words: list[LockRecord]) -> Steps:
-        for at in range(0, len(words) if self.present else 0, WORDS_PER_MESSAGE):  # else `resync` will repeat them
-            for message in encode(words[at : at + WORDS_PER_MESSAGE]):
+    def _send(self, records: list[LockRecord]) -> Steps:
+        for at in range(0, len(records) if self.present else 0, RECORDS_PER_MESSAGE):  # else `resync` will repeat them
+            for message in encode(records[at : at + RECORDS_PER_MESSAGE]):
                 self._channel.send(message)
             yield
 
@@ -238,27 +238,27 @@ class LockService:
 
     def _handle_message(self, node: int, payload: bytes, manager: LockManager, now: float) -> Steps:
         try:
-            words = decode(payload)
+            records = decode(payload)
         except BadLockMessage as error:
             self.garbled[node] = str(error)
             self._on_wait()
             return
-        if any(word.verb == Verb.ASK and not word.wait for word in words):
+        if any(record.verb == Verb.ASK and not record.wait for record in records):
             # close(2) waits for no reply. A closes its file and tells B, whose F_SETLK must find the lock gone.
             yield from self._read(manager, now)
-        yield from manager.handle_message(node, words, now)
-        for word in words:
-            if word.verb >= Verb.LIST and word.to == manager.local_node:
-                yield from self._handle_list_word(manager, node, word)
+        yield from manager.handle_message(node, records, now)
+        for record in records:
+            if record.verb >= Verb.LIST and record.to == manager.local_node:
+                yield from self._handle_list_record(manager, node, record)
 
-    def _handle_list_word(self, manager: LockManager, node: int, word: LockRecord) -> Steps:
-        if word.verb == Verb.LIST:
-            yield from listing.answer_list(manager, node, word)
-        elif result := self._listings.get(word.serial):
+    def _handle_list_record(self, manager: LockManager, node: int, record: LockRecord) -> Steps:
+        if record.verb == Verb.LIST:
+            yield from listing.answer_list(manager, node, record)
+        elif result := self._listings.get(record.serial):
             locks = result.locks.setdefault(node, [])
-            if word.verb == Verb.LISTED:
-                locks.append(listing.from_word(node, word))
-            elif word.verb == Verb.LIST_END and word.value == len(locks):
+            if record.verb == Verb.LISTED:
+                locks.append(listing.from_record(node, record))
+            elif record.verb == Verb.LIST_END and record.value == len(locks):
                 result.silent.discard(node)
                 if not result.silent & self.present:
                     result.done.set()

@@ -133,8 +133,8 @@ class Reservations(Plugin):
         if known is not None and known.boot == self._boot:
             self._own = known.own
             for node in filter(lambda node: node.announced, known.cluster.nodes):
-                said = Announcement(node.key, node.registering, tuple(sorted(node.disks)), node.uncovered)
-                self._exchange.announced[node.number] = said
+                announcement = Announcement(node.key, node.registering, tuple(sorted(node.disks)), node.uncovered)
+                self._exchange.announced[node.number] = announcement
 
     # The task.
 

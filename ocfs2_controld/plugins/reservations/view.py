@@ -28,17 +28,17 @@ def cluster(
     engine, mounted = state.engine, _mounted(state)
 
     def node(number: int) -> Node:
-        said = announced.get(number) or Announcement(derived.get(number, 0))
+        announcement = announced.get(number) or Announcement(derived.get(number, 0))
         return Node(
             number,
             engine.name(number),
-            said.key,
+            announcement.key,
             announced=number in announced,
-            registering=said.registering,
+            registering=announcement.registering,
             member=number in engine.members,
             mounted=number in mounted,
-            disks=frozenset(said.disks),
-            uncovered=said.uncovered,
+            disks=frozenset(announcement.disks),
+            uncovered=announcement.uncovered,
         )
 
     nodes = tuple(map(node, sorted({each.number for each in engine.nodes} | engine.members | mounted)))
