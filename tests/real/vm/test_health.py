@@ -1,10 +1,12 @@
-"""Status sees what the kernel sees. All tests share two guests and run in this order; the last two ruin them.
+"""Status sees what the kernel sees. All tests share two guests and run in this order; the later ones ruin them.
 
 With -s they print how long each cause took to be noticed.
 """
 
 import functools
 import json
+import re
+import tarfile
 import time
 from collections import Counter
 from contextlib import contextmanager
@@ -12,7 +14,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm import cache
+from tests.real.vm import cache, health_scenes
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME, OCFS2
 from tests.real.vm.stock import Rig, stock
@@ -161,7 +163,7 @@ def test_a_dead_connection_and_the_recovery_that_it_holds_up(cluster):
     recovers(cluster)
 
 
-def test_a_node_loses_its_disk_and_is_fenced_and_its_journals_are_replayed(cluster):
+def test_a_node_loses_its_disk_and_then_its_power(cluster):
     mounted(cluster)
     mkfs = program("mkfs.gfs2", "gfs2-utils")
     cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdc").worked()
@@ -172,9 +174,35 @@ def test_a_node_loses_its_disk_and_is_fenced_and_its_journals_are_replayed(clust
         cluster.run(2, f"set -e; date >>/mnt/0/file; sync /mnt/0/file; {failing}; date >>/mnt/0/file")
         notices(cluster, 2, "disk_failed", "journal_aborted")
         shows(cluster, 1, 2, "n2 has lost its disk", "Input/output error", "the journal is aborted on n2")
+        health_scenes.start_syslog(cluster, 1)
+        cluster.fences.clear()
+    cluster.event(1, OCFS2, "fence_begun")
+
+
+def test_a_report_is_written_while_the_volumes_are_frozen(cluster):
+    frozen = cluster.begin(1, "sh -c 'date >>/mnt/0/file; echo written'", "frozen")
+    command = "mount -t debugfs none /sys/kernel/debug; ours ocfs2_ctl report --timeout 280 -o /out/report.tar.gz"
+    print(f"the report took {(done := cluster.run(1, command)).seconds:.0f} s", flush=True)
+    done.worked()
+    assert not frozen.read_text()
+    with tarfile.open(cluster.guests[1].out / "report.tar.gz") as archive:
+        files = {it.name.partition("/")[2]: archive.extractfile(it).read().decode() for it in archive}
+    uuid = cluster.disks[0].uuid
+    assert "timed out" not in files["index.txt"]
+    assert f"/sys/kernel/dlm/{uuid}/recover_status:0\n" in files["kernel/dlm.txt"]
+    assert f"/spaces/{uuid}/nodes/2/nodeid:2\n" in files["kernel/configfs.txt"]
+    assert "/dlm/comms/2/state:" in files["kernel/dlm-waiters.txt"]
+    assert f"{NAME}:web/lock_module/block:1\n" in files["kernel/gfs2.txt"]
+    assert re.search(r"ocfs2_\w+.*\[ocfs2\]", files["kernel/blocked-tasks.txt"])
+    assert re.search(r"fenc.* n2|n2 .*fenc", files["status.txt"])
+
+
+def test_after_the_fence_status_names_the_replays_and_history_has_every_phase(cluster):
+    cluster.fences.set()
     shows(cluster, 1, 0, "vol0: the journal of n2 was replayed", "web: the journal of n2 was replayed", "DEGRADED")
     replayed = {entry["fs"]: (entry["name"], entry.get("journal")) for entry in events(cluster, 1, "journal_replayed")}
     assert replayed["web"] == replayed[cluster.disks[0].uuid] == ("n2", 1)
+    health_scenes.check_history(cluster, 1)
 
 
 def test_gfs2_withdraws(cluster):

@@ -1,7 +1,8 @@
 """Routine events under writers, with systemd, the package and automatic fencing: `make test-deb`.
 
 n1 runs Debian 12 and n2 Debian 13. It is one story, for a boot is dear. The fence command notes that it was called, and
-succeeds once the test has cut the node's power.
+succeeds once the test has cut the node's power. The restarts of corosync take half of the time, and the rest also runs
+without them: `-k "not corosync_restarts"`.
 """
 
 import json
@@ -13,6 +14,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.real.vm.health_scenes import assert_whole_recovery
 from tests.real.vm.lab import VmLab
 from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, both, debians, installed, run
 from tests.real.vm.system import PATIENCE, System
@@ -48,6 +50,7 @@ ExecStart=
 ExecStart=/usr/bin/corosync-qnetd -f -s off
 """
 MKFS = "mkfs.ocfs2 -F -q -N 2 -b 4096 -C 4096 -J size=4M --cluster-stack=cman --cluster-name=prod"
+METRICS = "/var/lib/prometheus/node-exporter/ocfs2.prom"
 TRY_LOCK = f"""import fcntl, sys
 try:
     fcntl.lockf(open("{POINT}/shared", "r+"), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 3 * (int(sys.argv[1][1:]) - 1))
@@ -68,6 +71,7 @@ def given(suite: str) -> dict[str, str | bytes]:
         "/etc/fstab": f"{DISK} {POINT} ocfs2 _netdev,nofail,x-systemd.requires=ocfs2-cluster.service 0 0\n",
         f"/etc/systemd/system/{MOUNT}.d/writer.conf": "[Unit]\nWants=writer.service\n",
         "/etc/systemd/system/corosync-qnetd.service.d/vm.conf": QNETD,
+        "/etc/systemd/system/ocfs2-metrics.service.d/vm.conf": f"[Service]\nTimeoutStartSec={PATIENCE:.0f}\n",
         "/etc/lvm/lvmlocal.conf": "global { use_lvmlockd = 1 }\n",
         "/root/try_lock.py": TRY_LOCK,
     }
@@ -194,7 +198,14 @@ def test_a_quorum_device_is_added_under_writers(pair: Pair) -> None:
             node.until("sleep 1; corosync-quorumtool -s | grep 'Total votes: *3'")
 
 
-def test_a_node_without_power_is_fenced_at_once_and_the_last_one_stops_before_its_quorum_device(pair: Pair) -> None:
+def test_the_timer_writes_metrics(pair: Pair) -> None:
+    both(pair, lambda node: run(node, f"mkdir -p $(dirname {METRICS}); systemctl enable --now ocfs2-metrics.timer"))
+    for node in pair:
+        node.until(f"sleep 2; grep -x 'ocfs2_quorate 1.0' {METRICS}")
+        assert run(node, f"stat -c %a {METRICS}") == "644\n", "node_exporter is not root"
+
+
+def test_a_node_without_power_is_fenced_at_once_and_history_and_metrics_show_it(pair: Pair) -> None:
     n1, n2 = pair
     n2.crash()
     n1.until("sleep 1; grep -x n2 /run/fenced")
@@ -205,6 +216,13 @@ def test_a_node_without_power_is_fenced_at_once_and_the_last_one_stops_before_it
     print(f"the fence began {waited:.1f} s after the node was lost")
     assert waited < PATIENCE / 10, "it was held as for a restart"
 
+    n1.until(f"sleep 2; grep -x 'ocfs2_fence_attempts_total 1.0' {METRICS}")
+    n1.until(f"sleep 2; journalctl -qb -u {OCFS2} | grep journal_replayed")
+    assert_whole_recovery(run(n1, "ocfs2_ctl history --json"), TOKEN)
+
+
+def test_the_last_node_unmounts_before_its_quorum_device_stops(pair: Pair) -> None:
+    n1, _ = pair
     run(n1, "journalctl -qn0 --cursor-file /run/stop; systemctl stop corosync; test -z $(ls /sys/kernel/dlm)")
     said = run(n1, "journalctl --sync; journalctl -q -o cat --cursor-file /run/stop _PID=1")
     in_order(said, MOUNT, "ocfs2-unmount", "corosync-qdevice", "corosync.service")
