@@ -72,7 +72,7 @@ def boot_id(config: Config, kernel: TreeKernel) -> str:
             raise
         raise ConfigurationError(
             f"kernel.root {config.kernel.root}",
-            says="belongs to no node of a sandbox that is on",
+            says="does not belong to a running sandbox node",
             do="start the node with o2cb_sandbox, which starts its daemons, or correct kernel.root in controld.toml",
         ) from refusal
 

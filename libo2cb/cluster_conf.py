@@ -56,7 +56,7 @@ class _Stanza:
         raise ConfigError(self.path, (Problem(key, why, self.lines.get(key, self.line)),))
 
     def text(self, key: str) -> str:
-        return self.values.get(key) or self.refuse(key, f"this {self.kind} has none: write  {key} = VALUE")
+        return self.values.get(key) or self.refuse(key, f"missing in this {self.kind}: add  {key} = VALUE")
 
     def name(self) -> str:
         if not re.fullmatch(r"[\w.+-]{1,64}", name := self.text("name")):
@@ -66,7 +66,7 @@ class _Stanza:
     def number(self, key: str, least: int, most: int) -> int:
         text = self.text(key)
         if not re.fullmatch(r"\d{1,9}", text) or not least <= int(text) <= most:
-            self.refuse(key, f'"{shown(text)}" is no number from {least} to {most}')
+            self.refuse(key, f'"{shown(text)}" is not a number from {least} to {most}')
         return int(text)
 
 
@@ -85,7 +85,7 @@ def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
     clusters: dict[str, OldCluster] = {}
     for stanza in (s for s in stanzas if s.kind == "cluster"):
         name = stanza.name()
-        if why := "it stands in the file twice" if name in clusters else bad_cluster_name(name):
+        if why := "it appears twice in the file" if name in clusters else bad_cluster_name(name):
             stanza.refuse("name", f"cluster {name}: {why}")
         counted = stanza.number("node_count", 0, MAX_NODE_NUMBER + 1) if "node_count" in stanza.values else None
         clusters[name] = OldCluster(name, counted, stanza.values.get("heartbeat_mode", "").lower() == "global")
@@ -94,16 +94,16 @@ def parse_cluster_conf(text: str, path: Path) -> list[OldCluster]:
         name = stanza.text("cluster")
         cluster = clusters.get(name) or by_lower_case.get(name.lower())
         if cluster is None:
-            stanza.refuse("cluster", f'no stanza "cluster:" has the name {shown(name)}')
+            stanza.refuse("cluster", f'no "cluster:" stanza has the name {shown(name)}')
         cluster.nodes.append(_node(stanza, cluster.nodes))
-    return [c for c in clusters.values() if c.nodes] or refuse(path, 'has no stanza "node:": is it the right file?')
+    return [c for c in clusters.values() if c.nodes] or refuse(path, 'has no "node:" stanza: is it the right file?')
 
 
 def _node(stanza: _Stanza, others: list[NodeIdentity]) -> NodeIdentity:
     # The kernel reads 010 as ten, and corosync would read eight.
     address = re.sub(r"\b0+(?=\d)", "", stanza.text("ip_address"))
     if not is_ipv4(address):
-        stanza.refuse("ip_address", f'"{shown(stanza.text("ip_address"))}" is no IPv4 address')
+        stanza.refuse("ip_address", f'"{shown(stanza.text("ip_address"))}" is not an IPv4 address')
     port = stanza.number("ip_port", 1, MAX_PORT) if "ip_port" in stanza.values else 7777
     node = NodeIdentity(stanza.number("number", 0, MAX_NODE_NUMBER), address, port, stanza.name())
     for other in others:
@@ -113,7 +113,7 @@ def _node(stanza: _Stanza, others: list[NodeIdentity]) -> NodeIdentity:
             ("ip_address", other.address == address),
         ):
             if same:
-                stanza.refuse(key, f"node {other.name} has it too: give each its own")
+                stanza.refuse(key, f"node {other.name} has the same value: give each node its own")
     return node
 
 
@@ -128,11 +128,11 @@ def _stanzas(text: str, path: Path) -> Iterator[_Stanza]:
         if key in _KEYS and not value and "=" not in line:
             yield (stanza := _Stanza(path, key, number))
         elif stanza is None:
-            refuse(path, f'"{shown(line)}" stands before the first stanza, "cluster:" or "node:"', number)
+            refuse(path, f'"{shown(line)}" comes before the first stanza, "cluster:" or "node:"', number)
         elif key not in _KEYS[stanza.kind]:
             known = ", ".join(_KEYS[stanza.kind])
-            refuse(path, f'"{shown(line)}" is no stanza, and no KEY = VALUE of a {stanza.kind}: {known}', number)
+            refuse(path, f'"{shown(line)}" is neither a stanza nor a KEY = VALUE of a {stanza.kind}: {known}', number)
         elif key in stanza.values:
-            refuse(path, f'{key} stands in line {stanza.lines[key]} too: is a line "node:" missing?', number)
+            refuse(path, f'{key} is also set in line {stanza.lines[key]}: is a "node:" line missing?', number)
         else:
             stanza.values[key], stanza.lines[key] = value.strip("\"'"), number

@@ -86,7 +86,7 @@ def parse_dlm_conf(text: str, path: Path) -> DlmConf:
 
 def _read_line(conf: DlmConf, number: int, line: str) -> None:
     if found := describe_invisible(" ".join(line.split())):
-        raise ValueError(f"holds a character that cannot be seen, {found}: type it anew")
+        raise ValueError(f"contains an invisible character, {found}: retype it")
     match re.sub(r"^fence_all\s*=", "fence_all ", line).split():
         case ["fence_all", agent, *words]:
             _add(conf, OldDevice("", agent, _arguments(number, words)))
@@ -106,21 +106,23 @@ def _read_line(conf: DlmConf, number: int, line: str) -> None:
         case _ if setting := re.fullmatch(r"(\w+)\s*=\s*(\S*)", line):
             conf.settings.append(Setting(number, setting[1].lower(), setting[2].strip("\"'")))
         case _:
-            raise ValueError("is no NAME=VALUE, and no complete line device, connect, unfence, fence_all or lockspace")
+            raise ValueError(
+                "is neither NAME=VALUE nor a complete device, connect, unfence, fence_all or lockspace line"
+            )
 
 
 def _arguments(number: int, words: list[str]) -> Arguments:
     pairs = [word.partition("=") for word in words]
     if not all(re.fullmatch(r"[A-Za-z0-9_][\w-]*", key) and equals for key, equals, _ in pairs):
-        raise ValueError("the arguments of an agent are words KEY=VALUE, without blanks inside")
+        raise ValueError("agent arguments must be KEY=VALUE, without spaces inside")
     return Arguments(number, {key: value for key, _, value in pairs})
 
 
 def _add(conf: DlmConf, device: OldDevice) -> None:
     if earlier := conf.devices.get(device.name):
-        raise ValueError(f"{shown(device.name) or 'fence_all'} is defined in line {earlier.arguments.line} too")
+        raise ValueError(f"{shown(device.name) or 'fence_all'} is also defined in line {earlier.arguments.line}")
     if conf.devices and (not device.name or "" in conf.devices):
-        raise ValueError("fence_all and lines device exclude each other: remove one kind")
+        raise ValueError("fence_all and device lines are mutually exclusive: remove one kind")
     conf.devices[device.name] = device
 
 

@@ -89,7 +89,7 @@ def switch_off(name: str, *, unseen: bool, by: str = "", start: str = "") -> str
         by: a command that powers it off and returns once it is off; empty if unknown.
         start: a command that starts its daemon; empty if unknown.
     """
-    power = f"switch {name} off:  {by}" if by else f"switch {name} off, be sure that it is off"
+    power = f"power {name} off:  {by}" if by else f"power {name} off, make sure that it is off"
     off = f"{power}, then:  ocfs2_ctl fence ack {shlex.quote(name)}"
     here = f"start ocfs2_controld on {name}{f':  {start}' if start else ''}"
     return f"{here}; or {off}" if unseen else off

@@ -199,7 +199,7 @@ def _configure(s: Step, event: EngineUp | Configured) -> None:
             s.do(log(Event.NODE_UNFIT, "warning", number=u.number, name=u.name, cause=f"{u.why}; {u.do}"))
     for n in event.nodes:
         if n.unreached and n not in known:
-            cause = f"other nodes do not reach {shown(n.name)}: {n.unreached}; {n.do}"
+            cause = f"other nodes cannot reach {shown(n.name)}: {n.unreached}; {n.do}"
             s.do(log(Event.NOTE, "warning", cause=cause))
     for note in notes:
         if note not in engine.notes:

@@ -329,16 +329,16 @@ def _text(message: ClientMessage) -> bytes:
             return join_words(message.word, fstype, uuid, str(code), service)
         case Status(code, text):
             _check_code(code, message.word, low=0)
-            _check_some(text, "STATUS needs a text: clients take one without for an I/O error")
+            _check_some(text, "STATUS needs a text: clients treat an empty one as an I/O error")
             return join_words(message.word, str(code), text)
         case ItemCount(count):
-            return join_words(message.word, str(framing.number(str(count), "the count of items", _UINT_MAX)))
+            return join_words(message.word, str(framing.number(str(count), "the item count", _UINT_MAX)))
         case Item(text):
             return _item_text(text)
         case Fenced(node, life):
             _check_some(node, "FENCED needs the name of a node")
             if " " in life:
-                raise BadMessage(f"FENCED cannot carry the life {shown(to_bytes(life))}: a boot id holds no blank")
+                raise BadMessage(f"FENCED cannot carry the boot id {shown(to_bytes(life))}: it contains a space")
             return join_words(message.word, f"{node} {life}")
         case Fence(node):
             _check_some(node, "FENCE needs the name of a node")
@@ -354,8 +354,8 @@ def _mount_text(mount: Mount) -> bytes:
         return join_words(mount.word, mount.fstype, mount.uuid, mount.cluster, f"{mount.device} {mount.service}")
     if mount.service.endswith(f" {MOUNT_SERVICE}"):
         raise BadMessage(
-            f"MOUNT cannot carry the service {shown(to_bytes(mount.service))}:"
-            " all before its last word would be taken for the device"
+            f"MOUNT cannot carry the service {shown(to_bytes(mount.service))}: everything before its last word would"
+            " be read as the device"
         )
     return join_words(mount.word, mount.fstype, mount.uuid, mount.cluster, mount.device, mount.service)
 
@@ -384,7 +384,7 @@ def _mresult(fstype: str, uuid: str, code: str, service: str) -> MountResult:
 def _status(code: str, text: str) -> Status:
     value = _strtol(code)
     if value is None:
-        raise BadMessage(f"STATUS needs a number of 32 bits for its code, not {shown(to_bytes(code))}")
+        raise BadMessage(f"STATUS needs a 32-bit number as its code, not {shown(to_bytes(code))}")
     return Status(value, text)
 
 
@@ -397,7 +397,7 @@ def _fenced(rest: str) -> Fenced:
     """Build a Fenced. The boot id is the last word, so the node name may contain spaces."""
     node, blank, life = rest.rpartition(" ")
     if not blank:
-        raise BadMessage("FENCED takes 2 arguments, but 1 came: the life of the node is missing")
+        raise BadMessage("FENCED takes 2 arguments, but got 1: the node's boot id is missing")
     _check_some(node, "FENCED needs the name of a node")
     return Fenced(node, life)
 
@@ -439,7 +439,7 @@ _FORMS: Final[Mapping[bytes, tuple[int, Callable[..., ClientMessage]]]] = {
     b"LISTFS": (2, ListFs),
     b"LISTMOUNTS": (2, ListMounts),
     b"LISTCLUSTERS": (0, ListClusters),
-    b"ITEMCOUNT": (1, lambda count: ItemCount(framing.number(count, "the count of items", _UINT_MAX))),
+    b"ITEMCOUNT": (1, lambda count: ItemCount(framing.number(count, "the item count", _UINT_MAX))),
     b"ITEM": (1, Item),
     b"DUMP": (0, Dump),
     b"REPORT": (0, Report),

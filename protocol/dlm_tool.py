@@ -104,9 +104,9 @@ def parse(header: bytes) -> ToolRequest:
     """
     magic, version, command, option, length, data, _, _, name = HEADER.unpack(header)
     if magic != MAGIC or version >> 16 != VERSION >> 16:
-        raise BadMessage("it is no request of libdlmcontrol, version 1")
+        raise BadMessage("it is not a libdlmcontrol version 1 request")
     if not 0 <= length - HEADER.size <= MAX_BODY:
-        raise BadMessage(f"no request has {length} bytes")
+        raise BadMessage(f"invalid request length of {length} bytes")
     return ToolRequest(command, option, data, to_text(name.partition(b"\0")[0]), length - HEADER.size)
 
 

@@ -60,7 +60,7 @@ def to_bytes(text: str) -> bytes:
     try:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError as error:
-        raise BadMessage(f"{text[:_EXCERPT]!a} cannot be sent: it holds half a surrogate pair") from error
+        raise BadMessage(f"{text[:_EXCERPT]!a} cannot be sent: it contains an unpaired surrogate") from error
 
 
 def shown(raw: bytes) -> str:
@@ -110,9 +110,9 @@ def encode(text: bytes) -> bytes:
             I/O error. Nothing is truncated here, because that would change an argument.
     """
     if len(text) > MAX_TEXT:
-        raise TextTooLong(f"{shown(text)} cannot be sent: {len(text)} bytes, and a record carries {MAX_TEXT}")
+        raise TextTooLong(f"{shown(text)} cannot be sent: {len(text)} bytes, but a record holds at most {MAX_TEXT}")
     if b"\0" in text:
-        raise TextTooLong(f"{shown(text)} cannot be sent: a NUL inside would end it there")
+        raise TextTooLong(f"{shown(text)} cannot be sent: it contains a NUL byte, which would truncate it")
     return text.ljust(RECORD, b"\0")
 
 
@@ -183,9 +183,9 @@ def words(text: bytes, arity: int) -> tuple[bytes, list[bytes]]:
     """
     word, *arguments = text.split(b" ", arity) if arity else [text]
     if not arity and b" " in text:
-        raise BadMessage(f"{shown(command(text))} takes no arguments and no blank behind it, but {shown(text)} came")
+        raise BadMessage(f"{shown(command(text))} takes no arguments and no trailing space, but got {shown(text)}")
     if len(arguments) < arity:
-        raise BadMessage(f"{shown(word)} takes {arity} arguments, but {len(arguments)} came: {shown(text)}")
+        raise BadMessage(f"{shown(word)} takes {arity} arguments, but got {len(arguments)}: {shown(text)}")
     return word, arguments
 
 
@@ -198,7 +198,7 @@ def join_words(word: str, *arguments: str) -> bytes:
     for argument in arguments[:-1]:
         if " " in argument:
             raise BadMessage(
-                f"{word} cannot carry {shown(to_bytes(argument))}: only its last argument may hold a blank"
+                f"{word} cannot carry {shown(to_bytes(argument))}: only its last argument may contain a space"
             )
     return to_bytes(" ".join((word, *arguments)))
 

@@ -67,7 +67,7 @@ class Refreshed:
 
 def _refresh(volume: str, size: str, lockspace: str, group: str) -> Refresh:
     if not VOLUME.fullmatch(volume):
-        raise BadMessage(f"{shown(to_bytes(volume))} is no UUID of a logical volume")
+        raise BadMessage(f"{shown(to_bytes(volume))} is not the UUID of a logical volume")
     return Refresh(volume, number(size, "the size", _TOP), lockspace, group)
 
 
@@ -90,7 +90,7 @@ def parse_request(text: bytes) -> Refresh:
     """Parse a request from ocfs2_grow. Raises BadMessage."""
     request = read(text, {b"REFRESH": (4, _refresh)})
     if request is None:
-        raise BadMessage(f"{shown(text)} is no REFRESH")
+        raise BadMessage(f"{shown(text)} is not a REFRESH request")
     return request
 
 
@@ -98,7 +98,7 @@ def parse(payload: bytes) -> RefreshAsked | Refreshed:
     """Parse a message from a daemon. Raises BadMessage."""
     word = read(payload[len(_VERSION) :], _FORMS) if payload.startswith(_VERSION) else None
     if word is None:
-        raise BadMessage(f"{shown(payload)} is no word of version 1")
+        raise BadMessage(f"{shown(payload)} is not a version 1 message")
     return word
 
 

@@ -78,7 +78,7 @@ def mode_of(magic: int) -> Mode:
     try:
         return Mode(magic >> _MODE_SHIFT)
     except ValueError:
-        raise BadMessage(f"block {magic:#06x} is of a mode that this version does not know") from None
+        raise BadMessage(f"block {magic:#06x} has a mode that this version does not know") from None
 
 
 def hexadecimal(data: bytes) -> str:
@@ -162,7 +162,7 @@ class Subsystem:
 
     def __post_init__(self) -> None:
         if self.magic >> _MODE_SHIFT != self.mode.value:
-            raise ValueError(f"{self.key}: magic {self.magic:#06x} is not of the mode {self.mode.name}")
+            raise ValueError(f"{self.key}: magic {self.magic:#06x} does not have the mode {self.mode.name}")
 
     def value(self, data: bytes) -> str:
         """Format the data for display, even if its length is wrong."""
@@ -206,7 +206,7 @@ def encode(blocks: Mapping[int, bytes]) -> bytes:
     """
     for magic, data in blocks.items():
         if len(data) > MAX_DATA:
-            raise ValueError(f"block {magic:#06x}: {len(data)} bytes of data; {MAX_DATA} is the most")
+            raise ValueError(f"block {magic:#06x}: {len(data)} bytes of data; the limit is {MAX_DATA}")
     return b"".join(_HEADER.pack(magic, len(data)) + data for magic, data in sorted(blocks.items()))
 
 
@@ -220,13 +220,15 @@ def decode(raw: bytes) -> dict[int, bytes]:
     at = 0
     while at < len(raw):
         if len(raw) - at < _HEADER.size:
-            raise BadMessage(f"{len(raw) - at} bytes where a handshake block should begin: cut short")
+            raise BadMessage(f"{len(raw) - at} bytes where a handshake block should begin: truncated")
         magic, length = _HEADER.unpack_from(raw, at)
         at += _HEADER.size
         if len(raw) - at < length:
-            raise BadMessage(f"block {magic:#06x} says {length} bytes of data, but {len(raw) - at} are left: cut short")
+            raise BadMessage(
+                f"block {magic:#06x} declares {length} bytes of data, but {len(raw) - at} are left: truncated"
+            )
         if magic in blocks:
-            raise BadMessage(f"block {magic:#06x} comes twice")
+            raise BadMessage(f"block {magic:#06x} appears twice")
         mode_of(magic)
         blocks[magic] = raw[at : at + length]
         at += length
@@ -358,7 +360,7 @@ class Handshake:
         name, blocks = node
         for magic, data in sorted(blocks.items()):
             if mode_of(magic) is Mode.NEGOTIATE and len(data) != _VERSION.size:
-                return Refusal(self._key(magic), name, f"{hexadecimal(data)} is no version", name, "", _UPDATE)
+                return Refusal(self._key(magic), name, f"{hexadecimal(data)} is not a version", name, "", _UPDATE)
         return None
 
     def _equal(self, magic: int, one: bytes, other: bytes) -> bool:

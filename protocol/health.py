@@ -138,7 +138,7 @@ def _message(fields: dict[str, Any]) -> Message | None:
 def _problem(fields: dict[str, Any]) -> Problem:
     lockspaces, seconds = tuple(map(_text, _typed(fields["lockspaces"], list))), _typed(fields["seconds"], float)
     if not lockspaces or not 0 <= seconds < float("inf"):
-        raise ValueError("a problem has a lockspace and a duration")
+        raise ValueError("a problem needs a lockspace and a duration")
     peer, port = _typed(fields["peer"], int), _typed(fields["port"], int)
     return Problem(
         Kind(fields["kind"]), lockspaces, peer, _text(fields["place"]), port, _text(fields["detail"]), seconds

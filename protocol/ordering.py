@@ -199,12 +199,14 @@ def _check_directory(name: str, what: str) -> str:
     if not name:
         raise BadMessage(f"a {what} needs a name")
     if len(raw) > MAX_NAME:
-        raise BadMessage(f"the {what} name {shown(raw)} has {len(raw)} bytes; {MAX_NAME} is the most")
+        raise BadMessage(f"the {what} name {shown(raw)} has {len(raw)} bytes; the limit is {MAX_NAME}")
     if name in (".", ".."):
-        raise BadMessage(f'a {what} cannot be named "{name}": each directory has that entry already')
+        raise BadMessage(f'a {what} cannot be named "{name}": every directory already has that entry')
     for letter, called in (("/", "a slash"), ("\0", "a NUL"), ("\n", "a newline")):
         if letter in name:
-            raise BadMessage(f"the {what} name {shown(raw)} holds {called}, which no directory of the kernel can have")
+            raise BadMessage(
+                f"the {what} name {shown(raw)} contains {called}, which is not allowed in a configfs directory name"
+            )
     return name
 
 
@@ -280,7 +282,7 @@ def _sequence(value: int) -> str:
 def _errno(digits: str) -> int:
     value = number(digits, "an errno", _INT_MAX)
     if value == 0:
-        raise BadMessage("REFUSED needs a positive errno: 0 would say that it worked")
+        raise BadMessage("REFUSED needs a positive errno: 0 would mean success")
     return value
 
 

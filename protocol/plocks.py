@@ -88,13 +88,13 @@ def decode(message: bytes) -> list[LockRecord]:
         BadLockMessage: it is not a valid message.
     """
     if not message.startswith(_MAGIC) or len(message) < len(_HEAD):
-        raise BadLockMessage("it is no message about POSIX locks")
+        raise BadLockMessage("it is not a POSIX lock message")
     if (major := message[len(_MAGIC)]) != MAJOR:
-        raise BadLockMessage(f"it has version {major} of the protocol for POSIX locks, and this daemon has {MAJOR}")
+        raise BadLockMessage(f"it has version {major} of the POSIX lock protocol, but this daemon has {MAJOR}")
     if (len(message) - len(_HEAD)) % _RECORD.size:
-        raise BadLockMessage(f"its {len(message)} bytes end within a word")
+        raise BadLockMessage(f"its {len(message)} bytes end in the middle of a record")
     words = list(map(LockRecord._make, _RECORD.iter_unpack(message[len(_HEAD) :])))
     for word in words:
         if word.verb <= Verb.BUSY and not (word.start <= word.end <= LAST_BYTE and word.value <= LAST_BYTE):
-            raise BadLockMessage(f"bytes {word.start} to {word.end}, or place {word.value}, are out of range")
+            raise BadLockMessage(f"bytes {word.start} to {word.end}, or position {word.value}, are out of range")
     return words

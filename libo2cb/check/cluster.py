@@ -55,7 +55,7 @@ def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
     if why := bad_cluster_name(engine.cluster):
         found.append(failed("names", f'cluster "{engine.cluster}": {why}', remedies.cluster))
     elif config.cluster.name not in {None, engine.cluster}:
-        what = f"{kind} serves cluster {engine.cluster}, and cluster.name is {config.cluster.name}"
+        what = f"{kind} runs cluster {engine.cluster}, but cluster.name is {config.cluster.name}"
         found.append(failed("names", what, f"correct cluster.name in controld.toml, or {remedies.cluster_key}"))
     if all(node.number != engine.local for node in engine.nodes):
         found.append(failed("names", f"this node, id {engine.local}, is not in the nodelist", "add it to the nodelist"))
@@ -66,7 +66,7 @@ def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
         except O2cbError as error:
             found.append(failed("names", f"{error.head()}: {error.why}", error.do))
         if node.unreached:
-            found.append(failed("names", f"other nodes do not reach {node.name}: {node.unreached}", node.do))
+            found.append(failed("names", f"other nodes cannot reach {node.name}: {node.unreached}", node.do))
     me = messages.nodelist(engine.nodes).get(str(engine.local))
     yield from found or [passed("names", f"this is {me} in cluster {engine.cluster}")]
     yield from (note("names", text) for text in engine.notes)
@@ -89,7 +89,10 @@ def check_quorum_device(engine: EngineUp, members: Members, with_vote: Collectio
     if with_vote is None:
         return skipped("quorum", "cannot tell whether the quorum device votes", "corosync-quorumtool -s")
     if without := [n.name for n in engine.nodes if n.number in members.members and n.number not in with_vote]:
-        do = "there: systemctl start corosync-qdevice; corosync-qdevice-tool -s shows whether it reaches corosync-qnetd"
+        do = (
+            "on those nodes: systemctl start corosync-qdevice; corosync-qdevice-tool -s shows whether it reaches"
+            " corosync-qnetd"
+        )
         return failed("quorum", device_without_vote(without), do)
     return passed("quorum", "the quorum device votes for every member")
 

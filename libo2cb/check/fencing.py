@@ -28,8 +28,8 @@ def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
     """What the kind of fencing means, and what is unwise in its setup."""
     if fencing.kind == "manual":
         what = (
-            "manual: when a node is lost, its volumes stop on all nodes until you have switched it off and typed"
-            " ocfs2_ctl fence ack NODE"
+            "manual: when a node fails, its volumes stop on all nodes until you have powered it off and run ocfs2_ctl"
+            " fence ack NODE"
         )
         yield note("fencing", what, f"to recover unattended, {_AGENTS}")
     elif fencing.kind == "none":
@@ -40,13 +40,13 @@ def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
     elif fencing.kind == "pacemaker":
         yield from _check_pacemaker(fencing)
     elif fencing.kind == "heartbeat":
-        what = "heartbeat: a lost node is trusted to reset itself, which a paused guest or a stuck kernel does not"
-        yield note("fencing", what, f"to switch it off, {_AGENTS}")
+        what = "heartbeat: a failed node is trusted to reset itself, which a paused guest or a stuck kernel does not"
+        yield note("fencing", what, f"to power it off, {_AGENTS}")
     elif fencing.kind == "command":
         if why := why_not_runnable("fencing.command", fencing.command):
             yield failed("fencing", why, "install it, or correct controld.toml")
         else:
-            yield note("fencing", f"{fencing.command[0]} is there; a command cannot be tested without fencing a node")
+            yield note("fencing", f"{fencing.command[0]} exists; a command cannot be tested without fencing a node")
 
 
 def _check_secrets(fencing: Fencing) -> Iterator[CheckLine]:
@@ -100,13 +100,13 @@ def check_partition(fencing: Fencing, engine: EngineUp, *, device_votes: bool = 
     known = {name.casefold() for name in names.values()}
     for name in dict.fromkeys((fencing.survivor, *fencing.named_nodes)):
         if name and name.casefold() not in known:
-            do = f"write one of {' '.join(names.values())} in controld.toml"
+            do = f"use one of {' '.join(names.values())} in controld.toml"
             yield failed("fencing", f"[fencing] names {name}, which is not in the nodelist", do)
     if len(names) != TWO or engine.votes.single_partition:
         return
     if engine.votes.device:
         if device_votes:  # otherwise the line about quorum says what is wrong
-            yield passed("fencing", "two nodes: the quorum device decides who survives a cut")
+            yield passed("fencing", "two nodes: the quorum device decides who survives a partition")
     elif not engine.two_node or fencing.mode != "command":
         alone = [name for n, name in names.items() if not engine.two_node and engine.votes.has_quorum({n}, names)]
         yield note("fencing", advice(TWO, fencing.mode, two_node=engine.two_node, alone="".join(alone[:1]))[-1])
@@ -119,9 +119,9 @@ def check_partition(fencing: Fencing, engine: EngineUp, *, device_votes: bool = 
 def _check_pacemaker_race(fencing: Fencing) -> Iterator[CheckLine]:
     with suppress(DeviceError):  # check_kind reports it
         if pacemaker.fence_setup(fencing.timeout).delayed:
-            yield passed("fencing", "two nodes: the delay of Pacemaker's devices decides who survives a cut")
+            yield passed("fencing", "two nodes: the delay of Pacemaker's devices decides who survives a partition")
         else:
-            what = "two nodes: no device of Pacemaker has a delay, so after a cut each may fence the other"
+            what = "two nodes: no device of Pacemaker has a delay, so after a partition each may fence the other"
             yield note("fencing", what, "set pcmk_delay_base for the survivor; priority-fencing-delay is not enough")
 
 
@@ -131,6 +131,6 @@ def _check_delay(fencing: Fencing, engine: EngineUp) -> CheckLine:
     if fencing.kind == "agents":
         return check_fence_race(fencing, FenceContext(nodes=engine.nodes), first, *names.values())
     if delay := fencing.survivor_delay:
-        return passed("fencing", f"two nodes: {first} survives a cut, the other waits {delay:g} s to fence it")
-    what = "two nodes: after a cut each switches the other off, unless the device waits for one of them"
+        return passed("fencing", f"two nodes: {first} survives a partition, the other waits {delay:g} s to fence it")
+    what = "two nodes: after a partition each powers the other off, unless the device waits for one of them"
     return note("fencing", what, "set fencing.delay = 20 in controld.toml on both")

@@ -24,7 +24,7 @@ def check_kernel(kernel: Kernel, *, classic_volumes: bool = False) -> Iterator[C
         passed("kernel", f"{', '.join(needed)} are loaded")
     ]
     if traits(kernel.driver).lockspaces and Path("/sys/class/misc/dlm-control").exists():
-        yield from [*_devices()] or [passed("devices", f"{', '.join(_DEVICES)} are there")]
+        yield from [*_devices()] or [passed("devices", f"{', '.join(_DEVICES)} exist")]
 
 
 def _modules(needed: tuple[str, ...]) -> Iterator[CheckLine]:
@@ -54,7 +54,7 @@ def _devices() -> Iterator[CheckLine]:
             yield failed("devices", f"{path} is missing", f"mknod -m 600 {path} c {numbers}")
         elif name != "dlm-control" and path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH):
             yield failed(
-                "devices", f"every user can open {path}, and interfere with locks", f"chmod 600 {path}; {_RULES}"
+                "devices", f"every user can open {path} and interfere with locks", f"chmod 600 {path}; {_RULES}"
             )
     if not Path("/dev/misc/dlm-control").exists():
         yield failed("devices", "/dev/misc/dlm-control is missing, which fsck.ocfs2 and LVM need", _RULES)

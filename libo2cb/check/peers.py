@@ -114,11 +114,11 @@ def _ports(
     for source, target, reached in ((here, peer, there), (peer, here, back)):
         if reached is False:
             do = f"allow TCP from {source.address} to {target.address} port {port} in the firewalls of both"
-            yield failed("ports", f"{source.name} does not reach {target.name} at TCP port {port}", do)
+            yield failed("ports", f"{source.name} cannot reach {target.name} at TCP port {port}", do)
     if there and back:
         yield passed("ports", f"TCP port {port} is open from here to {peer.name}, and back")
     elif there and back is None:
-        what = f"{peer.name}, or its firewall, answers at TCP port {port}; the other direction was not tested"
+        what = f"{peer.name}, or its firewall, answers on TCP port {port}; the other direction was not tested"
         yield note("ports", what, f"ocfs2_ctl check on {peer.name}")
 
 
@@ -128,7 +128,7 @@ def _port_listeners(here: ConfiguredNode, port: int) -> Iterator[CheckLine]:
     with suppress(psutil.Error):
         listening = (c for c in psutil.net_connections("tcp") if c.status == psutil.CONN_LISTEN)
         for pid in {c.pid for c in listening if c.pid and tuple(c.laddr) in ours}:
-            what = f"{psutil.Process(pid).name()} (pid {pid}) listens at TCP port {port}, which the kernel needs"
+            what = f"{psutil.Process(pid).name()} (pid {pid}) is listening on TCP port {port}, which the kernel needs"
             yield failed("ports", what, "stop that program, or set another cluster.port in controld.toml on all nodes")
 
 
@@ -156,7 +156,7 @@ def _views(
         found += [
             failed(
                 "peers",
-                f"{name} runs with {key} {view.settings[key]}, and the file here has {value}",
+                f"{name} runs with {key} {view.settings[key]}, but the file here has {value}",
                 "make controld.toml the same on all nodes; where it was changed: "
                 + ("ocfs2_ctl replace" if key.startswith("fencing.") else choose.choose_setup(config).restart_all),
             )

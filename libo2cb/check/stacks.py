@@ -71,7 +71,7 @@ def _dlm_controld() -> Iterator[CheckLine]:
     for process in psutil.process_iter(["name", "status"]):
         if process.info["name"] == "dlm_controld" and process.info["status"] != psutil.STATUS_ZOMBIE:
             do = f"unmount, and stop LVM's lockspaces, on all nodes; systemctl disable --now dlm; {_ENABLE_DAEMONS}"
-            yield failed("stacks", f"dlm_controld runs, with pid {process.pid}", do)
+            yield failed("stacks", f"dlm_controld is running with pid {process.pid}", do)
             return
 
 

@@ -35,18 +35,18 @@ def check_fence_race(fencing: Fencing, context: FenceContext, survivor: str, oth
     try:
         devices = [[device_for(t, fencing, context) for t in fencing.devices_of(node)] for node in (other, survivor)]
         if not all(devices):
-            return skipped("fencing", "two nodes: who survives a cut is known only when both have a device")
+            return skipped("fencing", "two nodes: who survives a partition is known only when both have a device")
         if all(device.fence_seconds() is None for device in (*devices[0], *devices[1])):
-            return passed("fencing", "two nodes: the shared disk decides who survives a cut")
+            return passed("fencing", "two nodes: the shared disk decides who survives a partition")
         ours, theirs = map(_durations, devices)
     except DeviceError as trouble:
-        return skipped("fencing", f"two nodes: who survives a cut is not known: {trouble}")
+        return skipped("fencing", f"two nodes: who survives a partition is unknown: {trouble}")
     lead = fencing.survivor_delay + theirs.earliest
     do = f"set fencing.delay = {math.ceil(ours.slowest - theirs.earliest + SWITCHING_SECONDS)} in controld.toml on both"
     if not fencing.survivor_delay and not fencing.survivor and theirs.usual < ours.earliest:
         return check_fence_race(fencing.model_copy(update={"survivor": other, "delay": 0.0}), context, other, survivor)
     if not lead and not ours.earliest:
-        return failed("fencing", "two nodes: after a cut each switches the other off, as neither has a delay", do)
+        return failed("fencing", "two nodes: after a partition each powers the other off, as neither has a delay", do)
     waits = f"{other} waits {lead:g} s to fence it"
     if lead <= ours.usual:
         takes = f"{survivor} needs about {ours.usual:g} s to fence {other}"
@@ -57,7 +57,7 @@ def check_fence_race(fencing: Fencing, context: FenceContext, survivor: str, oth
     if lead <= ours.slowest:
         takes = f"with all its levels and time-outs, {survivor} can need {ours.slowest:g} s to fence {other}"
         return note("fencing", f"two nodes: the delay may be too short for {survivor} to survive: {takes}; {waits}", do)
-    return passed("fencing", f"two nodes: {survivor} survives a cut, the other waits {lead:g} s to fence it")
+    return passed("fencing", f"two nodes: {survivor} survives a partition, the other waits {lead:g} s to fence it")
 
 
 def _durations(devices: list[Device]) -> _Fence:

@@ -80,7 +80,7 @@ async def read_all(paths: Iterable[str]) -> Seen:
         except SuperblockError as error:
             return path, error
         except TimeoutError:
-            return path, Unreadable(path, says=f"does not answer in {READ_SECONDS:g} s", do="repair the path to it")
+            return path, Unreadable(path, says=f"does not answer within {READ_SECONDS:g} s", do="repair the path to it")
 
     return dict(await asyncio.gather(*map(read, dict.fromkeys(paths))))
 
@@ -172,7 +172,9 @@ def _duplicate(volume: Volume, paths: Sequence[str], fstab: Sequence[FstabLine])
     do = f"if they are paths to one disk, start multipathd; if one is a copy, hide it, or run {new_uuid} on the copy"
     for line in fstab:
         if _has_tag(volume, line.source):
-            return failed("volumes", f"{what}: /etc/fstab line {line.number} may mount another on each node", do)
+            return failed(
+                "volumes", f"{what}: /etc/fstab line {line.number} may mount a different one on each node", do
+            )
     return note("volumes", f"{what}: mounting different ones on two nodes corrupts both", do)
 
 
@@ -253,7 +255,7 @@ def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:
     if line.fstype not in fstab_rules.CLUSTER_TYPES and not isinstance(error, Unreadable):
         return
     if isinstance(error, NotOcfs2):
-        why = f"{line.source} holds no {line.fstype} filesystem"
+        why = f"{line.source} contains no {line.fstype} filesystem"
     else:
         why = error.head() if isinstance(error, SuperblockError) else f"no device here has {line.source}"
     units = [f"ocfs2-lvm@{group}.service" for group in line.started_groups if not isinstance(error, NotOcfs2)]
@@ -268,7 +270,7 @@ def _source_mistakes(line: FstabLine, found: Sequence[Volume], cluster: str) -> 
     elif found:
         fstype, uuid = _type_of(found[0]), str(UUID(found[0].uuid))
         if line.source.startswith(("UUID=", "/dev/disk/by-uuid/")) and not line.source.endswith(uuid):
-            yield "blkid and udev know a UUID only in lower case, with hyphens", f"write UUID={uuid}"
+            yield "blkid and udev recognize a UUID only in lower case, with hyphens", f"write UUID={uuid}"
         if not {fstype, "auto"} & {*line.fstype.split(",")}:
             yield f"the type is {line.fstype}, but the volume is {fstype}", f"write {fstype} in the third field"
     for table in line.values("locktable"):

@@ -66,23 +66,27 @@ class Connection:
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("@ll", seconds, 0))
         subject = f"socket {shown(self.name, 120)}"
         if "\0" in self.name or self.name in {"", "@"}:  # the kernel would truncate the path at a NUL
-            raise ConfigurationError(subject, says="is no name of a socket", why="it is empty or holds a NUL byte")
+            raise ConfigurationError(
+                subject, says="is not a valid socket name", why="it is empty or contains a NUL byte"
+            )
         try:
             connect_to_daemon(self._socket, self.name)
         except OSError as error:
             verbosef(Scope.O2CB, "connect", self.name, result=error)
             if error.errno in {errnos.ECONNREFUSED, errnos.ENOENT, errnos.ENOTDIR}:
-                raise ServiceUnavailable(subject, says="has no daemon", do=f"start {self.daemon}") from error
+                raise ServiceUnavailable(subject, says="has no daemon listening", do=f"start {self.daemon}") from error
             if error.errno == errnos.EAGAIN:
-                why = f"its daemon took no connection in {seconds} s"
-                raise ServiceUnavailable(subject, says="is jammed", why=why, do="look into its log") from error
+                why = f"its daemon accepted no connection within {seconds} s"
+                raise ServiceUnavailable(
+                    subject, says="is not accepting connections", why=why, do="see its log"
+                ) from error
             if error.errno in {errnos.EACCES, errnos.EPERM}:
-                raise PermissionDenied(subject, says="is not for this user", do="do it as root") from error
+                raise PermissionDenied(subject, says="is not accessible to this user", do="run this as root") from error
             if error.errno is None:  # raised by Python itself: the path is too long
-                raise ConfigurationError(subject, says="is no name of a socket") from error
+                raise ConfigurationError(subject, says="is not a valid socket name") from error
             raise self._unreachable(error) from error
         except ValueError as error:
-            raise ConfigurationError(subject, says="is no name of a socket") from error
+            raise ConfigurationError(subject, says="is not a valid socket name") from error
         verbosef(Scope.O2CB, "connect", self.name)
 
     def _unreachable(self, error: OSError) -> ServiceUnavailable:
@@ -93,12 +97,12 @@ class Connection:
         """Check the server's uid, because any user can bind an abstract name before the daemon does."""
         pid, uid, _ = peer_credentials(self._socket)
         if uid not in trusted_uids:
-            program = f"{program_name(pid)} (pid {pid})" if pid else "a program that this namespace does not show"
+            program = f"{program_name(pid)} (pid {pid})" if pid else "a program outside this PID namespace"
             raise PermissionDenied(
                 f"socket {shown(self.name, 120)}",
-                says="is not the daemon's",
-                why=f"uid {uid} listens there with {program}, and is not to be trusted",
-                do=f"end that program and start {self.daemon}",
+                says="does not belong to the daemon",
+                why=f"uid {uid} is listening on it with {program}, and is not trusted",
+                do=f"stop that program and start {self.daemon}",
             )
 
     def __enter__(self) -> Self:
@@ -121,7 +125,7 @@ class Connection:
             self._socket.sendall(record, socket.MSG_NOSIGNAL)
         except OSError as error:
             verbosef(Scope.O2CB, "send", self.name, record, result=error)
-            raise self._broken("does not take the message", f"look whether {self.daemon} still runs") from error
+            raise self._broken("did not accept the message", f"check whether {self.daemon} is still running") from error
         sent(Scope.O2CB, self.name, len(record), to_text(record.rstrip(b"\0")))
 
     def receive(self) -> client.ClientMessage | None:
@@ -137,7 +141,7 @@ class Connection:
         try:
             return client.parse(self._texts.pop(0))
         except BadMessage as error:
-            raise self._broken("answers what is no message", "look who listens there") from error
+            raise self._broken("sent an invalid message", "check which process is listening on it") from error
 
     def idle(self) -> None:
         """Check that the daemon has sent nothing unsolicited.
@@ -148,7 +152,7 @@ class Connection:
         if not self._texts and not self._decoder.pending:
             self._read()
         if self._texts or self._decoder.pending:
-            raise self._broken("says more than it was asked", "look who listens there")
+            raise self._broken("sent an unexpected message", "check which process is listening on it")
 
     def _read(self) -> None:
         try:
@@ -157,12 +161,14 @@ class Connection:
             return
         except OSError as error:
             verbosef(Scope.O2CB, "recv", self.name, result=error)
-            raise self._broken("broke", f"look whether {self.daemon} still runs") from error
+            raise self._broken("broke", f"check whether {self.daemon} is still running") from error
         if not data:
             verbosef(Scope.O2CB, "recv", self.name, result=0)
             half = self._decoder.pending
-            says = f"ended inside an answer, after {half} of {RECORD} bytes" if half else "ended without an answer"
-            raise self._broken(says, f"look into the log of {self.daemon}")
+            says = (
+                f"closed in the middle of a reply, after {half} of {RECORD} bytes" if half else "closed without a reply"
+            )
+            raise self._broken(says, f"see the log of {self.daemon}")
         self._texts = self._decoder.feed(data)
         told = "; ".join(to_text(t) for t in self._texts) or "(part of a record)"
         received(Scope.O2CB, self.name, len(data), told)
@@ -182,7 +188,7 @@ class Connection:
             IoError: see `receive`; also on timeout.
         """
         if every <= 0:
-            raise ValueError(f"every must be more than 0 seconds, not {every}")
+            raise ValueError(f"`every` must be more than 0 seconds, not {every}")
         poll = select.poll()
         poll.register(self._socket, select.POLLIN)
         start = time.monotonic()
@@ -195,7 +201,7 @@ class Connection:
             if timeout is not None and elapsed >= timeout:
                 raise IoError(
                     what,
-                    says=f"was not answered in {timeout:g} s",
+                    says=f"was not answered within {timeout:g} s",
                     do=f"see what {self.daemon} waits for: ocfs2_ctl status",
                 )
             if waiting is not None and elapsed >= calls * every:

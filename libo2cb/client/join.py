@@ -176,7 +176,7 @@ class GroupJoin:
             status = _status(self._connection.wait(what, timeout))
             if status.code:
                 subject = f"the mount's result ({describe_code(result)}) for filesystem {shown(self.uuid)}"
-                raise DaemonRefused(subject, "was not taken", status.code, status.text)
+                raise DaemonRefused(subject, "was not accepted", status.code, status.text)
         finally:
             self.close()
 
@@ -253,15 +253,15 @@ def _encode(message: client.ClientMessage, uuid: str) -> bytes:
         return client.encode(message)
     except (BadMessage, TextTooLong) as error:
         raise IoError(
-            f"{message.word} of filesystem {shown(uuid)}", says="cannot be sent", do="use a short path without blanks"
+            f"{message.word} of filesystem {shown(uuid)}", says="cannot be sent", do="use a short path without spaces"
         ) from error
 
 
 def _status(message: client.ClientMessage) -> client.Status:
     if isinstance(message, client.Status):
         return message
-    raise InternalFailure("ocfs2_controld", says=f"answered {message.word} where STATUS was due")
+    raise InternalFailure("ocfs2_controld", says=f"answered {message.word} instead of STATUS")
 
 
 def _over(uuid: str) -> O2cbError:
-    return ServiceUnavailable(f"filesystem {shown(uuid)}", says="has no open join here", do="begin one first")
+    return ServiceUnavailable(f"filesystem {shown(uuid)}", says="has no join in progress", do="begin one first")

@@ -62,12 +62,12 @@ def node_up(config: Config, region: str, node: str, device: Callable[[], str], w
             return f"{name} is up in {_title(group)}"
         raise RegionInUse(
             f"node {name}",
-            says=f"is not up in {region}, and is not put up from here",
-            why="a node joins by its own word: then every member holds its lock, and it theirs",
-            do=f"say it on {name}: {_COMMAND} --node-up {name} -u {region}",
+            says=f"is not up in {region}, and cannot be brought up from another node",
+            why="a node must request its own join, so that it and the members lock each other's node entries",
+            do=f"run on {name}: {_COMMAND} --node-up {name} -u {region}",
         )
     if group is not None and any(holder.service == MANAGER for holder in group.holders):
-        raise NodeExists(f"node {name}", says=f"is up in {region} already, by a manager")
+        raise NodeExists(f"node {name}", says=f"is already up in {region}, held by a manager")
     volume = read_superblock(path := device())
     if volume.uuid != region:
         raise UnknownRegion(f"region {region}", says="is not on this device", why=f"{path} holds {volume.uuid}")
@@ -81,7 +81,7 @@ def node_up(config: Config, region: str, node: str, device: Callable[[], str], w
         waiting=waiting,
     )
     complete_group_join(join, 0)
-    return f"{name} is up in {volume.label or region}, and all its members have linked it"
+    return f"{name} is up in {volume.label or region}, and all its members have added it"
 
 
 def node_down(config: Config, region: str, node: str) -> str:
@@ -118,26 +118,26 @@ def node_down(config: Config, region: str, node: str) -> str:
             f"node {name}",
             says=f"would stay up in {_title(group)}",
             why=f"it is in use there by {', '.join(users)}",
-            do="unmount it and end what holds it, then say it again",
+            do="unmount it and release its other references, then try again",
         )
     group_leave(region, MANAGER, socket_name=config.sockets.clients, trusted_uids=server_uids(config))
     if len(ours) + len(unnamed) > 1:
-        left = "by somebody since before the restart of ocfs2_controld: if that was you, say it again"
-        return f"the hold ends, and {name} stays up in {_title(group)}: it is held {left}"
+        left = "by an unknown holder from before the restart of ocfs2_controld: if that was you, run this again"
+        return f"the reference is released, but {name} stays up in {_title(group)}: it is held {left}"
     return f"{name} leaves {_title(group)}"
 
 
 def _down_elsewhere(setup: Setup, group: Group | None, region: str, name: str, number: int) -> str:
     if group is None:
         return f"{name} is not up in {region}"
-    subject, says = f"node {name}", f"cannot be put down in {_title(group)}"
+    subject, says = f"node {name}", f"cannot be taken down in {_title(group)}"
     _not_lost(setup, group, name, number, says=says)
     if number not in group.links:
         return f"{name} is not up in {region}"
     if any(member.number == number for member in group.members):
-        do = f"unmount it on {name}; a node that is dead is lost to the cluster engine, and fenced"
-        raise RegionInUse(subject, says=says, why="it is a living member", do=do)
-    raise RegionInUse(subject, says=says, why="it is on its way in or out", do=f"see {_COMMAND} status, and try again")
+        do = f"unmount it on {name}; a dead node drops out of the membership and is fenced"
+        raise RegionInUse(subject, says=says, why="it is a live member", do=do)
+    raise RegionInUse(subject, says=says, why="it is joining or leaving", do=f"see {_COMMAND} status, and try again")
 
 
 def _not_lost(setup: Setup, group: Group, name: str, number: int, *, says: str) -> None:
@@ -146,9 +146,9 @@ def _not_lost(setup: Setup, group: Group, name: str, number: int, *, says: str) 
         if lost.number != number or (lost.fenced and number not in group.links):
             continue
         if lost.fenced:
-            why, do = "it is lost and fenced, and its link goes with the next START", f"see {_COMMAND} status"
+            why, do = "it has failed and is fenced, and the next START removes it", f"see {_COMMAND} status"
         else:
-            why = "it is lost and not yet fenced, and may still write"
+            why = "it has failed and is not yet fenced, so it may still write"
             do = setup.switch_off(name, unseen=False)
         raise RegionInUse(f"node {name}", says=says, why=why, do=do)
 
@@ -168,8 +168,8 @@ def _node(report: Ocfs2Report, node: str) -> tuple[str, int]:
         if node == str(number):
             return name, number
     if not known:
-        raise ConfigurationError(f"node {node}", says="is not known", why="the cluster engine has not answered yet")
-    raise InvalidNodeNum(f"node {node}", says="is no node of this cluster", why=f"its nodes are {', '.join(known)}")
+        raise ConfigurationError(f"node {node}", says="is not known", why="the membership layer has not answered yet")
+    raise InvalidNodeNum(f"node {node}", says="is not a node of this cluster", why=f"its nodes are {', '.join(known)}")
 
 
 def _group(report: Ocfs2Report, region: str) -> Group | None:

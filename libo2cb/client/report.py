@@ -47,9 +47,9 @@ class Unanswered(Exception):
     def from_error(cls, daemon: str, error: O2cbError, begun: float, timeout: float) -> "Unanswered":
         """Convert a connection error. `begun` is the monotonic time at which the request started."""
         if isinstance(error, IoError) and time.monotonic() - begun >= timeout:
-            return cls(daemon, f"it was silent for {timeout:g} s", "look into its log: it may hang")
+            return cls(daemon, f"it sent nothing for {timeout:g} s", "see its log: it may be hung")
         why = f"{error.head()}: {error.why}" if error.why else error.head()
-        return cls(daemon, why, START_IT if error.do == f"start {daemon}" else error.do or "look into its log")
+        return cls(daemon, why, START_IT if error.do == f"start {daemon}" else error.do or "see its log")
 
 
 def server_uids(config: Config) -> frozenset[int]:
@@ -93,11 +93,13 @@ def _request_connection(daemon: str, name: str, uids: frozenset[int], timeout: f
     except O2cbError as error:
         raise Unanswered.from_error(daemon, error, begun, timeout) from error
     except _EndlessError as error:
-        raise Unanswered(daemon, "its report has no end", "look whose socket that is") from error
+        raise Unanswered(daemon, "its report is too long", "check which process owns that socket") from error
     except (client.ListError, ReportError) as error:
         if isinstance(error, client.ListError) and error.code == errno.EPERM:
             raise Unanswered(daemon, str(error), "run this as root") from error
-        raise Unanswered(daemon, str(error), "see that tools and daemons are of one version") from error
+        raise Unanswered(
+            daemon, str(error), "make sure that the tools and the daemons have the same version"
+        ) from error
 
 
 class _EndlessError(Exception):
@@ -134,5 +136,5 @@ def ask(
     except O2cbError as error:
         raise Unanswered.from_error(daemon, error, begun, timeout) from error
     if not isinstance(answer, client.Status):
-        raise Unanswered(daemon, f"it answered {answer.word} where STATUS was due", "look whose socket that is")
+        raise Unanswered(daemon, f"it answered {answer.word} instead of STATUS", "check which process owns that socket")
     return answer

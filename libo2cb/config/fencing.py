@@ -43,27 +43,27 @@ class FenceDevice(ConfigTable):
     @classmethod
     def _program(cls, agent: str) -> str:
         if not agent.startswith("/") and not re.fullmatch(r"[\w.+-]+", agent):
-            raise ValueError("is a name such as fence_ipmilan, or an absolute path; its options belong in options")
+            raise ValueError("must be a name such as fence_ipmilan, or an absolute path; its options belong in options")
         return agent
 
     @field_validator("options", mode="before")
     @classmethod
     def _options(cls, typed: Any) -> tuple[tuple[str, str], ...]:
         if not isinstance(typed, dict):
-            raise ValueError('is a table: write  options = { ip = "10.0.1.1", username = "admin" }')  # noqa: TRY004 (for pydantic)
+            raise ValueError('must be a table: write  options = { ip = "10.0.1.1", username = "admin" }')  # noqa: TRY004 (for pydantic)
         found: dict[str, str] = {}
         for key, value in typed.items():
             name = option_name(key)
             if not re.fullmatch(r"\w+", name) or name in found:
-                raise AtKey(key, "an option's name has letters, digits and _, and stands once")
+                raise AtKey(key, "an option name consists of letters, digits and _, and may appear only once")
             if name == "action":
-                raise AtKey(key, "is set for each call of the agent: remove it")
+                raise AtKey(key, "is set automatically for each call of the agent: remove it")
             if SECRET.fullmatch(name):
                 raise AtKey(
                     key, 'every user can read this file: move it to a file of its own, named by secrets = "FILE"'
                 )
             if not isinstance(value, str | int | float) or describe_invisible(str(value)):
-                raise AtKey(key, "is a number, true, false, or one line of text without hidden characters")
+                raise AtKey(key, "must be a number, true, false, or one line of text without hidden characters")
             if value is not False:  # agents treat a flag as set even if its value is 0
                 found[name] = "1" if value is True else str(value).strip()
         return tuple(found.items())
@@ -117,21 +117,21 @@ class Fencing(ConfigTable):
     @model_validator(mode="after")
     def _fits(self) -> Self:
         if self.kind != "agents" and self.device:
-            raise AtKey("kind", f'fencing.device would never be used with kind = "{self.kind}"; say kind = "agents"')
+            raise AtKey("kind", f'fencing.device would never be used with kind = "{self.kind}"; set kind = "agents"')
         if self.kind == "agents" and not self.device:
-            raise AtKey("kind", 'with "agents" each node needs a table [[fencing.device]], with node and agent')
+            raise AtKey("kind", 'with "agents" each node needs a [[fencing.device]] table with node and agent')
         if self.kind == "command" and not self.command:
             raise AtKey(
                 "command",
-                'fencing.kind is "command", so fencing.command must name the program that switches a node off, such as '
-                'command = ["/usr/local/sbin/fence", "--off"]',
+                'fencing.kind is "command", so fencing.command must name the program that powers a node off, such'
+                ' as command = ["/usr/local/sbin/fence", "--off"]',
             )
         if self.kind != "command" and self.command:
-            raise AtKey("kind", f'fencing.command would never be run with kind = "{self.kind}"; say kind = "command"')
+            raise AtKey("kind", f'fencing.command would never be run with kind = "{self.kind}"; set kind = "command"')
         acting = {(d.node.casefold(), d.level) for d in self.device if "fence_heuristics_" not in d.agent}
         for device in self.device:
             if acting.isdisjoint({(device.node.casefold(), device.level), (ALL_NODES, device.level)}):
-                raise AtKey("device", f"{device.agent} switches nothing off: give {device.node} a device at its level")
+                raise AtKey("device", f"{device.agent} powers nothing off: give {device.node} a device at its level")
         return self
 
     @property

@@ -76,7 +76,7 @@ class Engine(ConfigTable):
     @classmethod
     def _sandbox_only(cls, value: str | None, info: ValidationInfo) -> str | None:
         if (kind := info.data.get("kind", "sandbox")) != "sandbox" and value is not None:
-            raise ValueError(f"only the sandbox has this key; {kind} says by itself who we are (remove it)")
+            raise ValueError(f"only the sandbox has this key; {kind} identifies this node by itself (remove it)")
         return value
 
     @model_validator(mode="after")
@@ -108,7 +108,9 @@ class Kernel(ConfigTable):
     @model_validator(mode="after")
     def _complete(self) -> Self:
         if self.driver == "sandbox" and self.root is None:
-            raise AtKey("root", "the sandbox also needs kernel.root, the directory that stands for the kernel's tree")
+            raise AtKey(
+                "root", "the sandbox also needs kernel.root, the directory that simulates the kernel's configfs tree"
+            )
         return self
 
     @property
@@ -139,7 +141,7 @@ class Sockets(ConfigTable):
     @classmethod
     def _distinct(cls, value: str, info: ValidationInfo) -> str:
         if value == info.data.get("clients"):
-            raise ValueError(f'"{value}" is sockets.clients too: the two sockets need two names')
+            raise ValueError(f'"{value}" is also sockets.clients: the two sockets need different names')
         return value
 
 
@@ -291,9 +293,9 @@ def _no_file(path: Path, source: str) -> ConfigError:
         (
             Problem(
                 "",
-                f"there is no such configuration file ({source}). For a real cluster write {DEFAULT_PATH}, or name "
-                "another file with --config FILE. To try it out on this machine alone, without root, say "
-                "`o2cb_sandbox up DIR` and give --config the file in the home of one of its nodes",
+                f"there is no such configuration file ({source}). For a real cluster write {DEFAULT_PATH}, or name"
+                " another file with --config FILE. To try it on this machine without root, run `o2cb_sandbox up DIR`"
+                " and pass --config the file in the directory of one of its nodes",
             ),
         ),
     )

@@ -62,7 +62,7 @@ def problems_of(text: str, error: ValidationError, root: type[BaseModel]) -> tup
     details = [d for d in details if d["type"] != "missing" or d["loc"] not in misspelt]
     if len(details) > MAX_PROBLEMS:
         first = _problem({}, details[0], root)
-        return (Problem("", f"has {len(details)} mistakes; the first is {first.key}: {first.text}"),)
+        return (Problem("", f"has {len(details)} errors; the first is {first.key}: {first.text}"),)
     lines = lines_of(text)
     return tuple(_problem(lines, d, root) for d in details)
 
@@ -90,19 +90,19 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
         case "missing":
             choices = _choices(key, root)
             what = f"table [{key[0]}]" if len(key) == 1 else "key"
-            return f"this {what} is needed{choices}; nothing is guessed here"
+            return f"this {what} is required{choices}; it has no default"
         case "value_error":
             return str(detail["ctx"]["error"])
         case "model_type":
-            return f"is a table: write [{key[0]}]"
+            return f"must be a table: write [{key[0]}]"
         case "tuple_type" if isinstance(found, str):
-            return f"is a list: write  {key[-1]} = {_list(found)}"
+            return f"must be a list: write  {key[-1]} = {_list(found)}"
         case "int_type" | "float_type" if isinstance(found, str):
             number = re.sub(r"\s*(s|secs?|seconds?)$", "", found.strip())
             meant = f"write  {key[-1]} = {number}" if re.fullmatch(r"\d+(\.\d+)?", number) else f"not {found!r}"
-            return f"is a number, without quotes and without a unit: {meant}"
+            return f"must be a number, without quotes or a unit: {meant}"
         case "string_type" if isinstance(found, int | float):
-            return f"is a text, in quotes: a valid string, not {found!r}"
+            return f"must be a string in quotes, not {found!r}"
         case _:
             return f"{detail['msg'][:1].lower()}{detail['msg'][1:]}, not {shown(repr(found), _MAX_QUOTED)}"
 
@@ -129,8 +129,8 @@ def _unknown(key: Key, root: type[BaseModel]) -> str:
     near = difflib.get_close_matches(small, known, n=1)
     meant = f' (did you mean "{near[0]}"?)' if near else ""
     tables = [table for table in root.model_fields if small in _known_keys((table, small), root)]
-    belongs = f"; it belongs below [{'] or ['.join(tables)}]" if tables and not near else ""
-    return f"unknown key{meant}{belongs}; known here: {', '.join(known)}"
+    belongs = f"; it belongs under [{'] or ['.join(tables)}]" if tables and not near else ""
+    return f"unknown key{meant}{belongs}; valid keys: {', '.join(known)}"
 
 
 def _known_keys(key: tuple[str | int, ...], root: type[BaseModel]) -> set[str]:
@@ -153,7 +153,7 @@ def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
 def syntax_problem(message: str, text: str) -> Problem:
     """Convert the TOML parser's error message into a Problem with a suggested correction."""
     what, line = diagnosis(message, text)
-    return Problem("", f"is no TOML: {_masked(what)}", line)
+    return Problem("", f"is not valid TOML: {_masked(what)}", line)
 
 
 def _masked(sentence: str) -> str:

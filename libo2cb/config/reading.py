@@ -35,7 +35,7 @@ def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
     try:
         return decode(raw)
     except UnicodeDecodeError:
-        refuse(path, "is UTF-16, and breaks off: save it anew, as UTF-8")
+        refuse(path, "is truncated UTF-16: save it again as UTF-8")
 
 
 def parse_toml(text: str, path: Path) -> dict[str, Any]:
@@ -46,7 +46,7 @@ def parse_toml(text: str, path: Path) -> dict[str, Any]:
     """
     text = plain(text)
     if (line := stray_byte(text)) is not None:
-        refuse(path, "TOML is written in UTF-8, and this is not: save it as UTF-8", line)
+        refuse(path, "is not valid UTF-8, which TOML requires: save it as UTF-8", line)
     if found := exceeded_limit(text):
         refuse(path, f"{found[0]}: is it the right file?", found[1])
     try:

@@ -82,22 +82,23 @@ def _quoted(value: str) -> str:
 
 
 _PARSER_MESSAGES: Final = {
-    "Unclosed array": "a list lacks a comma, or its ] at the end",
-    "Invalid statement": "this is no [table], no key = value and no # comment",
-    "Invalid value": "no value stands here",
-    "Expected newline or end of document after a statement": "a line has one [table] or one key = value, and a number"
-    " has nothing but digits and a point",
+    "Unclosed array": "a list is missing a comma or its closing ]",
+    "Invalid statement": "expected [table], key = value or # comment",
+    "Invalid value": "expected a value",
+    "Expected newline or end of document after a statement": (
+        "a line has one [table] or one key = value, and a number has only digits and a decimal point"
+    ),
 }
 
 _CORRECTIONS: Final[tuple[tuple[str, Callable[[str], str]], ...]] = (
-    ("its quotes or signs are not those of a keyboard", _in_ascii),
+    ("it has typographic quotes or other non-ASCII punctuation", _in_ascii),
     ("a comment begins with #", _comment),
-    ("a table's name stands in brackets", _head),
-    ("= stands between a key and its value", _equals),
-    ("nothing stands behind a value", _value(lambda value: value.rstrip(",;"))),
-    ("a number stands alone, with a point before its fraction", _value(_number)),
-    ("a list stands in brackets, each of its texts in quotes", _value(_list)),
-    ("a text stands in quotes, with a quote at each end", _value(_quoted)),
+    ("a table name must be in brackets", _head),
+    ("a key and its value must be separated by =", _equals),
+    ("nothing may follow a value", _value(lambda value: value.rstrip(",;"))),
+    ("a number has no unit, and uses a decimal point", _value(_number)),
+    ("a list must be in brackets, with each string in quotes", _value(_list)),
+    ("a string must have a quote at each end", _value(_quoted)),
 )
 
 
@@ -157,8 +158,8 @@ def _describe_duplicate(text: str) -> str:
     before = {key: line for key, line in reversed(found) if line < last}
     key = next((key for key, line in found if line == last and key in before), None)
     if key is None:
-        return "this stands in the file twice: take one of the two out"
+        return "this appears twice in the file: remove one"
     name = ".".join(map(str, key))
     if text.rpartition("\n")[2].lstrip().startswith("["):
-        return f"table [{name}] stands in line {before[key]} too: write the keys of both below one [{name}]"
-    return f"{name} stands in line {before[key]} too: take one of the two out"
+        return f"table [{name}] also appears in line {before[key]}: put the keys of both under one [{name}]"
+    return f"{name} is also set in line {before[key]}: remove one"

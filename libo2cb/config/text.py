@@ -158,7 +158,7 @@ def exceeded_limit(text: str) -> tuple[str, int] | None:
         dots = dots + 1 if found == "." else dots if token["word"] else 0
         entries += found in "=,.[{"
         if depth > MAX_DEPTH:
-            what = f"has more than {MAX_DEPTH} brackets within each other"
+            what = f"has more than {MAX_DEPTH} nested brackets"
         elif dots > MAX_DEPTH:
             what = f"has a key with more than {MAX_DEPTH} dots"
         elif len(found) > MAX_WORD and token["word"]:

@@ -49,7 +49,7 @@ def _trimmed(value: Any) -> Any:
 
 def _seen(text: str, *, lines: bool = False) -> str:
     if found := describe_invisible(text, lines=lines):
-        raise ValueError(f'"{shown(text)}" holds a character that cannot be seen, {found}: type it anew')
+        raise ValueError(f'"{shown(text)}" contains an invisible character, {found}: retype it')
     return text
 
 
@@ -70,8 +70,8 @@ def _socket_name(name: str) -> str:
         raise ValueError(f'"{shown(name)}" is neither "@NAME" (abstract) nor an absolute path')
     if size > SUN_PATH_BYTES:
         raise ValueError(
-            f'"{shown(name, SUN_PATH_BYTES)}": the name takes {size} bytes, and the kernel has room for '
-            f"{SUN_PATH_BYTES} (sun_path in unix(7)): use a shorter directory, or an abstract name (@NAME)"
+            f'"{shown(name, SUN_PATH_BYTES)}": the name is {size} bytes long, but the kernel allows {SUN_PATH_BYTES}'
+            " (sun_path in unix(7)): use a shorter directory, or an abstract name (@NAME)"
         )
     return name
 
@@ -84,7 +84,9 @@ def _absolute(path: Path) -> Path:
 
 def _cluster_name(name: str) -> str:
     if why := bad_cluster_name(name):
-        raise ValueError(f'"{shown(name)}" is no cluster\'s name: {why}; write the one that the cluster engine serves')
+        raise ValueError(
+            f'"{shown(name)}" is not a valid cluster name: {why}; use the name that the membership layer reports'
+        )
     return name
 
 

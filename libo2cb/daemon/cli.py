@@ -47,16 +47,16 @@ def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> 
     parser = argparse.ArgumentParser(
         prog=daemon,
         description=purpose,
-        epilog="It stays in the foreground and says to the service manager when it is ready. While a filesystem is "
-        "mounted, signals do not end it.",
+        epilog="It stays in the foreground and notifies the service manager when it is ready. While a filesystem is"
+        " mounted, signals do not terminate it.",
         allow_abbrev=False,
     )
-    parser.add_argument("-D", dest="debug", action="store_true", help="log everything, in the human form")
+    parser.add_argument("-D", dest="debug", action="store_true", help="log everything, in human-readable format")
     parser.add_argument("-V", "--version", action="version", version=f"{daemon} {VERSION} (protocol {PROTOCOL})")
     parser.add_argument(
-        "--config", type=Path, metavar="FILE", help=f"configuration; unless given ${ENVIRONMENT}, then {DEFAULT_PATH}"
+        "--config", type=Path, metavar="FILE", help=f"configuration file (default: ${ENVIRONMENT}, or {DEFAULT_PATH})"
     )
-    parser.add_argument("--port", type=_port, metavar="PORT", help="TCP port of the cluster, in place of cluster.port")
+    parser.add_argument("--port", type=_port, metavar="PORT", help="TCP port of the cluster, overriding cluster.port")
     found = parser.parse_args(arguments)
     return Options(found.config, found.port, found.debug)
 
@@ -83,5 +83,5 @@ def fail(daemon: str, error: Exception | str) -> NoReturn:
 
 def _port(text: str) -> int:
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= _MAX_PORT):
-        raise argparse.ArgumentTypeError(f'"{text}" is no port; a port is a number from 1 to {_MAX_PORT}')
+        raise argparse.ArgumentTypeError(f'"{text}" is not a valid port: expected a number from 1 to {_MAX_PORT}')
     return int(text)

@@ -86,8 +86,8 @@ def _try(path: Path) -> int | None:
                 return None
             raise ServiceUnavailable(
                 "dlm_controld",
-                says=f"runs ({f'pid {pid}' if pid > 0 else 'it'} holds {path})",
-                why="the kernel's DLM obeys one daemon",
+                says=f"is running ({(f'pid {pid}' if pid > 0 else 'it')} holds {path})",
+                why="only one daemon can control the kernel's DLM",
                 do="unmount its filesystems and stop its LVM lockspaces, then systemctl disable --now dlm, or"
                 " disable Pacemaker's DLM resource",
             ) from None

@@ -171,6 +171,6 @@ class EventLoop(ABC, Generic[E, A]):
         if isinstance(error, NameTaken):
             pid, program = (error.holder.pid, error.holder.program) if error.holder else (None, None)
             self.logger.write(log(Event.NAME_TAKEN, "error", socket=error.name, pid=pid, program=program))
-        cause = str(error) if isinstance(error, ListenError) else f"it cannot be seen what stands here: {error}"
+        cause = str(error) if isinstance(error, ListenError) else f"cannot read the existing state: {error}"
         notify(f"STATUS=not ready: {cause}")
         self.logger.write(log(Event.EXITING, "error", cause=cause))

@@ -58,7 +58,7 @@ class LastExit:
         if isinstance(error, O2cbError | OSError):
             self.record(str(error))
         elif isinstance(error, Exception):
-            self.record(f"it has a bug, which its log shows: {error!r}")
+            self.record(f"internal error, see its log: {error!r}")
 
     def observe(self, entry: Log) -> None:
         """Watch the daemon's log entries to learn when it is ready and why it exits."""

@@ -126,15 +126,15 @@ class RecordClient:
             sock, pid, uid = self._reach()
         except OSError as error:
             advice = shortage(error.errno)
-            what = f"; {advice}" if advice else ": is the daemon that listens there running?"
+            what = f"; {advice}" if advice else ": is the daemon that should listen on it running?"
             self._unreachable(f"{self.name}: {error.strerror}{what}")
             return
         if uid not in self.trusted:
             sock.close()
             self.violations[Violation.UNTRUSTED_SERVER] += 1
             self._unreachable(
-                f"{self.name} is held by {program_name(pid)} (pid {pid}) of uid {uid}, which is not to be believed; "
-                "end that process"
+                f"{self.name} is held by {program_name(pid)} (pid {pid}) of uid {uid}, which is not trusted; stop that"
+                " process"
             )
             return
         self._reason = ""

@@ -40,7 +40,7 @@ class AlreadyRunning(PidFileError):
         self.path = path
         self.holder = holder
         who = f"{holder}" if holder is not None else "a process that has not written its pid yet"
-        super().__init__(f"already running: {who} holds {path}; stop it first, or let it be")
+        super().__init__(f"already running: {who} holds {path}; stop it first, or leave it running")
 
 
 class PidFile:
@@ -70,7 +70,7 @@ class PidFile:
                     raise AlreadyRunning(path, read(path))
             except OSError as error:
                 where = "its directory is sockets.run in controld.toml"
-                raise PidFileError(f"the pid file {path} cannot be made: {error.strerror}; {where}") from error
+                raise PidFileError(f"cannot create the pid file {path}: {error.strerror}; {where}") from error
             undo.pop_all()
         me = Process.current()
         with contextlib.suppress(OSError):

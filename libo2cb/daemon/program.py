@@ -31,8 +31,8 @@ def why_not_runnable(key: str, command: Sequence[str]) -> str:
     words = shlex.split(program) if program.count('"') % 2 == program.count("'") % 2 == 0 else []
     if len(words) > 1 and shutil.which(words[0]) is not None:
         meant = json.dumps([*words, *command[1:]], ensure_ascii=False)
-        return f"{key} in controld.toml has program and arguments in one text: write  command = {meant}"
-    return f"{key} in controld.toml names {shown(program)}, and there is no such program on this node"
+        return f"{key} in controld.toml has the program and its arguments in one string: write  command = {meant}"
+    return f"{key} in controld.toml names {shown(program)}, which does not exist on this node"
 
 
 async def check_runnable(key: str, command: Sequence[str]) -> tuple[str, ...]:

@@ -48,9 +48,9 @@ class NameTaken(ListenError):
         self.name = name
         self.holder = holder
         who = (
-            f"by {holder}" if holder is not None else "by a process that cannot be seen from here (ask ss -xlp as root)"
+            f"by {holder}" if holder is not None else "by a process that is not visible from here (run ss -xlp as root)"
         )
-        super().__init__(f"the socket {name} is taken {who}; two daemons cannot share it: stop that one first")
+        super().__init__(f"the socket {name} is in use {who}; two daemons cannot share it: stop that one first")
 
 
 class Connection:
@@ -244,8 +244,8 @@ class RecordServer:
                 self._inode = (found.st_dev, found.st_ino)
         except OSError as error:
             listener.close()
-            where = "its name is in the table [sockets] of controld.toml"
-            raise ListenError(f"the socket {self.name} cannot be made: {error.strerror}; {where}") from error
+            where = "its name is set under [sockets] in controld.toml"
+            raise ListenError(f"cannot create the socket {self.name}: {error.strerror}; {where}") from error
         except ListenError:
             listener.close()
             raise
@@ -301,11 +301,11 @@ class RecordServer:
         peer = peer_credentials(sock)
         uid = peer[1]
         if self._per_uid[uid] >= self.max_per_uid:
-            self._refuse(sock, f"uid {uid} has {self.max_per_uid} connections already; close some")
+            self._refuse(sock, f"uid {uid} already has {self.max_per_uid} connections; close some")
             return
         others = sum(n for its, n in self._per_uid.items() if its not in self.privileged)
         if uid not in self.privileged and others >= self._room_for_others:
-            self._refuse(sock, f"{others} connections are open, and the rest is kept for root; try again later")
+            self._refuse(sock, f"{others} connections are open, and the rest are reserved for root; try again later")
             return
         self._per_uid[uid] += 1
         if uid in self.privileged:
@@ -345,7 +345,9 @@ class RecordServer:
             self._reserve = None
             with contextlib.suppress(OSError):
                 sock, _address = listener.accept()
-                self._refuse(sock, "the daemon has no descriptor left; try again later", Violation.OUT_OF_DESCRIPTORS)
+                self._refuse(
+                    sock, "the daemon is out of file descriptors; try again later", Violation.OUT_OF_DESCRIPTORS
+                )
         with contextlib.suppress(OSError):
             self._reserve = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
         self._accept_or_rest(wanted=False)
@@ -359,7 +361,9 @@ def _is_stale_socket(path: str) -> bool:
         ListenError: the path is not a socket, so we must not remove it.
     """
     if not stat.S_ISSOCK(Path(path).lstat().st_mode):
-        raise ListenError(f"{path} is there and is no socket; it is not removed: name another path, or move it away")
+        raise ListenError(
+            f"{path} exists and is not a socket, so it is not removed: choose another path, or move it away"
+        )
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
         try:
             probe.connect(path)

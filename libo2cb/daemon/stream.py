@@ -31,13 +31,13 @@ _OUT_OF_MEMORY: Final = frozenset({errno.ENOBUFS, errno.ENOMEM})
 class StreamEnd(StrEnum):
     """Why a stream ended."""
 
-    ENDED = "the other end closed it"
+    ENDED = "the peer closed it"
     FAILED = "the socket failed"
-    HALF_RECORD = "half a record was never completed"
-    OVERFLOW = "the other end does not read its answers"
-    NOT_FLUSHED = "the other end did not read the last answer in time"
-    HANDLER_FAILED = "an error of our own"
-    CLOSED = "closed by us"
+    HALF_RECORD = "a partial record was never completed"
+    OVERFLOW = "the peer does not read its replies"
+    NOT_FLUSHED = "the peer did not read the last reply in time"
+    HANDLER_FAILED = "internal error"
+    CLOSED = "closed locally"
 
 
 class Violation(StrEnum):

@@ -45,7 +45,7 @@ def _started(thread: threading.Thread, answer: asyncio.Future[R]) -> bool:
     try:
         thread.start()
     except RuntimeError:
-        answer.set_exception(OSError(errno.EAGAIN, "no thread can be started"))
+        answer.set_exception(OSError(errno.EAGAIN, "cannot start a thread"))
         return False
     return True
 

@@ -9,17 +9,17 @@ from libo2cb.engine.votes import Votes
 
 TWO: Final = 2
 
-MANUAL_FENCING: Final = "fencing is manual: the cluster will not recover alone from the loss of a node"
+MANUAL_FENCING: Final = "fencing is manual: the cluster will not recover automatically from a node failure"
 """Every mount prints this too."""
-UNSAFE: Final = "fencing is none: a lost node that still writes destroys data"
+UNSAFE: Final = "fencing is none: a failed node that still writes destroys data"
 """Every mount prints this too."""
 
-_IF_OFF: Final = "; only if they are off for certain, go on without them:"
+_IF_OFF: Final = "; only if they are certainly off, continue without them:"
 _CANCEL_WAIT: Final = f"{_IF_OFF} corosync-cmapctl -s quorum.cancel_wait_for_all u8 1"
 BRING_UP: Final = "bring the missing nodes up, or repair the network to them"
 """What to do if nodes are missing for quorum. They may be running, and have quorum themselves."""
 
-_OPERATOR: Final = "its filesystems stay stopped until an operator has switched it off and said `ocfs2_ctl fence ack`"
+_OPERATOR: Final = "its filesystems stay stopped until an operator has powered it off and run `ocfs2_ctl fence ack`"
 _PARTITION: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
 
 
@@ -54,18 +54,18 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
         return tuple(said)
     if alone:
         said.append(
-            f"of the two nodes {alone} alone has quorum without the other: when it is lost all filesystems stop until"
-            " it is back"
+            f"of the two nodes only {alone} has quorum without the other: if it fails, all filesystems stop until it"
+            " is back"
         )
     elif not two_node:
         said.append(
-            "two nodes without two_node: when one is lost the other has no quorum, and stops all filesystems until it"
-            " is back"
+            "two nodes without two_node: if one fails, the other has no quorum, and stops all filesystems until it is"
+            " back"
         )
     elif kind == "manual":
-        said.append(f"{_PARTITION}: both stop their filesystems, both write on, and both wait for an operator")
+        said.append(f"{_PARTITION}: both stop their filesystems, both keep writing, and both wait for an operator")
     elif kind == "none":
-        said.append(f"{_PARTITION}: both go on with the same filesystems, and data is lost: set fencing.command")
+        said.append(f"{_PARTITION}: both keep using the same filesystems, and data is lost: set fencing.command")
     return tuple(said)
 
 
@@ -100,7 +100,7 @@ def quorum_advice(
             f"correct quorum.expected_votes in corosync.conf on all nodes, then corosync-cfgtool -R: it is"
             f" {votes.expected}, and all nodes together have {votes.of(nodes)} votes"
         )
-    return "no node is missing: see what the cluster engine waits for (corosync-quorumtool -s)"
+    return "no node is missing: see what the membership layer is waiting for (corosync-quorumtool -s)"
 
 
 def critical_nodes(votes: Votes, members: Iterable[int], configured: Iterable[int], *, two_node: bool) -> set[int]:
@@ -120,7 +120,7 @@ def device_without_vote(names: Sequence[str]) -> str:
 def partition_advice(name: str, link: int, address: str) -> tuple[str, str, str]:
     """Return finding, reason and remedy for when the network link that the DLM uses to a member is down."""
     return (
-        f"link {link} to {name} is cut: locks and mounts that need {name} wait",
+        f"link {link} to {name} is down: locks and mounts that need {name} wait",
         f"the DLM talks to {address} only; corosync uses another link, so {name} stays a member and is not fenced",
         f"repair the network to {address} (corosync-cfgtool -n shows the links); or power off the isolated node",
     )

@@ -37,7 +37,7 @@ class EngineKind:
     real_machines: bool = False
     in_sandbox: bool = False
     dlm_controld: bool = False
-    start: str = "start the cluster engine on this node, or mend what the reason names"
+    start: str = "start the membership layer on this node, or fix the cause shown"
     revive: str = (
         "if this lasts longer than corosync's token and consensus timeouts together, and corosync-quorumtool -s"
         " hangs too: systemctl kill -s KILL corosync, then systemctl start corosync (mounts stay)"
@@ -55,7 +55,7 @@ ENGINES: Final = {
         channel="libo2cb.engine.corosync.channel:CorosyncChannel",
         real_machines=True,
         dlm_controld=True,
-        start="systemctl start corosync; where it runs, do what the reason names",
+        start="systemctl start corosync; if it is running, fix the cause shown",
         remedies=REMEDIES["corosync"],
         dlm_remedies=DLM_REMEDIES["corosync"],
         dlm_addresses=True,
@@ -66,7 +66,7 @@ ENGINES: Final = {
         takes_config=True,
         classic_volumes=True,
         real_machines=True,
-        start="do what the reason names; O2CB must be online (systemctl start o2cb), and the control volume mounted",
+        start="fix the cause shown; O2CB must be online (systemctl start o2cb), and the control volume mounted",
         revive=(
             "the control volume blocks while O2CB recovers a node, for up to three minutes by default; if this lasts"
             " longer, check its disk and the kernel's log (dmesg) on all nodes"

@@ -39,8 +39,8 @@ _PACEMAKER_OPTIONS: Final = {
     r"pcmk_host_argument": "set plug in the options if the device does not know the node by its name",
     r"pcmk_delay_\w+|priority_fencing_delay": "set fencing.survivor and fencing.delay",
     r"pcmk_\w+_timeout|stonith_timeout": "set fencing.timeout",
-    r"pcmk_\w+_retries": "a failed fence is retried for ever; see fencing.retry",
-    r"pcmk_\w+_action": "a node is always switched off",
+    r"pcmk_\w+_retries": "a failed fence is retried forever; see fencing.retry",
+    r"pcmk_\w+_action": "a node is always powered off",
     r"provides": "set unfence = true in the device's table",
     r"pcmk_\w+": "nothing is needed in its place",
 }
@@ -77,7 +77,7 @@ class FenceAgent:
         program = shutil.which(device.agent, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
         if program is None:
             do = "apt-get install fence-agents, or correct agent in controld.toml"
-            raise DeviceError(f"there is no program {device.agent} on this node", do)
+            raise DeviceError(f"the program {device.agent} is not installed on this node", do)
         self._program = program
         self._secrets = read_secrets(device.secrets) if device.secrets else []
         self.metadata = self._ask_metadata()
@@ -152,12 +152,12 @@ class FenceAgent:
                 raise DeviceError(why, f"{ours}; remove {name} from controld.toml")
             if not self._knows(name):
                 near = [self.metadata.spellings[n] for n in difflib.get_close_matches(name, self.metadata.options, 1)]
-                do = f"write {near[0]} in controld.toml" if near else f"correct controld.toml by `man {self.name}`"
+                do = f"write {near[0]} in controld.toml" if near else f"correct controld.toml; see `man {self.name}`"
                 raise DeviceError(f"{self.name} has no option {name}", do)
         for secret in self._secrets:
             if not self._knows(secret.name):
-                why = f"{self.configured.secrets} line {secret.line} is no option of {self.name}"
-                raise DeviceError(why, f"correct it by `man {self.name}`")
+                why = f"{self.configured.secrets} line {secret.line} is not an option of {self.name}"
+                raise DeviceError(why, f"correct it; see `man {self.name}`")
 
     def monitor(self) -> None:
         """Verify that the device answers."""
@@ -182,8 +182,8 @@ class FenceAgent:
 
     def contradicted(self, action: str, status: str) -> DeviceError:
         """The error for a successful call whose effect `status` does not show."""
-        why = f"{self.name} {action} has succeeded, but status says that {self.node} is {status}"
-        return DeviceError(why, "look at the device")
+        why = f"{self.name} {action} has succeeded, but status reports that {self.node} is {status}"
+        return DeviceError(why, "check the device")
 
     def call(self, action: str) -> str:
         """Run one action, which must succeed; returns its output, with secrets masked."""

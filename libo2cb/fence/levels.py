@@ -34,7 +34,7 @@ def fence(fencing: Fencing, node: str, context: FenceContext | None = None) -> F
                 proofs.add(device.fence())
                 names.append(device.agent.name)
                 if Proof.SELF_FENCED in proofs:
-                    return result(Proof.SELF_FENCED, f"{device.agent.name} shows that this node is fenced itself")
+                    return result(Proof.SELF_FENCED, f"{device.agent.name} shows that this node has itself been fenced")
         except DeviceError as trouble:
             failures.append(f"{trouble}: {trouble.do}" if trouble.urgent else str(trouble))
             transcript.append(failures[-1])

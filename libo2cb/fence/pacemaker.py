@@ -89,7 +89,9 @@ def _stonith_admin(*options: str, timeout: float) -> ET.Element:
 def _xml(name: str, *options: str, timeout: float) -> ET.Element:
     program = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
     if program is None:
-        raise DeviceError(f"there is no program {name} on this node", "apt-get install pacemaker pacemaker-cli-utils")
+        raise DeviceError(
+            f"the program {name} is not installed on this node", "apt-get install pacemaker pacemaker-cli-utils"
+        )
     # The times in the history are compared as text, so they must not depend on the time zone.
     environment = {**os.environ, "TZ": "UTC", "LC_ALL": "C"}
     result = execute(name, (program, *options), timeout, environment=environment, kept=MAX_OUTPUT_BYTES)
@@ -103,4 +105,6 @@ def _xml(name: str, *options: str, timeout: float) -> ET.Element:
     why = result.text
     if root is not None and (status := root.find("status")) is not None:
         why = " ".join(" ".join(status.itertext()).split()) or status.get("message", why)
-    raise DeviceError(f"{name} {options[0]}: {why}", "see that Pacemaker runs and has a fence device: crm_mon -1")
+    raise DeviceError(
+        f"{name} {options[0]}: {why}", "make sure that Pacemaker is running and has a fence device: crm_mon -1"
+    )

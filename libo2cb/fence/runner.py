@@ -75,8 +75,8 @@ class FenceResult:
         if self.problem:
             return f"{self.problem}: {said}" if said else self.problem
         if self.ok:
-            return said or "the fence command says that it is off"
-        how = f"exit code {self.code}" if self.code is None or self.code > 0 else f"ended by signal {-self.code}"
+            return said or "the fence command reports that it is off"
+        how = f"exit code {self.code}" if self.code is None or self.code > 0 else f"killed by signal {-self.code}"
         return f"{said} ({how})" if said else how
 
 
@@ -160,12 +160,12 @@ def _read(reading: int) -> bytes:
 
 
 def _give_up(process: subprocess.Popen[bytes], timeout: float, title: str) -> str:
-    said = f"{title} did not end within {timeout:g} s"
+    said = f"{title} did not finish within {timeout:g} s"
     try:
         os.killpg(process.pid, signal.SIGKILL)
         process.wait(KILL_SECONDS)
     except ProcessLookupError:
         process.wait()
     except subprocess.TimeoutExpired:
-        return f"{said}, nor was it gone {KILL_SECONDS:g} s after SIGKILL"
+        return f"{said}, and was still running {KILL_SECONDS:g} s after SIGKILL"
     return said

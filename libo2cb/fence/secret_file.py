@@ -59,7 +59,7 @@ def read_secrets(path: Path) -> list[Secret]:
         typed, _, value = line.partition("=")
         name, value = option_name(typed), re.sub(r"""^(["'])(.*)\1$""", r"\2", value.strip())
         if not value or not re.fullmatch(r"\w+", name) or name == "action":
-            raise DeviceError(f"{path} line {number} is no option", "write it as  password=VALUE")
+            raise DeviceError(f"{path} line {number} is not NAME=VALUE", "write it as  password=VALUE")
         found.append(Secret(name, value, number))
     return found
 
@@ -70,16 +70,18 @@ def _text(path: Path) -> str:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
             status = os.fstat(file.fileno())
             if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_BYTES:
-                raise DeviceError(f"{path} is no file of up to {MAX_BYTES} bytes", "name the right one in secrets")
+                raise DeviceError(
+                    f"{path} is not a regular file of at most {MAX_BYTES} bytes", "name the right one in secrets"
+                )
             if status.st_uid not in {0, os.geteuid()}:
                 raise DeviceError(f"{path} belongs to user {status.st_uid}", f"chown root {quoted}")
             if status.st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-                raise DeviceError(f"{path} is open to other users", f"chmod 600 {quoted}")
+                raise DeviceError(f"{path} is accessible to other users", f"chmod 600 {quoted}")
             return decode(file.read())
     except PermissionError as error:
-        raise DeviceError(f"{path} cannot be read: {error.strerror}", "do it as root") from None
+        raise DeviceError(f"{path} cannot be read: {error.strerror}", "run this as root") from None
     except OSError as error:
-        do = "write it on every node, with a line password=VALUE and mode 600"
+        do = "create it on every node, with a line password=VALUE and mode 600"
         raise DeviceError(f"{path} cannot be read: {error.strerror}", do) from None
     except UnicodeDecodeError:
-        raise DeviceError(f"{path} is UTF-16, and breaks off", "save it as UTF-8") from None
+        raise DeviceError(f"{path} is truncated UTF-16", "save it as UTF-8") from None

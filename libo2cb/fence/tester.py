@@ -70,7 +70,7 @@ def check_outlet(device: Device, nodes: Iterable[str]) -> None:
             with suppress(DeviceError):  # the test of that node reports it
                 shared = FenceAgent(table, fencing.timeout).outlet.overlaps(agent.outlet)
             if shared:
-                why = f"{agent.name} would switch the same thing for {agent.node} as for {other}"
+                why = f"{agent.name} would switch the same outlet for {agent.node} as for {other}"
                 raise DeviceError(why, f"give {agent.node} and {other} each its own ip or plug in controld.toml")
 
 

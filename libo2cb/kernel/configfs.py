@@ -89,5 +89,7 @@ class RealFs:
             OSError: EPERM unless constructed with real=True, or the kernel's error.
         """
         if not self._real:
-            raise OSError(errno.EPERM, f"this process may not reset the machine, which was asked for because {why}")
+            raise OSError(
+                errno.EPERM, f"this process is not permitted to reset the machine, which was requested because {why}"
+            )
         Path(SYSRQ_TRIGGER).write_bytes(b"b")

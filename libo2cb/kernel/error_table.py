@@ -209,7 +209,7 @@ def from_code(code: int) -> type[O2cbError]:
     try:
         return _TABLE[code]
     except KeyError:
-        raise ValueError(f"{code} is no code of the o2cb error table ({BASE} to {max(_TABLE)})") from None
+        raise ValueError(f"{code} is not in the o2cb error table ({BASE} to {max(_TABLE)})") from None
 
 
 def describe_code(code: int) -> str:

@@ -66,25 +66,25 @@ class Remedies(NamedTuple):
 
 
 DEFAULT_REMEDIES: Final = Remedies(
-    cluster_key="the engine's",
-    cluster="give the cluster a name of 1 to 16 bytes without blanks and slashes",
-    number="give it a number from 1 to 254 in the engine's configuration",
+    cluster_key="the membership layer's",
+    cluster="give the cluster a name of 1 to 16 bytes without spaces or slashes",
+    number="give it a number from 1 to 254 in the membership layer's configuration",
     name="give it a name of 1 to 64 bytes without a slash",
     address="give it a dotted IPv4 address such as 10.0.0.3",
 )
 REMEDIES: Final[Mapping[str, Remedies]] = {
     "corosync": Remedies(
         cluster_key="cluster_name in the totem section of corosync.conf",
-        cluster="on all nodes set cluster_name in the totem section of corosync.conf to 1 to 16 bytes without blanks"
-        " and slashes, and restart corosync",
+        cluster="on all nodes set cluster_name in the totem section of corosync.conf to 1 to 16 bytes without spaces or"
+        " slashes, and restart corosync",
         number="set nodeid in its node section of corosync.conf to a number from 1 to 254 on all nodes, and restart"
-        " corosync there: a reload renumbers no running node",
+        " corosync there: a reload does not renumber a running node",
         name="set name in its node section of corosync.conf to 1 to 64 bytes without a slash",
         address="set ring0_addr in its node section of corosync.conf to an IPv4 address such as 10.0.0.3, or add one as"
         " ring1_addr, on all nodes, and restart corosync there",
     ),
     "sandbox": DEFAULT_REMEDIES._replace(
-        cluster="give `o2cb_sandbox up` a --cluster of 1 to 16 bytes without blanks and slashes",
+        cluster="give `o2cb_sandbox up` a --cluster of 1 to 16 bytes without spaces or slashes",
         address="give it a dotted IPv4 address: o2cb_sandbox readdress NODE ADDRESS",
     ),
 }
@@ -96,7 +96,7 @@ DLM_REMEDIES: Final[Mapping[str, Remedies]] = {
         address="set dlm_addr in its node section of corosync.conf on all nodes, and run corosync-cfgtool -R",
     ),
     "sandbox": REMEDIES["sandbox"]._replace(
-        number=f"give it a number from 1 to {MAX_DLM_NODE} in the engine's configuration",
+        number=f"give it a number from 1 to {MAX_DLM_NODE} in the membership layer's configuration",
         address="give it another address: o2cb_sandbox readdress NODE ADDRESS",
     ),
 }
@@ -108,16 +108,16 @@ def _bad_name(name: str, limit: int) -> str:
     try:
         size = len(name.encode("utf-8", "surrogateescape"))
     except UnicodeEncodeError:
-        return "its name cannot be written as bytes"
+        return "its name cannot be encoded"
     if size == 0:
         return "its name is empty"
     if size > limit:
-        return f"its name has {size} bytes, and {limit} is the limit"
+        return f"its name has {size} bytes, but the limit is {limit}"
     if name in {".", ".."}:
-        return f'"{name}" is no name for a directory'
+        return f'"{name}" is not a valid directory name'
     for char, word in (("/", "a slash"), ("\0", "a NUL byte"), ("\n", "a newline")):
         if char in name:
-            return f"its name holds {word}"
+            return f"its name contains {word}"
     return ""
 
 
@@ -128,7 +128,7 @@ def bad_cluster_name(name: str) -> str:
     cluster name is not the last argument of MOUNT.
     """
     why = _bad_name(name, CLUSTER_NAME_BYTES)
-    return why or ("its name holds a blank, which would shift the words of MOUNT" if " " in name else "")
+    return why or ("its name contains a space, which would shift the arguments of MOUNT" if " " in name else "")
 
 
 def check_cluster_name(name: str, remedies: Remedies = DEFAULT_REMEDIES) -> None:
@@ -151,15 +151,15 @@ def name_warnings(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[s
     """
     for what, name in (("cluster", cluster), *(("node", node) for node in nodes)):
         if found := describe_invisible(name):
-            yield f"the name of {what} {shown(name)} holds a character that cannot be seen, {found}: type it anew"
+            yield f"the name of {what} {shown(name)} contains an invisible character, {found}: retype it"
     if traits(driver).disk_heartbeat and not re.fullmatch("[A-Za-z0-9]*", cluster):
         yield (
-            f"mkfs.ocfs2 --cluster-name and o2cluster refuse {shown(cluster)}: for the stack o2cb a cluster's name has"
-            " letters and digits alone. Make volumes without --cluster-stack and --cluster-name while o2cb_controld"
-            " runs: those mount"
+            f"mkfs.ocfs2 --cluster-name and o2cluster refuse {shown(cluster)}: with the o2cb stack a cluster name has"
+            " only letters and digits. Create volumes without --cluster-stack and --cluster-name while o2cb_controld"
+            " is running: those can be mounted"
         )
     if not traits(driver).disk_heartbeat and "," in cluster:
-        yield f"o2cluster --update cannot name {shown(cluster)}, for the comma: relabel volumes with tunefs.ocfs2"
+        yield f"o2cluster --update cannot name {shown(cluster)} because of the comma: relabel volumes with tunefs.ocfs2"
 
 
 def check_identity(
@@ -172,9 +172,9 @@ def check_identity(
         ConfigurationError: the name, address or port is unusable.
     """
     subject = f'node "{shown(identity.name)}" (number {identity.number})'
-    says = f"cannot be held by {limits.holder}"
+    says = f"is not valid for {limits.holder}"
     if not MIN_NODE <= identity.number <= limits.max_node:
-        zero = "number 0 cannot be told from one that is not set"
+        zero = "number 0 cannot be distinguished from an unset number"
         beyond = f"{identity.number} is outside {MIN_NODE} to {limits.max_node}"
         raise InvalidNodeNum(subject, says=says, why=zero if identity.number == 0 else beyond, do=remedies.number)
     if why := _bad_name(identity.name, NODE_NAME_BYTES):
@@ -190,14 +190,14 @@ def check_identity(
 def _bad_address(address: str) -> str:
     """Return why an address cannot be a node's, or "" if it can."""
     if ":" in address:
-        return f"{shown(address)} is IPv6 or carries a port, and the node tree holds IPv4 only"
+        return f"{shown(address)} is IPv6 or includes a port, but node entries support only IPv4"
     try:
         found = IPv4Address(address)
     except ValueError:
-        return f'"{shown(address)}" is no dotted IPv4 address'
+        return f'"{shown(address)}" is not a dotted IPv4 address'
     if found.is_multicast or address == "255.255.255.255":
-        return f"{address} is the address of many machines"
-    return "address 0.0.0.0 cannot be told from one that is not set" if address == "0.0.0.0" else ""  # noqa: S104 (refused)
+        return f"{address} is not a unicast address"
+    return "address 0.0.0.0 cannot be distinguished from an unset address" if address == "0.0.0.0" else ""  # noqa: S104 (refused)
 
 
 def _bad_dlm_address(address: str, limits: NodeLimits) -> str:
@@ -215,7 +215,7 @@ def _bad_ipv6_address(address: str, found: IPv6Address) -> str:
     if found.is_link_local or found.scope_id:
         return f"{shown(address)} is valid on one interface only"
     if found.is_multicast or found.is_unspecified or found.ipv4_mapped:
-        return f"{address} is not the IPv6 address of one machine"
+        return f"{address} is not a unicast IPv6 address"
     # Entries are compared as text, so another spelling would never match what the kernel reports.
     return "" if address == str(found) else f"{address} has to be written as {found}"
 
@@ -236,7 +236,7 @@ def check_identities(identities: Iterable[NodeIdentity]) -> None:
             if other is not identity:
                 raise ConfigurationError(
                     f'nodes "{shown(other.name)}" and "{shown(identity.name)}"',
-                    says="cannot stand together",
+                    says="conflict",
                     why=f"both have {what} {shown(str(value))}",
                     do=f"give each its own {what}",
                 )

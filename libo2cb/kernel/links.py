@@ -19,8 +19,8 @@ IMPOSSIBLE_NAME: Final = "n" * 65
 """No node can have this name: 64 bytes is the kernel's limit."""
 
 LINKS_REFUSED: Final = (
-    "this kernel refuses heartbeat links (EPERM), and kernel.driver is links: use a kernel whose regions take them, or"
-    ' say kernel.driver = "dlm" on all nodes, which works on stock kernels (docs/other-drivers.md)'
+    "this kernel refuses heartbeat links (EPERM), and kernel.driver is links: use a kernel whose regions support"
+    ' them, or set kernel.driver = "dlm" on all nodes, which works on stock kernels (docs/other-drivers.md)'
 )
 """The error message for a kernel without heartbeat links."""
 

@@ -134,7 +134,7 @@ class KernelMounts:
     def watch(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
         """Run the callback on the loop after every change."""
         if self._inner is not None:
-            raise RuntimeError("the mount table is watched already")
+            raise RuntimeError("the mount table is already being watched")
         try:
             self._table = os.open(MOUNTINFO, os.O_RDONLY | os.O_CLOEXEC)
             self._asked = os.open(MOUNTINFO, os.O_RDONLY | os.O_CLOEXEC)

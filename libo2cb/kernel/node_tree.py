@@ -138,7 +138,7 @@ class O2cbTree:
             for region in sorted(self._kernel.regions(cluster)):
                 links = sorted(self._kernel.links(cluster, region))
                 names = ", ".join(shown(n) for n in links)
-                found.append(f"filesystem {shown(region)} links {names}" if links else f"region {shown(region)} stands")
+                found.append(f"filesystem {shown(region)} links {names}" if links else f"region {shown(region)} exists")
         except NotThere:
             return found
         return found

@@ -76,7 +76,7 @@ def o2cb_add_node(kernel: KernelPort, cluster: str, identity: NodeIdentity, loca
         try:
             kernel.remove_node(cluster, identity.name)
         except KernelRefusal as also:
-            refusal.add_note(f"and it could not be taken back, so it stands incomplete: {also.sentence()}")
+            refusal.add_note(f"and it could not be removed again, so it remains incomplete: {also.sentence()}")
         raise
 
 
@@ -97,8 +97,8 @@ def _fill(kernel: KernelPort, cluster: str, identity: NodeIdentity, local: bool)
             f"{cluster}/node/{identity.name}",
             errno.EIO,
             kind=Kind.NODE,
-            why=f"it was written as {identity}, local {int(local)}, and reads {reads}",
-            do="see whether another program changes the node tree",
+            why=f"it was written as {identity}, local {int(local)}, but reads back as {reads}",
+            do="check whether another program is changing the node tree",
         )
 
 

@@ -67,7 +67,7 @@ class Process:
         """
         process = cls.of(os.getpid())
         if process is None:
-            raise OSError(errno.ENOENT, "this process does not find itself: is /proc mounted?", "/proc")
+            raise OSError(errno.ENOENT, "this process cannot find itself: is /proc mounted?", "/proc")
         return process
 
     def alive(self) -> bool:

@@ -157,7 +157,7 @@ class RegionSemaphores:
             NoSem: another process removed the set without taking its mutex.
         """
         if not 0 <= count <= MAX_VALUE:
-            says, why = f"cannot become {count}", f"a semaphore holds 0 to {MAX_VALUE}"
+            says, why = f"cannot be set to {count}", f"a semaphore holds 0 to {MAX_VALUE}"
             raise BadSem(f"the reference count of filesystem {region}", says=says, why=why)
         if not count and self._find(region, create=False) is None:
             return
@@ -180,7 +180,7 @@ class RegionSemaphores:
             return int(found)
         if code == errnos.ENOENT:
             return None
-        raise self._bad(region, "cannot be had", code)
+        raise self._bad(region, "cannot be obtained", code)
 
     @contextmanager
     def _locked(self, region: str) -> Iterator[int]:
@@ -196,7 +196,9 @@ class RegionSemaphores:
             yield found
         except _GoneError as gone:
             subject = f"the reference count of filesystem {region}"
-            raise NoSem(subject, says="was removed by somebody who did not lock it", do="see who calls ipcrm") from gone
+            raise NoSem(
+                subject, says="was removed by a process that did not hold its lock", do="find out what runs ipcrm"
+            ) from gone
         finally:
             # The block may have removed the set, and the mutex with it.
             with contextlib.suppress(_GoneError):
@@ -210,7 +212,7 @@ class RegionSemaphores:
             raise RegionInUse(
                 f"the reference count of filesystem {region}",
                 says=f"has been locked by another program for {self._mutex_seconds:g} s",
-                do="see which ocfs2 tool hangs (ps axl), and end it",
+                do="find the ocfs2 tool that hangs (ps axl), and kill it",
             ) from None
 
     def _value(self, region: str, found: int) -> int:
@@ -251,7 +253,7 @@ class RegionSemaphores:
         raise self._bad(region, says, code)
 
     def _bad(self, region: str, says: str, code: int) -> O2cbError:
-        do = "do it as root" if code in (errnos.EACCES, errnos.EPERM) else "see ipcs -s, and the limits in ipcs -ls"
+        do = "run this as root" if code in (errnos.EACCES, errnos.EPERM) else "see ipcs -s, and the limits in ipcs -ls"
         return BadSem(f"the reference count of filesystem {region}", says=says, why=os.strerror(code), do=do)
 
     def _trace(self, call: str, *arguments: object, result: int | OSError = 0) -> None:

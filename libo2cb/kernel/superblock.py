@@ -141,8 +141,8 @@ def _advice(error: Exception) -> str:
     number = error.errno if isinstance(error, OSError) else None
     return {
         errnos.ENOENT: "check the name of the device",
-        errnos.EACCES: "do it as root",
-        errnos.EPERM: "do it as root",
+        errnos.EACCES: "run this as root",
+        errnos.EPERM: "run this as root",
         errnos.ENXIO: "check that the device has a medium and a driver",
     }.get(number or 0, "")
 
@@ -215,9 +215,9 @@ def parse_superblock(data: bytes, name: str = "image") -> Superblock:
         )
     raise NotOcfs2(
         name,
-        says="is no OCFS2 volume",
+        says="is not an OCFS2 volume",
         why="there is no superblock at 1, 2, 4 or 8 KiB",
-        do="check the name of the device, or make the volume with mkfs.ocfs2",
+        do="check the name of the device, or create the volume with mkfs.ocfs2",
     )
 
 
@@ -238,9 +238,9 @@ def _decode(block: bytes, size: int, name: str) -> Superblock:
         )
     stack, cluster, flags = _cluster_info(block, incompat)
     for wrong, why in (
-        (number != SUPERBLOCK_BLOCK, f"it calls itself block {number}, and is block {SUPERBLOCK_BLOCK}"),
+        (number != SUPERBLOCK_BLOCK, f"it records block number {number}, but is block {SUPERBLOCK_BLOCK}"),
         ((major, minor) != REVISION, f"its revision is {major}.{minor}, and only 0.90 is known"),
-        (block_bits != size.bit_length() - 1, f"it says 2^{block_bits} byte blocks, and lies at block 2 of {size}"),
+        (block_bits != size.bit_length() - 1, f"it records 2^{block_bits} byte blocks, but is at block 2 of {size}"),
         (
             not MIN_CLUSTER_BITS <= cluster_bits <= MAX_CLUSTER_BITS,
             f"its cluster size is 2^{cluster_bits} bytes, outside 4 KiB to 1 MiB",
@@ -251,7 +251,7 @@ def _decode(block: bytes, size: int, name: str) -> Superblock:
     ):
         if wrong:
             raise Corrupt(
-                name, says="has a damaged superblock", why=why, do=f"look at it with: fsck.ocfs2 -n {shlex.quote(name)}"
+                name, says="has a damaged superblock", why=why, do=f"inspect it with: fsck.ocfs2 -n {shlex.quote(name)}"
             )
     return Superblock(
         uuid=block[0x150:0x160].hex().upper(),

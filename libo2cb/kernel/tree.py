@@ -268,5 +268,5 @@ def path_to(call: str, *names: str) -> str:
     path = "/".join(names)
     for name in names:
         if name in {"", ".", ".."} or "/" in name or "\0" in name:
-            raise KernelRefusal(call, path, errno.EINVAL, why=f"{name!r} is no name for a directory")
+            raise KernelRefusal(call, path, errno.EINVAL, why=f"{name!r} is not a valid directory name")
     return path

@@ -25,18 +25,20 @@ _OPTIONS: Final = {
 def add_up_arguments(up: argparse.ArgumentParser) -> None:
     """Add the arguments of `up`."""
     up.add_argument("directory", nargs="?", help="the sandbox's directory, as with --home")
-    up.add_argument("--nodes", type=int, default=3, help="how many (default 3)")
-    text = "what the kernels have: heartbeat links (the default), or the DLM of a stock kernel"
+    up.add_argument("--nodes", type=int, default=3, help="number of nodes (default 3)")
+    text = "the simulated kernel: heartbeat links (the default), or the DLM of a stock kernel"
     up.add_argument("--driver", type=str.lower, choices=("links", "dlm"), default="links", help=text)
     up.add_argument("--fencing", choices=("command", "manual", "none"), default="command")
-    up.add_argument("--seed", type=int, default=0, help="of the skew between the engine's streams")
+    up.add_argument("--seed", type=int, default=0, help="random seed for the skew between membership and CPG events")
     up.add_argument(
         "--cluster",
         type=cluster,
         default="demo",
-        help="the cluster's name, as its volumes carry it; demo by default",
+        help="the cluster name, as stored in its volumes (default: demo)",
     )
-    up.add_argument("--two-node", action="store_true", help="with two nodes: one is a quorum once it has seen both")
+    up.add_argument(
+        "--two-node", action="store_true", help="with two nodes: one has quorum alone once both have been members"
+    )
     up.add_argument("--port", type=int, default=7777)
     up.add_argument("--mount-timeout", type=float, default=300.0, metavar="SECONDS")
     up.add_argument("--grace", type=float, default=30.0, metavar="SECONDS")
@@ -59,11 +61,11 @@ def home(option: str | None, directory: str | None) -> Path:
     path = Path(os.path.abspath(directory))  # noqa: PTH100 (as above)
     if directory.isdigit() and not path.exists():
         raise SandboxError(
-            f"up {directory} names the directory {path}: for {directory} nodes say --nodes {directory}, and for that"
+            f"up {directory} names the directory {path}: for {directory} nodes use --nodes {directory}, and for that"
             f" directory ./{directory}"
         )
     if option is not None and Path(os.path.abspath(option)) != path:  # noqa: PTH100 (as above)
-        raise SandboxError(f"--home {option} and up {directory} name two directories: say one of them")
+        raise SandboxError(f"--home {option} and up {directory} name different directories: use only one")
     return path
 
 
@@ -80,9 +82,11 @@ def listeners(text: str) -> list[str]:
     """
     found = [] if text == "-" else list(names(text))
     if unknown := [name for name in found if name not in DAEMONS]:
-        raise argparse.ArgumentTypeError(f'"{unknown[0]}" is no daemon: {" and ".join(DAEMONS)} are, and - is no order')
+        raise argparse.ArgumentTypeError(
+            f'"{unknown[0]}" is not a daemon: use {" and ".join(DAEMONS)}, or - for no order'
+        )
     if text != "-" and len(found) < TWO:
-        raise argparse.ArgumentTypeError(f'"{text}" alone has no order: name both, the first one first')
+        raise argparse.ArgumentTypeError(f'"{text}" alone is not an order: name both daemons, in order')
     return found
 
 
@@ -95,7 +99,7 @@ def address(text: str) -> str:
     try:
         return str(ip_address(text.strip()))
     except ValueError:
-        raise argparse.ArgumentTypeError(f'"{text}" is no address: write one such as 10.0.0.23') from None
+        raise argparse.ArgumentTypeError(f'"{text}" is not an address: use one such as 10.0.0.23') from None
 
 
 def cluster(text: str) -> str:

@@ -99,7 +99,7 @@ def _parser() -> argparse.ArgumentParser:
     ):
         word(name, run, text).add_argument("node")
     start, kill = words.choices["start"], words.choices["kill"]
-    start.add_argument("--address", type=arguments.address, help="its address from now on")
+    start.add_argument("--address", type=arguments.address, help="its new address")
     for made in (up, start):  # for tests of this command: run other programs in place of the daemons
         # Keep --d as an abbreviation of this option; --driver would make it ambiguous.
         made.add_argument("--daemon", "--d", action="append", metavar="NAME=COMMAND", help=argparse.SUPPRESS)
@@ -119,7 +119,7 @@ def _parser() -> argparse.ArgumentParser:
         "ask-shutdown", _ask_shutdown, "ask a node's daemons whether corosync may shut down, and stop it if so"
     )
     shutdown.add_argument("node")
-    shutdown.add_argument("--timeout", type=float, default=5.0, help="seconds until silence is a veto")
+    shutdown.add_argument("--timeout", type=float, default=5.0, help="seconds after which no answer counts as a veto")
     order = word("order", _order, "deliver a node's events to one daemon before the other; - for no order")
     order.add_argument("node")
     order.add_argument("listeners", type=arguments.listeners, metavar="FIRST,SECOND")
@@ -134,7 +134,7 @@ def _parser() -> argparse.ArgumentParser:
     mount.add_argument("device")
     for made in (mount, umount):
         made.add_argument("mount_point")
-    for name, text in (("join", "with the driver dlm: join a lockspace on a node, as LVM does"), ("leave", "leave it")):
+    for name, text in (("join", "with the dlm driver: join a lockspace on a node, as LVM does"), ("leave", "leave it")):
         made = word(name, _lockspace, text)
         made.add_argument("node")
         made.add_argument("lockspace")
@@ -163,7 +163,7 @@ def _up(sandbox: Sandbox, options: argparse.Namespace) -> int:
     except HubUnreachable:
         pass
     else:
-        raise SandboxError(f"{sandbox.root} is up already; end it first with: o2cb_sandbox --home {sandbox.root} down")
+        raise SandboxError(f"{sandbox.root} is already up; stop it first with: o2cb_sandbox --home {sandbox.root} down")
     sandbox.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     settings = NodeSettings(
         options.fencing, options.port, options.mount_timeout, options.grace, options.join_delay, options.driver
@@ -204,7 +204,7 @@ def _start_hub(sandbox: Sandbox) -> None:
 
 def _down(sandbox: Sandbox, _: argparse.Namespace) -> int:
     if not sandbox.plan.exists() and not sandbox.hub_record.exists():
-        _print(f"nothing is up: {sandbox.root} holds no sandbox")
+        _print(f"nothing is up: {sandbox.root} contains no sandbox")
         return 0
     for config in sorted(sandbox.root.glob("*/config/controld.toml")):
         power.power_off(sandbox, config.parent.parent.name)
@@ -271,7 +271,7 @@ def _row(node: Json) -> tuple[str, ...]:
 
 def _kill(sandbox: Sandbox, options: argparse.Namespace) -> int:
     was_on, remark = power.power_off(sandbox, options.node, options.unreceived)
-    said = f"{options.node} is off{'' if was_on else ' already'}: verified, no process of it lives"
+    said = f"{options.node} is off{('' if was_on else ' already')}: verified, none of its processes is running"
     _print(f"{said}; {remark}" if remark else said)
     return 0
 
@@ -280,7 +280,7 @@ def _start(sandbox: Sandbox, options: argparse.Namespace) -> int:
     daemons = _daemons(sandbox, sandbox.existing(options.node).name, options)
     again = [] if options.address else power.start_again(sandbox, options.node, daemons)
     if again:
-        _print(f"{options.node} was on; started again: {', '.join(again)}")
+        _print(f"{options.node} was already on; restarted: {', '.join(again)}")
     else:
         boot = power.start(sandbox, options.node, daemons, options.address)
         _print(f"{options.node} is on, boot {boot}")
@@ -299,7 +299,7 @@ def _wait_for_daemons(sandbox: Sandbox, names: Iterable[str], options: argparse.
         for daemon, path in ((d, node.root / "run" / s) for d, s in sockets.items()):
             while not _answers(path):
                 if daemon not in {program for program, _ in power.live_processes(node)}:
-                    raise SandboxError(f"{daemon} on {name} has ended; see {node.log / daemon}.jsonl")
+                    raise SandboxError(f"{daemon} on {name} has exited; see {node.log / daemon}.jsonl")
                 if time.monotonic() > deadline:
                     raise SandboxError(f"{daemon} on {name} does not answer yet; see {node.log / daemon}.jsonl")
                 time.sleep(POLL_SECONDS)
@@ -347,7 +347,7 @@ def _engine(sandbox: Sandbox, options: argparse.Namespace) -> int:
     node = sandbox.existing(options.node)
     with power_lock(node, fcntl.LOCK_SH):
         if not node.mark.exists():
-            raise SandboxError(f"node {node.name} is off; switch it on with: o2cb_sandbox start {node.name}")
+            raise SandboxError(f"node {node.name} is off; power it on with: o2cb_sandbox start {node.name}")
         ask(sandbox.hub, "engine", node=options.node, do=options.do, unreceived=options.unreceived)
     return 0
 
@@ -356,10 +356,10 @@ def _ask_shutdown(sandbox: Sandbox, options: argparse.Namespace) -> int:
     patience = options.timeout + TIMEOUT
     answer = ask(sandbox.hub, "ask_shutdown", patience=patience, node=options.node, timeout=options.timeout)
     if answer["allowed"]:
-        _print(f"allowed: the engine of {options.node} has stopped")
+        _print(f"allowed: corosync on {options.node} has stopped")
         return 0
     why = "; ".join(f"{listener}: {reason}" for listener, reason in answer["vetoes"])
-    return _fail(f"the engine of {options.node} stays, since a daemon said no: {why}")
+    return _fail(f"corosync on {options.node} keeps running, because a daemon refused: {why}")
 
 
 def _order(sandbox: Sandbox, options: argparse.Namespace) -> int:
@@ -383,7 +383,7 @@ def _umount(sandbox: Sandbox, options: argparse.Namespace) -> int:
 def _lockspace(sandbox: Sandbox, options: argparse.Namespace) -> int:
     node, name = sandbox.existing(options.node), options.lockspace
     if not node.has_dlm():
-        raise SandboxError("this sandbox has no lockspaces; make one that has with: o2cb_sandbox up --driver dlm")
+        raise SandboxError("this sandbox has no lockspaces; create one that does with: o2cb_sandbox up --driver dlm")
     register_process(node.root, options.word)
     programs.by_hand(node.root, options.word, name)
     return 0

@@ -70,10 +70,10 @@ class Connection(asyncio.Protocol):
                     return
                 self._hear(self, decode(line))
             if len(self._unread) > MAX_LINE:
-                raise ValueError(f"a line has {MAX_LINE} bytes at most")
+                raise ValueError(f"a line has at most {MAX_LINE} bytes")
         except (ValueError, KeyError, TypeError) as error:
-            what = f"it has no {error}" if isinstance(error, KeyError) else str(error)
-            self.send({"error": f"the hub does not understand this: {what}"})
+            what = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+            self.send({"error": f"the hub received an invalid request: {what}"})
             self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -59,7 +59,7 @@ class Control:
         """Execute one request and return the reply."""
         word = self._words.get(str(message.get("op")))
         if word is None:
-            return {"error": f"the hub knows no {message.get('op')!r}; it knows {', '.join(self._words)}"}
+            return {"error": f"unknown request {message.get('op')!r}; the hub accepts {', '.join(self._words)}"}
         try:
             return await word(message)
         except ModelError as error:
@@ -136,7 +136,7 @@ class Control:
             case "resume":
                 hub.model.resume(node)
             case _:
-                raise ModelError(f'an engine can start, stop, kill, restart, hang and resume, not "{do}"')
+                raise ModelError(f'the simulated corosync can start, stop, kill, restart, hang and resume, not "{do}"')
         hub.settle(do)
         return {}
 
@@ -193,7 +193,7 @@ class Control:
             pass
         asked = hub.model.question(node)
         if asked is None or asked.number != number:
-            raise ModelError("the engine went away while its listeners were asked")
+            raise ModelError("corosync exited while the daemons were being asked")
         closed = hub.model.close_question(node)
         hub.history.write("verdict", node=node, question=number, verdict=closed.verdict, vetoes=closed.vetoes)
         if closed.verdict is ShutdownVerdict.ALLOWED:

@@ -123,7 +123,7 @@ class Exchange:
     def pump(self) -> None:
         """Drop listeners that are too far behind, and schedule a delivery for each stream that may deliver."""
         for listener in [x for k, x in self.listeners.items() if self._is_behind(k)]:
-            self._drop(listener, f"more than {MAX_WAITING} events wait for it")
+            self._drop(listener, f"more than {MAX_WAITING} events are queued for it")
         busy = self._busy()
         for key in self.model.pending():
             if key in self.listeners and key not in self._timers and self.skew.may(key, busy):
@@ -153,7 +153,7 @@ class Exchange:
         else:
             # The control requests of one connection run in order.
             if self._waiting[connection] >= MAX_WORDS or connection.unsent > MAX_UNREAD:
-                raise ValueError("more words, or answers that were not read, than one connection may have waiting")
+                raise ValueError("too many pending requests or unread replies on one connection")
             self._waiting[connection] += 1
             before = self._words.get(connection)
             self._words[connection] = asyncio.create_task(self._answer(connection, message, control, before))
@@ -185,8 +185,8 @@ class Exchange:
         try:
             connection.send(await control(message))
         except (ValueError, KeyError, TypeError) as error:
-            what = f"it has no {error}" if isinstance(error, KeyError) else str(error)
-            connection.send({"error": f"the hub does not understand this: {what}"})
+            what = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+            connection.send({"error": f"the hub received an invalid request: {what}"})
         finally:
             if connection in self._waiting:
                 self._waiting[connection] -= 1
@@ -226,7 +226,7 @@ class Exchange:
             case "send", Stream.CHANNEL:
                 payload = base64.b64decode(message["payload"], validate=True)
                 if len(payload) > MAX_PAYLOAD:
-                    raise ValueError(f"a message has {MAX_PAYLOAD} bytes at most")
+                    raise ValueError(f"a message has at most {MAX_PAYLOAD} bytes")
                 # Log first, so that the history never shows a delivery before its send.
                 self.history.write(
                     "send", node=key.node, listener=key.listener, size=len(payload), digest=digest(payload)
@@ -246,7 +246,7 @@ class Exchange:
                 self.model.evict(key.node, target)
                 self.settle("put_out")
             case op, stream:
-                raise ValueError(f"{op!r} is no word of a listener's {stream}")
+                raise ValueError(f"{op!r} is not a valid request on a listener's {stream}")
 
     def _detach(self, listener: Listener, cause: str) -> None:
         key = listener.key

@@ -151,7 +151,9 @@ class Sandbox:
         """
         names = [p.parent.parent.name for p in sorted(self.root.glob("*/config/controld.toml"))]
         if name not in names:
-            have = f"its nodes are {', '.join(names)}" if names else "it has no nodes; make them with: o2cb_sandbox up"
+            have = (
+                f"its nodes are {', '.join(names)}" if names else "it has no nodes; create them with: o2cb_sandbox up"
+            )
             raise SandboxError(f'the sandbox {self.root} has no node "{name}": {have}')
         return self.node(name)
 
@@ -237,7 +239,7 @@ def register_process(home: Path, program: str = "client", process: Process | Non
     node = NodeHome(home)
     with power_lock(node, fcntl.LOCK_SH):
         if not node.mark.exists():
-            raise SandboxError(f"node {node.name} is off; switch it on with: o2cb_sandbox start {node.name}")
+            raise SandboxError(f"node {node.name} is off; power it on with: o2cb_sandbox start {node.name}")
         who = process or Process.current()
         for path in node.processes.glob("*.json"):
             known = read_record(path)
@@ -291,8 +293,8 @@ def power_lock(node: NodeHome, how: int) -> Iterator[None]:
             except BlockingIOError:
                 if time.monotonic() > deadline:
                     raise SandboxError(
-                        f"the power of node {node.name} has been changing for {2 * TIMEOUT:.0f} s; see who does that "
-                        f"with: fuser {node.root / 'power.lock'}"
+                        f"the power of node {node.name} has been changing for {2 * TIMEOUT:.0f} s; find the process"
+                        f" responsible with: fuser {node.root / 'power.lock'}"
                     ) from None
                 time.sleep(POLL_SECONDS)
         yield

@@ -46,13 +46,15 @@ async def run(home: Path) -> None:
 
 def main() -> int:
     """Run `python -m libo2cb.sandbox.hub --home DIR`."""
-    parser = argparse.ArgumentParser(prog="o2cb_sandbox_hub", description="The engines of a sandbox cluster.")
+    parser = argparse.ArgumentParser(
+        prog="o2cb_sandbox_hub", description="The simulated corosync of a sandbox cluster."
+    )
     parser.add_argument("--home", type=Path, required=True, help="the sandbox's directory, with nodes.json")
     home = parser.parse_args().home
     try:
         asyncio.run(run(home))
     except BlockingIOError:
-        print(f"hub: {home} has a hub already; end it with: o2cb_sandbox --home {home} down", file=sys.stderr)  # noqa: T201 (user output)
+        print(f"hub: {home} already has a hub; stop it with: o2cb_sandbox --home {home} down", file=sys.stderr)  # noqa: T201 (user output)
         return 1
     except (OSError, ValueError) as error:
         print(f"hub: cannot serve {home}: {error}", file=sys.stderr)  # noqa: T201 (user output)

@@ -36,11 +36,11 @@ def ask(hub: Path, op: str, *, patience: float = 30.0, **fields: object) -> Json
             with sock.makefile("rb") as lines:
                 line = lines.readline()
     except OSError as error:
-        why = "nothing comes back" if isinstance(error, TimeoutError) else error.strerror or str(error)
+        why = "no reply" if isinstance(error, TimeoutError) else error.strerror or str(error)
         do = shortage(error.errno) or "is the sandbox up? o2cb_sandbox up"
         raise HubUnreachable(f"the hub at {hub} does not answer ({why}); {do}") from error
     if not line:
-        raise HubUnreachable(f"the hub at {hub} ended before it answered; see hub.log beside it")
+        raise HubUnreachable(f"the hub at {hub} exited before it answered; see hub.log in the same directory")
     answer = decode(line)
     if "error" in answer:
         raise HubError(str(answer["error"]))

@@ -61,7 +61,7 @@ def start(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequence[str
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
         if node.mark.exists():
-            raise SandboxError(f"node {name} is on already; switch it off first with: o2cb_sandbox kill {name}")
+            raise SandboxError(f"node {name} is already on; power it off first with: o2cb_sandbox kill {name}")
         _end(sandbox, node)  # clean up after an interrupted power-off
         if address is not None:
             ask(sandbox.hub, "readdress", node=name, address=address)
@@ -123,7 +123,7 @@ def pause(sandbox: Sandbox, name: str) -> None:
     node = sandbox.existing(name)
     with power_lock(node, fcntl.LOCK_EX):
         if not node.mark.exists():
-            raise SandboxError(f"node {name} is off; switch it on with: o2cb_sandbox start {name}")
+            raise SandboxError(f"node {name} is off; power it on with: o2cb_sandbox start {name}")
         ask(sandbox.hub, "engine", node=name, do="hang")
         _freeze(node)
 
@@ -216,7 +216,7 @@ def spawn(
         pid = os.posix_spawn("/bin/sh", shell, environ, file_actions=actions, setsid=True, setsigdef=ignored)
         process = Process.of(pid)
         if process is None:
-            raise SandboxError(f"{command[0]} ended before it could be recorded; see {log}")
+            raise SandboxError(f"{command[0]} exited before it could be recorded; see {log}")
         write_record(record, process, record.stem, session=True)
         os.write(write, b"go\n")
     except OSError as error:
@@ -240,8 +240,8 @@ def end(processes: Iterable[Process]) -> None:
     while left := [p for p in left if p.alive()]:
         if time.monotonic() > deadline:
             raise SandboxError(
-                f"{', '.join(str(p) for p in left)} did not die within {TIMEOUT:.0f} s of SIGKILL: the node must be "
-                "taken for alive. Look why (ps -o pid,stat,wchan), and try again"
+                f"{', '.join(str(p) for p in left)} did not die within {TIMEOUT:.0f} s of SIGKILL: the node must be"
+                " assumed to be alive. Find out why (ps -o pid,stat,wchan), and try again"
             )
         time.sleep(POLL_SECONDS)
 
@@ -275,7 +275,7 @@ def _ask_hub(sandbox: Sandbox, op: str, **fields: object) -> str:
     except HubUnreachable as error:
         return f"but {error}"
     except HubError as error:
-        return f"but the hub refused to take it in: {error}"
+        return f"but the hub refused the change: {error}"
     return ""
 
 
@@ -314,8 +314,8 @@ def _records(node: NodeHome) -> list[tuple[Json, Process]]:
         process = read_record(path)
         if process is None:
             raise SandboxError(
-                f"{path} does not say which process it is of, so node {node.name} cannot be verified to be off; "
-                "find that process, end it, and remove the file"
+                f"{path} does not identify its process, so node {node.name} cannot be verified to be off; find that"
+                " process, kill it, and remove the file"
             )
         result.append((json.loads(path.read_bytes()), process))
     return result

@@ -60,7 +60,7 @@ class Skew:
     def order(self, node: int, listeners: tuple[str, ...]) -> None:
         """Force a delivery order between listeners. An empty tuple restores the random skew."""
         if len(set(listeners)) != len(listeners) or not all(listeners):
-            raise ModelError("an order names each listener once: FIRST,SECOND")
+            raise ModelError("an order must name each listener once: FIRST,SECOND")
         if listeners:
             self.orders[node] = listeners
         else:

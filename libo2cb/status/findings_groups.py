@@ -80,7 +80,7 @@ def _why_stopped(facts: Facts, group: Group, failing: Mapping[str, Condition]) -
     unfenced = [lost for lost in group.lost if not lost.fenced]
     names = listed([lost.name for lost in unfenced])
     if engine and not engine.up:
-        return NO_ENGINE, [("why", engine.reason or "no reason known"), ("do", engine.do or START_ENGINE)]
+        return NO_ENGINE, [("why", engine.reason or "reason unknown"), ("do", engine.do or START_ENGINE)]
     if "quorum" in failing:
         # In a minority partition all other nodes look failed. Fencing them would power off the healthy side.
         why = [("why", f"{names} may still be running with quorum: do not power any node off")] if unfenced else []

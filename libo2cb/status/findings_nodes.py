@@ -29,7 +29,7 @@ def engine_findings(facts: Facts) -> Iterator[Finding]:
         lines: tuple[tuple[str, str], ...]
         if not engine.up:
             sentence = NO_ENGINE
-            lines = (("why", engine.reason or "no reason known"), ("do", engine.do or START_ENGINE))
+            lines = (("why", engine.reason or "reason unknown"), ("do", engine.do or START_ENGINE))
         elif needs_quorum(facts, report) and not stopped:
             sentence = f"no quorum ({engine.votes or 'votes unknown'}): nothing can be mounted"
             lines = (("do", engine.do or QUORUM_ADVICE),)
@@ -52,7 +52,7 @@ def readiness_findings(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Findi
             continue
         if report is facts.o2cb and any(finding.node == report.local for finding in nodes):
             continue
-        reason = report.reason or "no reason known"
+        reason = report.reason or "reason unknown"
         waits = [wait for wait in report.waits if wait.why in reason]
         seconds = max((wait.seconds for wait in waits), default=None)
         yield _finding_for_waits(f"{report.daemon} is not ready", seconds, [("why", reason)], waits)
@@ -68,7 +68,7 @@ def unreachable_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes that the others cannot reach at their address. Shown before quorum, which may be missing because of it."""
     for node in facts.nodes:
         if node.unreached and node.tree == "ok":  # otherwise its pending change is reported
-            head = f"other nodes do not reach {node.name}, and cannot mount what it has mounted"
+            head = f"other nodes cannot reach {node.name}, and cannot mount what it has mounted"
             yield Finding(Verdict.ACTION, head, lines=(("why", node.unreached), ("do", node.do or "")))
     for cut in facts.o2cb.cut_links if facts.o2cb else ():
         head, why, do = partition_advice(cut.name, cut.link, cut.address)
@@ -84,7 +84,7 @@ def node_findings(facts: Facts) -> Iterator[Finding]:
                 f"{node.name} cannot be added to the kernel",
                 node.queue_seconds,
                 (
-                    ("why", node.queue or "o2cb cannot hold it"),
+                    ("why", node.queue or "it is not valid for o2cb"),
                     ("do", node.do or f"change {node.name} in the cluster's nodelist"),
                 ),
                 node=node.number,
@@ -140,7 +140,9 @@ def _queued(facts: Facts, node: TreeNode) -> Finding:
 def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
     group = facts.group(fs)
     if group is None:
-        return "ocfs2_controld does not answer" if facts.ocfs2 is None else "ocfs2_controld knows no such filesystem"
+        return (
+            "ocfs2_controld does not answer" if facts.ocfs2 is None else "ocfs2_controld does not know this filesystem"
+        )
     if waiting := blocked(facts, group):
         return f"its recovery waits for {waiting}"
     if any(member.number == node.number for member in group.members):

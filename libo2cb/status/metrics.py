@@ -69,7 +69,9 @@ def _node(facts: Facts) -> Iterator[Metric]:
     uptimes = {(str(report.daemon),): report.uptime for report in reports}
     yield _metric("daemon_uptime_seconds", "Time since the daemon started.", uptimes, "daemon")
     versions = {(str(r.daemon), r.version, r.driver, r.cluster or "", r.local_name or ""): 1 for r in reports}
-    yield _metric("daemon_info", "What the daemon runs as.", versions, "daemon version driver cluster node")
+    yield _metric(
+        "daemon_info", "The daemon's version, driver, cluster and node.", versions, "daemon version driver cluster node"
+    )
 
 
 def _cluster(facts: Facts) -> Iterator[Metric]:

@@ -93,11 +93,11 @@ class Wait(Part):
 
     Attributes:
         what: what waits: "removal of n3", "MOUNT of vm-images".
-        seconds: for how long.
+        seconds: how long it has waited.
         why: what it waits for, in one sentence.
         do: what the operator can do; None if it ends by itself.
-        fs: UUID of the filesystem concerned, if it is one's.
-        node: number of the node concerned, if it is one's.
+        fs: UUID of the filesystem concerned, if any.
+        node: number of the node concerned, if any.
     """
 
     what: Text
@@ -112,7 +112,7 @@ class EngineState(Part):
     """The membership layer (corosync) as the daemon sees it.
 
     Attributes:
-        up: it answers.
+        up: whether it responds.
         ring: the ring of the membership, "REPRESENTATIVE.SEQUENCE".
         quorate: whether that ring has quorum.
         votes: members of configured nodes, "2/3".
@@ -146,7 +146,7 @@ class LinkGone(Part):
 
     Attributes:
         fs: UUID of the filesystem.
-        at: UTC text of when its absence was seen.
+        at: when the release was noticed, as a UTC timestamp.
     """
 
     fs: Text
@@ -161,7 +161,7 @@ class TreeNode(Part):
             directory.
         number: its number; 0 for a directory without one.
         address: that of the entry, or the configured one if there is no entry.
-        port: the same.
+        port: likewise.
         local: whether it is this node.
         member: whether it is a member now.
         tree: "ok"; "missing" (configured, without an entry); "incomplete" (an attribute is not set); "differs" (another
@@ -169,10 +169,10 @@ class TreeNode(Part):
         holders: who holds its node-entry lock ("ocfs2_controld pid 4711"), as far as the daemon can tell.
         links: UUIDs of the filesystems that refer to it.
         queue: why its change is queued; None when nothing is queued.
-        queue_seconds: for how long.
+        queue_seconds: how long it has waited.
         gone: references that delayed the queued change and have been released.
         wanted: the configured identity, if it differs from the entry; None with tree "unwanted".
-        unreached: why other nodes do not reach it at its address; None if no reason is known.
+        unreached: why other nodes cannot reach it at its address; None if no problem is known.
         do: what to do about that; or, with tree "unfit", about the invalid value.
     """
 
@@ -199,7 +199,7 @@ class LockRequest(Part):
     Attributes:
         request: its id on the ordering socket.
         node: the node asked for.
-        seconds: since when.
+        seconds: how long it has waited.
         why: the reason that was last sent to the requester.
     """
 
@@ -214,20 +214,20 @@ class _Report(Part):
 
     Attributes:
         schema_version: "schema" in the document.
-        version: of the program.
-        pid: its process.
-        incarnation: its run.
+        version: the daemon's version.
+        pid: its process id.
+        incarnation: the id of this run of the daemon.
         boot: this node's boot id.
-        started: UTC text.
+        started: when it started, as a UTC timestamp.
         uptime: seconds since started.
-        made: UTC text of this report; the relative times count back from it.
+        made: UTC timestamp of this report; relative times count back from it.
         ready: whether it can serve requests (invariant 16).
         reason: why it is not ready; None when it is.
         cluster: the cluster's name, once known.
         local: this node's number, once known.
         local_name: its name.
-        engine: the engine.
-        waits: all that waits longer than five seconds, longest first.
+        engine: the state of the membership layer.
+        waits: everything that has waited longer than five seconds, longest first.
         signals_refused: how often a signal was refused, by name.
         violations: protocol violations of clients, peers and messages, counted by kind.
         notes: what an operator should know of the cluster as it is configured, or of this kernel, a sentence each.
@@ -264,7 +264,7 @@ class O2cbReport(_Report):
         nodes: all that are configured or have an entry, by number.
         requests: lock requests that wait, oldest first.
         staying: why it would refuse to exit now (invariant 15); None when it would.
-        cut_links: with the driver dlm, the members that the kernel cannot reach.
+        cut_links: with the dlm driver, the members that the kernel cannot reach.
         heartbeat: o2cb's disk heartbeat and time-outs; None where they are not in use.
     """
 
@@ -278,7 +278,7 @@ class O2cbReport(_Report):
 
 
 class FailedPlugin(Part):
-    """A part of ocfs2_controld that has stopped working. Membership, fencing and recovery go on.
+    """A part of ocfs2_controld that has stopped working. Membership, fencing and recovery continue.
 
     Attributes:
         name: the plugin.
@@ -310,12 +310,12 @@ class Ocfs2Report(_Report):
         nodes: its peers on all nodes, this one included, by number.
         unfenced: nodes not seen since startup, which block the first mount after a cluster start.
         last_death: the last failure that was recovered.
-        live_regions: heartbeat regions in this node's kernel; with the driver dlm, lockspaces.
+        live_regions: heartbeat regions in this node's kernel; with the dlm driver, lockspaces.
         barred: why no lockspace can be joined here; None when one can.
         survives_corosync_restart: no peer fences this node while its corosync restarts, so it need not unmount.
-        admissions: with the driver dlm, the MOUNTs that wait.
+        admissions: with the dlm driver, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
-        posix_locks: of each lockspace that has any.
+        posix_locks: counts for each lockspace that has any.
         counters: running totals; None from a daemon of release 0.1.
         failed_plugins: the plugins that have failed.
         quorum_device: None if there is none, or its state is not known.
@@ -382,4 +382,4 @@ def parse(text: str, kind: type[R]) -> R:
     except ValidationError as e:
         first = e.errors()[0]
         where = ".".join(str(part) for part in first["loc"])
-        raise ReportError(f"the daemon's report is wrong at {where}: {first['msg']}") from e
+        raise ReportError(f"the daemon's report is invalid at {where}: {first['msg']}") from e

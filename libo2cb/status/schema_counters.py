@@ -27,7 +27,7 @@ class Counters(Part):
     Attributes:
         fence_attempts: fences that this node has started.
         fence_failures: those of them that failed.
-        lockspaces: of each lockspace on this node.
+        lockspaces: the totals of each lockspace on this node.
     """
 
     fence_attempts: int = 0

@@ -7,12 +7,12 @@ class RefusedJoin(Part):
     """A join of a lockspace that ocfs2_controld has refused.
 
     Attributes:
-        lockspace: its name; of an OCFS2 volume the UUID.
+        lockspace: its name; for an OCFS2 volume, the UUID.
         errno: what the program's system call failed with.
         why: the reason.
         do: what to do about it; None if trying again is enough.
-        ago: seconds.
-        at: UTC text.
+        ago: seconds since then.
+        at: UTC timestamp.
     """
 
     lockspace: Text
@@ -30,7 +30,7 @@ class PosixLocks(Part):
         lockspace: its name.
         held: ranges that are locked.
         waiting: requests that wait for one.
-        files: that have either.
+        files: files with a lock or a waiter.
     """
 
     lockspace: Text
@@ -40,13 +40,13 @@ class PosixLocks(Part):
 
 
 class Admission(Part):
-    """A MOUNT that waits outside of the kernel until its join would go through.
+    """A MOUNT that waits outside of the kernel until its join can succeed.
 
     Attributes:
         fs: UUID.
-        why: what it waits for, as it follows "waits for".
+        why: what it waits for, worded to follow "waits for".
         do: what an operator can do; None if it ends by itself.
-        gives_up: seconds until it is answered 110.
+        gives_up: seconds until it fails with ETIMEDOUT.
     """
 
     fs: Text
@@ -74,7 +74,7 @@ class CutLink(Part):
         name: node name.
         number: node number.
         link: corosync's number of that link.
-        address: the node's on it.
+        address: the node's address on that link.
         seconds: since it was noticed.
     """
 
@@ -90,8 +90,8 @@ class JoinBar(Part):
 
     Attributes:
         why: the reason, with what to do.
-        seconds: since when.
-        lasting: somebody has to act. Otherwise it may be a daemon of ours that is just starting.
+        seconds: how long joins have been blocked.
+        lasting: whether an operator has to act. If not, it may be an ocfs2_controld that is just starting.
     """
 
     why: Text

@@ -15,7 +15,7 @@ class FenceTest(Part):
         ok: whether it could be used.
         text: what it answered, or what is wrong.
         do: what to do about that.
-        at: UTC text.
+        at: UTC timestamp.
     """
 
     node: Text
@@ -32,10 +32,10 @@ class Fencing(Part):
     Attributes:
         kind: none, manual or command.
         alone: whether the cluster will recover by itself, without an operator.
-        sentence: the same in words, with what is unsafe about it.
-        agents: whether fence agents do it; kind is "command" then.
-        tests: of their devices.
-        pacemaker: whether Pacemaker does it; kind is "command" then.
+        sentence: a description of the setup, including what is unsafe about it.
+        agents: whether fence agents are used; kind is then "command".
+        tests: the last test of each fence device.
+        pacemaker: whether Pacemaker fences; kind is then "command".
     """
 
     kind: Literal["none", "manual", "command"]
@@ -73,7 +73,7 @@ class Lost(Part):
         fenced: whether a fence, a reset or a later boot has proved that this boot has ended.
         by: name of the node that fences it.
         attempts: attempts so far.
-        last_error: of the last attempt.
+        last_error: why the last attempt failed.
         next_try: seconds until the next attempt; None when none is due.
         held: why the fence is held back; None when it is not.
         do: what an operator does about that; None when waiting is enough.
@@ -96,7 +96,7 @@ class Holder(Part):
 
     Attributes:
         service: "ocfs2" for mounts, fsck.ocfs2, tunefs.ocfs2, a hand-started region's name.
-        pid: of its process; None if it has no process (a hand-started region).
+        pid: its process id; None if it has no process (a hand-started region).
         program: name of that process.
     """
 
@@ -106,7 +106,7 @@ class Holder(Part):
 
 
 class Condition(Part):
-    """One condition of a START (GROUPS: ring, quorum, fencing, stopped, locks).
+    """One condition of a START.
 
     Attributes:
         name: ring, quorum, fencing, stopped or locks.
@@ -124,11 +124,11 @@ class Change(Part):
 
     Attributes:
         id: hash of the change; status shows its first four digits.
-        stopped: names of those who have stopped.
-        owing: names of those whose STOP is outstanding.
-        start: names of those who have made the START; empty before it.
-        start_owing: names of those who have not, once it was made.
-        finished: whether the FINISH was made.
+        stopped: names of the members that have stopped.
+        owing: names of the members whose STOP is outstanding.
+        start: names of the members that have performed the START; empty before it.
+        start_owing: names of the members that have not, once the START was issued.
+        finished: whether the FINISH was issued.
     """
 
     id: Text
@@ -147,8 +147,8 @@ class Joiner(Part):
         number: node number.
         life: "NUMBER/BOOTID".
         seconds: since its MOUNT.
-        why: what it waits for, as it follows "waits for": "n2: there n4's old address is still linked in backup".
-        gives_up: seconds until its MOUNT is answered 110; None for another node's.
+        why: what it waits for, worded to follow "waits for".
+        gives_up: seconds until its MOUNT fails with ETIMEDOUT; None for another node's.
     """
 
     name: Text
@@ -163,7 +163,7 @@ class Group(Part):
     """One filesystem's group.
 
     Attributes:
-        fs: UUID; with the driver dlm the name of any lockspace.
+        fs: UUID; with the dlm driver, the name of any lockspace.
         label: the volume's label; empty when it has none or nobody here could read it.
         device: the device here, if mounted or joining here.
         here: whether this node is a member, joins, or leaves.
@@ -171,16 +171,16 @@ class Group(Part):
             answered), "leaving" (this node leaves).
         members: by number.
         lost: the failed nodes that this group has to recover.
-        mount_points: here.
-        holders: here.
+        mount_points: those on this node.
+        holders: the other references on this node.
         change: the change in progress, if any.
-        conditions: of the next START; empty while running.
+        conditions: those of the next START; empty while running.
         stopped_for: seconds since the STOP; None while running.
-        waits_for: what the START or the leave waits for, as it follows "waits for": "n2's STOP"; None for nothing.
+        waits_for: what the START or the leave waits for, worded to follow "waits for": "n2's STOP"; None for nothing.
         queue: joiners, in their order.
         links: numbers of the nodes that have a member entry here.
-        note: a fact worth a line beside the state ("n3 never had it mounted").
-        forgotten: with the driver dlm, one more condition of the next START; None while running.
+        note: a remark shown beside the state ("n3 never had it mounted").
+        forgotten: with the dlm driver, one more condition of the next START; None while running.
     """
 
     fs: Text
@@ -209,11 +209,11 @@ class PeerDaemon(Part):
         name: node name.
         number: node number.
         life: "NUMBER/BOOTID" from its last state exchange message.
-        version: of its program; None when it was never seen.
+        version: its version; None when it was never seen.
         up: seconds since it started; None when it is away.
         away: seconds since it left the CPG group or stopped responding; None when it is up.
         fenced_in: seconds until an away daemon's node is fenced; None when that is not due.
-        up_at_least: the daemon does not tell when it started, so `up` counts from when this one first saw it.
+        up_at_least: the daemon does not report when it started, so `up` counts from when this one first saw it.
     """
 
     name: Text
@@ -231,8 +231,8 @@ class LastDeath(Part):
 
     Attributes:
         node: name.
-        ago: seconds.
-        at: UTC text.
+        ago: seconds since then.
+        at: UTC timestamp.
         stopped_for: how long the longest-stopped group here was stopped for it.
     """
 

@@ -153,7 +153,7 @@ def wrapped(lines: Sequence[str], columns_: int) -> list[str]:
 def _joiner(facts: Facts, fs: str) -> tuple[str, float | None]:
     report, group = facts.ocfs2, facts.group(fs)
     if report is None:
-        why = next((silent.why for silent in facts.silent if silent.daemon == "ocfs2_controld"), "no reason known")
+        why = next((silent.why for silent in facts.silent if silent.daemon == "ocfs2_controld"), "reason unknown")
         return f"ocfs2_controld, which gives no report: {clean(why)}", None
     if admission := next((each for each in report.admissions if each.fs == fs), None):
         return clean(admission.why), admission.gives_up
@@ -167,7 +167,7 @@ def _joiner(facts: Facts, fs: str) -> tuple[str, float | None]:
     if wait:
         return clean(wait.why), None
     if not report.ready:
-        return f"ocfs2_controld to become ready: {clean(report.reason or 'no reason known')}", None
+        return f"ocfs2_controld to become ready: {clean(report.reason or 'reason unknown')}", None
     return "the members of its group to stop, start and finish", None
 
 

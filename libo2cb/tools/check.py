@@ -59,7 +59,7 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
         classic_volumes = engine_kind(config.engine.kind).classic_volumes
         yield from check_kernel(config.kernel, classic_volumes=classic_volumes)
         others = check_other_stacks(config.kernel.driver, classic_volumes=classic_volumes)
-        yield from others or ([] if conflict else [passed("stacks", "no other cluster stack is in the way")])
+        yield from others or ([] if conflict else [passed("stacks", "no other cluster stack conflicts with this one")])
     yield from _check_cluster(config)
 
 
@@ -118,7 +118,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         groups = volumes.shared_volume_groups()
         yield from o2cb.check_control_volume(entries, config.engine.volume) if config.engine.volume else ()
     elif not mounted:
-        yield skipped("volumes", "a sandbox has no disks to look at, and nothing is mounted")
+        yield skipped("volumes", "a sandbox has no disks to check, and nothing is mounted")
         return
     name, count = (engine.cluster, len(engine.nodes)) if engine else (config.cluster.name or "", 0)
     seen = asyncio.run(volumes.read_all(paths))

@@ -261,7 +261,7 @@ def _clusters(config: Config, port: TreeKernel) -> list[str]:
             raise Failure(f"there is no kernel tree: node {config.engine.node} is off") from refusal
         root = config.kernel.tree
         raise Failure(
-            f"{root} has no directory cluster: mount configfs there, and modprobe ocfs2_nodemanager"
+            f'{root} has no "cluster" directory: mount configfs there, and modprobe ocfs2_nodemanager'
         ) from refusal
 
 

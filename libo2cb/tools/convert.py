@@ -36,7 +36,7 @@ def convert(path: Path) -> int:
             )
     if len(clusters) > 1:
         common.print_result(
-            f"# A machine is in one cluster: take the part for {' or '.join(c.name for c in clusters)}.\n"
+            f"# A machine can be in only one cluster: use the part for {' or '.join(c.name for c in clusters)}.\n"
         )
     common.print_result("\n\n".join(map(_plan, clusters)))
     return 0
@@ -92,7 +92,7 @@ kind = "corosync"
 [kernel]
 driver = "dlm"
 
-# A lost node no longer resets itself. Its volumes wait for you, until you set up fence agents.
+# A failed node no longer resets itself. Its volumes wait for you, until you set up fence agents.
 [fencing]
 kind = "manual"
 
@@ -119,7 +119,7 @@ def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:
     if any(node.number == 0 for node in cluster.nodes):
         yield "corosync has no node 0, so the first numbers move up by one. Volumes do not store them."
     if cluster.counted not in {None, len(cluster.nodes)}:
-        yield f"node_count is {cluster.counted}, but the file has {len(cluster.nodes)}: see that no node is missing."
+        yield f"node_count is {cluster.counted}, but the file has {len(cluster.nodes)}: check that no node is missing."
     if any(node.port != port for node in cluster.nodes):
         yield f"The nodes have different ports. From now on all use {port}."
     if cluster.global_heartbeat:

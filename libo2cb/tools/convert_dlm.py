@@ -58,7 +58,7 @@ def translate(conf: DlmConf, names: Mapping[int, str]) -> str:
     if not conf.devices:
         remarks.append("There is no fence device, so dlm_controld left fencing to Pacemaker or did without.")
     if not devices:
-        remarks.append("Fencing is manual until you set it up: a lost node's volumes wait for `ocfs2_ctl fence ack`.")
+        remarks.append("Fencing is manual until you set it up: a failed node's volumes wait for `ocfs2_ctl fence ack`.")
     parts = [f"[{name}]\n{_lines(keys)}" for name, keys in tables.items()] + devices
     try:
         parse("\n\n".join(parts))
@@ -121,8 +121,8 @@ def _why_not(device: OldDevice, unusable: list[OldDevice]) -> str:
         return f"{where}: NO EQUIVALENT: Pacemaker's fences do not count here; configure its devices in this file"
     if device in unusable:
         return (
-            f"{where}: NO EQUIVALENT: {program} is no standard agent, and might take a test for a fence; call it from"
-            " a script in fencing.command, which passes node=$OCFS2_FENCE_NUMBER on standard input"
+            f"{where}: NO EQUIVALENT: {program} is not a standard agent, and might mistake a test for a fence; call it"
+            " from a script in fencing.command, which passes node=$OCFS2_FENCE_NUMBER on standard input"
         )
     return f"{where}: left out: it fences only together with {_called(unusable[0])}"
 

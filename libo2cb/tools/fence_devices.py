@@ -69,7 +69,9 @@ def comment_notes(fencing: Fencing) -> Iterator[CheckLine]:
         with suppress(DeviceError):  # the device's test tells of that
             for line in lines_with_comment(path):
                 what = f"{path} line {line}: the # and what follows it are part of the value"
-                yield note("fencing", what, "give a comment a line of its own; if it is meant, put the value in quotes")
+                yield note(
+                    "fencing", what, "give a comment a line of its own; if it is intended, put the value in quotes"
+                )
 
 
 def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:

@@ -117,7 +117,9 @@ def _mount_of(target: str) -> Mount:
     device = found.st_rdev if stat.S_ISBLK(found.st_mode) else found.st_dev
     mounts = [mount for mount in KernelMounts(_GROWERS).mounts() if mount.device.device == device]
     if not mounts:
-        raise Failure(f"{target} is not a mounted OCFS2 or GFS2 filesystem: mount it, or use a node that has")
+        raise Failure(
+            f"{target} is not a mounted OCFS2 or GFS2 filesystem: mount it, or use a node that has it mounted"
+        )
     if os.statvfs(mounts[0].mount_point).f_flag & os.ST_RDONLY:
         raise Failure(f"{target} is mounted read-only here: grow it on a node where it is writable")
     return mounts[0]
@@ -146,7 +148,7 @@ def _lockspace(mount: Mount, device: str) -> str:
 def _program(name: str, package: str) -> str:
     found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
     if found is None:
-        raise Failure(f"there is no {name} on this node: install {package}")
+        raise Failure(f"{name} is not installed on this node: install {package}")
     return found
 
 

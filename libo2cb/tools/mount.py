@@ -61,7 +61,7 @@ _HINTS: Final = {
     errno.EBUSY: "the device or the directory is in use; see findmnt",
     errno.EINVAL: "see dmesg: an option or the cluster is wrong, or all slots are taken (tunefs.ocfs2 -N)",
     errno.EROFS: "the device is read-only: mount it with -r",
-    errno.ESRCH: "the kernel's control device is not held by a daemon",
+    errno.ESRCH: "no daemon has the kernel's control device open",
 }
 
 
@@ -194,7 +194,7 @@ def _refuse_duplicate(config: Config, device: str, directory: str) -> None:
     identity = identify(device)
     for mount in common.mount_table(config).mounts():
         if mount.device == identity and mount.mount_point == directory:
-            raise Failure(f"{device} is mounted on {directory} already")
+            raise Failure(f"{device} is already mounted on {directory}")
 
 
 def _mount(

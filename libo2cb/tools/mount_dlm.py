@@ -52,7 +52,7 @@ def set_label(config: Config, device: str, volume: Superblock) -> None:
     try:
         nodes.set_stack(volume.stack)
     except NotThere:
-        why, do = "this kernel runs without OCFS2", "modprobe -a ocfs2 ocfs2_stack_user"
+        why, do = "this kernel has no OCFS2 loaded", "modprobe -a ocfs2 ocfs2_stack_user"
         raise KernelRefusal("mount", device, errno.ENODEV, why=why, do=do) from None
     except KernelRefusal as refusal:
         if refusal.errno != errno.EBUSY:
@@ -111,10 +111,10 @@ def reason(failed: FailedMount, facts: Facts) -> tuple[str, str]:
         return full
     tools = "fsck.ocfs2, tunefs.ocfs2 or mkfs.ocfs2"
     known = {
-        errno.EUNATCH: ("ocfs2_controld does not run", facts.setup.start(common.OCFS2)),
+        errno.EUNATCH: ("ocfs2_controld is not running", facts.setup.start(common.OCFS2)),
         errno.ENOTCONN: _no_local_node(facts),
         errno.EEXIST: (
-            f"its lockspace is taken on this node: by {tools}, or by a copy with the same UUID",
+            f"its lockspace is in use on this node: by {tools}, or by a copy with the same UUID",
             "mount again when ocfs2_ctl status no longer shows it",
         ),
         errno.EPROTO: (

@@ -33,4 +33,4 @@ def describe_failure(config: Config, daemon: str, error: O2cbError) -> str:
 def _last_exit(config: Config, daemon: str) -> str:
     """When and why the daemon last exited; empty unless it exited with an error."""
     end = last_exit.read(config.sockets.run, daemon)
-    return f"ended at {moment(end.at, whole_seconds=True)}: {end.cause}" if end is not None and end.cause else ""
+    return f"exited at {moment(end.at, whole_seconds=True)}: {end.cause}" if end is not None and end.cause else ""

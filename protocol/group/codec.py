@@ -167,7 +167,7 @@ def _is_int(value: Json) -> int:
 
 def _is_text(value: Json) -> str:
     if type(value) is not str:
-        raise BadEnvelope(f"a text was expected, not {value!r:.80}")
+        raise BadEnvelope(f"a string was expected, not {value!r:.80}")
     return value
 
 
@@ -201,7 +201,7 @@ def _to_identity(value: Json) -> NodeIdentity:
 
 def _few(value: Json, what: str, most: int) -> Json:
     if len(value) > most:
-        raise BadEnvelope(f"{len(value)} {what} are more than {most}")
+        raise BadEnvelope(f"{len(value)} {what} exceed the limit of {most}")
     return value
 
 
@@ -321,7 +321,7 @@ def encode(envelope: Envelope, serial: int) -> Iterator[bytes]:
     words = [{"word": type(w).__name__.lower(), **_message(w)} for w in envelope.words]
     body = json.dumps({"change": envelope.change, "words": words}, separators=(",", ":")).encode()
     if len(body) > MAX_DOCUMENT:
-        raise BadEnvelope(f"{len(body)} bytes are more than a document may have ({MAX_DOCUMENT})")
+        raise BadEnvelope(f"{len(body)} bytes exceed the size limit of a document ({MAX_DOCUMENT})")
     room = MAX_PIECE - _HEAD.size
     pieces = max(1, -(-len(body) // room))
     for i in range(pieces):
@@ -338,7 +338,7 @@ def _decode(body: bytes) -> Envelope:
             v = _is_map(value)
             reader = _READERS.get(_is_text(v["word"]))
             if reader is None:
-                raise BadEnvelope(f"the word {v['word']!r:.40} is not of protocol {MAJOR}.{MINOR}")
+                raise BadEnvelope(f"the message {v['word']!r:.40} is not part of protocol {MAJOR}.{MINOR}")
             words.append(reader(v))
         return Envelope(None if change is None else _is_text(change), tuple(words))
     except BadEnvelope:
@@ -346,7 +346,7 @@ def _decode(body: bytes) -> Envelope:
     except KeyError as e:
         raise BadEnvelope(f"the field {e} is missing") from e
     except (ValueError, RecursionError) as e:
-        raise BadEnvelope(f"no document of this protocol: {e}") from e
+        raise BadEnvelope(f"invalid document: {e}") from e
 
 
 class Assembler:
@@ -364,12 +364,12 @@ class Assembler:
             BadEnvelope: the bytes do not follow this protocol, or exceed MAX_DOCUMENT.
         """
         if len(payload) < _HEAD.size:
-            raise BadEnvelope(f"{len(payload)} bytes are too few for a head")
+            raise BadEnvelope(f"{len(payload)} bytes are too few for a header")
         magic, major, minor, piece, pieces, serial = _HEAD.unpack_from(payload)
         if magic != _MAGIC:
             raise BadEnvelope(f"magic {magic!r} is not {_MAGIC!r}")
         if major != MAJOR:
-            raise BadEnvelope(f"protocol {major}.{minor} is not ours, {MAJOR}.{MINOR}")
+            raise BadEnvelope(f"protocol {major}.{minor} is incompatible with our version, {MAJOR}.{MINOR}")
         if piece >= pieces:
             raise BadEnvelope(f"piece {piece} of {pieces}")
         if piece == 0:

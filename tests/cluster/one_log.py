@@ -6,7 +6,7 @@ which is worse than on O2CB, where they reset themselves.
 
 from libo2cb.engine.o2cb.follower import VOTES
 from libo2cb.engine.port import Configured, EngineUp
-from libo2cb.sandbox.engine.model import Activity, Cluster, Underway
+from libo2cb.sandbox.engine.model import Activity, Cluster, QueuedEvent
 from protocol.frozen import replace
 
 
@@ -49,5 +49,5 @@ class OneLog(Cluster):
 
     def _queue(self, key, queued):
         if isinstance(queued.event, EngineUp | Configured):
-            queued = Underway(replace(queued.event, votes=VOTES))
+            queued = QueuedEvent(replace(queued.event, votes=VOTES))
         super()._queue(key, queued)

@@ -143,7 +143,7 @@ def test_a_corosync_that_takes_nothing_loses_the_channel_and_gets_it_back(monkey
                     port.send(b"x" * 65536)
                 down = (await ear.until(has(ChannelDown)))[-1]
                 assert isinstance(down, ChannelDown)
-                assert "takes no messages" in down.reason
+                assert "is not accepting messages" in down.reason
             await ear.until(has(ChannelRing))
             port.send(b"again")
             await ear.last(Delivered(ChannelMember(1, os.getpid()), b"again"))
@@ -163,7 +163,7 @@ def test_a_corosync_that_admits_nobody_is_said_to_be_silent_and_is_not_waited_fo
             await port.start(ear)
             (down,) = await ear.until(bool)
             assert isinstance(down, EngineDown)
-            assert "it hangs" in down.reason
+            assert "it is hung" in down.reason
             await engine.do(1, "kill")
             await engine.do(1, "start")
             heard = [e for e in await ear.until(has(Members)) if not isinstance(e, EngineDown)]
@@ -307,7 +307,7 @@ def test_a_node_that_is_one_too_many_does_not_join_until_there_is_a_seat(monkeyp
                 await port.start(ear)
                 (down,) = await ear.until(bool)
                 assert isinstance(down, ChannelDown)
-                assert "node 1 does not join the channel" in down.reason
+                assert "node 1 cannot join the CPG group" in down.reason
                 port.send(b"lost")
             heard = await ear.until(has(ChannelMembers))
             assert Delivered not in {type(e) for e in heard}
@@ -356,7 +356,7 @@ def test_a_stop_in_any_case_asks_nobody_and_is_the_reason() -> None:
             heard = await ear.until(has(EngineDown))
             assert ShutdownAsked not in {type(e) for e in heard}
             assert isinstance(heard[-1], EngineDown)
-            assert "told to stop in any case" in heard[-1].reason
+            assert "forced to stop" in heard[-1].reason
 
     asyncio.run(run())
 
@@ -398,7 +398,7 @@ def test_what_cannot_be_dealt_with_is_reported_and_the_port_connects_again(monke
                 assert isinstance(report["exception"], ZeroDivisionError)
                 (*_, down) = await ear.until(has(EngineDown))
                 assert isinstance(down, EngineDown)
-                assert "a bug of this daemon: ZeroDivisionError" in down.reason
+                assert "internal error while handling a corosync event: ZeroDivisionError" in down.reason
             heard = await ear.until(has(Members))
             assert {EngineUp, Members} <= {type(e) for e in heard}
             assert isinstance(heard[-1], Members)
@@ -485,7 +485,7 @@ def test_a_node_is_put_out_for_a_reason_of_any_length() -> None:
 def test_a_port_starts_once_and_may_close_without() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (port, _):
-            with pytest.raises(RuntimeError, match="started before"):
+            with pytest.raises(RuntimeError, match="already been started"):
                 await port.start(lambda _: None)
             await engine.channel(1, "never").close()
 

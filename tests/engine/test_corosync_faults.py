@@ -79,7 +79,7 @@ def test_a_configuration_that_is_not_told_is_asked_for_again_and_nobody_stops(
                 await engine.add(2, "10.99.0.2")
                 (told,) = [e for e in await ear.until(has(Configured)) if isinstance(e, Configured)]
                 assert [n.name for n in told.nodes] == ["n1"], "as before"
-                assert "corosync does not tell its configuration" in told.notes[-1]
+                assert "cannot read corosync's configuration" in told.notes[-1]
             heard = await ear.until(lambda heard: names(heard) == ["n1", "n2"])
             assert [e.notes for e in heard if isinstance(e, Configured)][-1] == ()
             assert EngineDown not in {type(e) for e in heard}
@@ -167,7 +167,7 @@ def test_without_descriptors_a_port_says_so_and_closes_nothing_of_others() -> No
             assert "cannot connect to corosync: Too many open files; let this process open more" in heard[-1].reason
             (down,) = await ear.until(bool)
             assert isinstance(down, EngineDown)
-            assert "corosync does not run" in down.reason, "what is told last is what is to be mended"
+            assert "corosync is not running" in down.reason, "what is told last is what is to be mended"
             await engine.do(1, "start")
             await ear.until(has(Members))
 

@@ -87,7 +87,7 @@ def test_the_own_name_at_a_loopback_address_is_passed_over_or_named(monkeypatch:
             await port.start(ear)
             own = (await first(ear, EngineUp)).nodes[0]
             assert own.address == "127.0.1.1"
-            assert own.unreached == "127.0.1.1 is a loopback address, and /etc/hosts has it for db1"
+            assert own.unreached == "127.0.1.1 is a loopback address, and /etc/hosts assigns it to db1"
             hosts.write_text(f"{debian}10.99.0.1 db1\n")
             now = await first(ear, Configured)
             assert (now.nodes[0].address, now.nodes[0].unreached) == ("10.99.0.1", "")

@@ -138,14 +138,14 @@ def test_a_client_that_does_not_read_is_dropped_and_hurts_nobody() -> None:
 @pytest.mark.parametrize(
     ("said", "answer"),
     [
-        (b"nonsense\n", "does not understand"),
-        (b"[1]\n", "does not understand"),
-        (b'{"op": "fly"}\n', "knows no 'fly'"),
+        (b"nonsense\n", "invalid request"),
+        (b"[1]\n", "invalid request"),
+        (b'{"op": "fly"}\n', "unknown request 'fly'"),
         (b'{"op": "boot"}\n', "no 'node'"),
         (b'{"op": "boot", "node": "n9", "boot": "x"}\n', "the nodes are n1, n2"),
         (b'{"op": "listen", "node": "n1", "listener": ""}\n', "1 to 128"),
-        (b'{"op": "listen", "node": "n1", "listener": "a"}\n{"op": "send", "payload": ""}\n', "no word"),
-        (b'{"op": "join", "node": "n1", "listener": "a"}\n{"op": "send", "payload": "?"}\n', "does not understand"),
+        (b'{"op": "listen", "node": "n1", "listener": "a"}\n{"op": "send", "payload": ""}\n', "not a valid request"),
+        (b'{"op": "join", "node": "n1", "listener": "a"}\n{"op": "send", "payload": "?"}\n', "invalid request"),
         (b"x" * (MAX_LINE + 1), "at most"),
     ],
 )
@@ -259,7 +259,7 @@ def test_one_home_has_one_hub() -> None:
             other = await asyncio.create_subprocess_exec(sys.executable, *command, stderr=pipe)
             _, errors = await other.communicate()
             assert other.returncode == 1
-            assert b"has a hub already" in errors
+            assert b"already has a hub" in errors
             assert (await hub.ask("status"))["nodes"], "the first one still serves"
 
     asyncio.run(run())

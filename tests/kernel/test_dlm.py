@@ -455,7 +455,7 @@ def test_another_clusters_directory_is_refused(dlm: DlmLab) -> None:
     dlm.fs.mkdir("kernel/config/dlm/other")
     with pytest.raises(NoRoom) as refusal:
         dlm.nodes.set_up("demo")
-    assert "other stands beside it" in str(refusal.value)
+    assert "other also exists" in str(refusal.value)
     dlm.fs.rmdir("kernel/config/dlm/other")
 
 
@@ -470,7 +470,7 @@ def test_the_cluster_is_not_changed_under_a_lockspace(dlm: DlmLab) -> None:
     ):
         with pytest.raises(Pinned) as refusal:
             change()
-        assert "lockspace F was made when this was" in str(refusal.value)
+        assert "lockspace F was created when this was" in str(refusal.value)
     dlm.left()
 
 
@@ -529,14 +529,14 @@ def test_a_start_that_would_start_nothing_is_refused(dlm: DlmLab) -> None:
             dlm.lockspaces.start("F")
         return refusal.value.why
 
-    assert why() == "this node is not linked"
+    assert why() == "this node has no member entry"
     dlm.lockspaces.link("F", 1)
     assert why() == "it has no id"
     dlm.fs.mkdir(f"{SPACES}/F/nodes/2")
-    assert why() == "the link of node 2 is incomplete"
+    assert why() == "the member entry of node 2 is incomplete"
     dlm.fs.mkdir(f"{SPACES}/F/nodes/3")
     dlm.lockspaces.link("F", 2)
-    assert why() == "node 3 is linked, and the kernel has no such node"
+    assert why() == "node 3 has a member entry, but the kernel has no such node"
     for number in (2, 3):
         dlm.lockspaces.unlink("F", number)
     assert dlm.lockspaces.identify("F") == lockspace_id("F")
@@ -704,7 +704,7 @@ def test_the_monitor_is_handed_over(dlm: DlmLab) -> None:
     kept = os.dup(dlm.lockspaces.hold_monitor())
     with pytest.raises(Pinned) as refusal:
         dlm.lockspaces.close_monitor()
-    assert "lockspace F stands, and would be stopped" in str(refusal.value)
+    assert "lockspace F exists, and would be stopped" in str(refusal.value)
     successor = DlmLockspaces(dlm.fs)
     with pytest.raises(BadValue), open(os.devnull) as other:  # noqa: PTH123 (a descriptor)
         successor.hold_monitor(other.fileno())

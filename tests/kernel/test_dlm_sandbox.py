@@ -96,7 +96,7 @@ def test_the_journal_names_what_breaks_a_cluster(lab: DlmLab, home: Path) -> Non
     lab.lockspaces.stop("F")
     lab.lockspaces.start("F")
     assert answer(lab.fs.rmdir, f"{CLUSTER}/comms/2") == "ok"
-    assert lines(home)[-1]["breaks"] == "a node's comms entry goes while a running lockspace has it"
+    assert lines(home)[-1]["breaks"] == "a node's comms entry is removed while a running lockspace has it"
     lab.lockspaces.stop("F")
     assert answer(lab.fs.write, f"{F}/control", b"1") == errno.errorcode[errno.EDEADLK], "a real call never returns"
     assert lines(home)[-1]["breaks"] == "a lockspace starts with a node that the kernel cannot reach"

@@ -201,7 +201,7 @@ def test_the_local_entry_goes_last_and_never_under_a_lockspace(dlm: Dlm) -> None
     dlm.join(F, 1)
     dlm.n1.signal(O2CB, signal.SIGTERM)
     refused = until("it stays", lambda: dlm.n1.lines(O2CB, "signal_refused") or None)
-    assert f"lockspace {F} links node 1" in refused[0]["cause"]
+    assert f"lockspace {F} has member node 1" in refused[0]["cause"]
     dlm.leave(F)
     dlm.spaces.close_monitor()
     process = dlm.n1.process(O2CB)

@@ -34,24 +34,24 @@ def test_nodes_come_up_and_go_down_by_command(up: Up) -> None:
     assert "n2 is not up in" in manage(n1, DOWN, "n2", vm)
     assert "n1 is up in vm" in manage(n1, UP, "n1", vm)
     assert n1.links(vm) == ["n1"]
-    assert "say it on n2" in manage(n1, UP, "n2", vm, code=1), "a node joins by its own word"
+    assert "run on n2" in manage(n1, UP, "n2", vm, code=1), "a node must request its own join"
     assert n1.links(vm) == ["n1"]
 
     assert "n2 is up in vm" in manage(n2, UP, "2", vm)
     assert n1.links(vm) == n2.links(vm) == ["n1", "n2"]
     n1.group(vm, members=["n1", "n2"])  # n2 was told as soon as n2 itself had heard that all is done
     assert "n2 is up in vm" in manage(n1, UP, "n2", vm)
-    assert "already, by a manager" in manage(n2, UP, "n2", vm, code=1)
+    assert ", held by a manager" in manage(n2, UP, "n2", vm, code=1)
     assert holders(n2, vm) == [MANAGER]
 
-    assert "it is a living member" in manage(n1, DOWN, "n2", vm, code=1)
+    assert "it is a live member" in manage(n1, DOWN, "n2", vm, code=1)
     assert n1.links(vm) == ["n1", "n2"]
     assert "n2 leaves vm" in manage(n2, DOWN, "n2", vm)
     n1.group(vm, members=["n1"], links=[1])
     n2.until_ocfs2("it has left", lambda r: not any(g.here for g in r.groups))
     assert "n2 is not up in" in manage(n1, DOWN, "n2", vm)
     assert "is not held by a manager on n2" in manage(n2, DOWN, "n2", vm, code=1)
-    assert "is no node of this cluster" in manage(n1, UP, "n9", vm, code=1)
+    assert "is not a node of this cluster" in manage(n1, UP, "n9", vm, code=1)
     assert "n1 leaves vm" in manage(n1, DOWN, "n1", vm)
     n1.until_ocfs2("it is left", lambda r: not r.groups and r.live_regions == 0)
 
@@ -77,9 +77,11 @@ def test_a_dead_node_is_down_when_it_is_fenced_and_not_before(up: Up) -> None:
     lab.power_off("n2")
     n1.until_ocfs2("n2 is lost", lambda r: any(g.lost for g in r.groups))
     said = manage(n1, DOWN, "n2", vm, code=1)
-    assert "it is lost and not yet fenced" in said
+    assert "it has failed and is not yet fenced" in said
     assert "fence ack n2" in said
-    assert "n2 is not up in vm: it is lost and not yet fenced" in manage(n1, UP, "n2", vm, code=1), "its link stands"
+    assert "n2 is not up in vm: it has failed and is not yet fenced" in manage(n1, UP, "n2", vm, code=1), (
+        "its link stands"
+    )
     assert n1.links(vm) == ["n1", "n2"], "a manager's word is no fence (law 11)"
     n1.fenced("n2")
     n1.group(vm, members=["n1"], links=[1])
@@ -95,7 +97,7 @@ def test_a_manager_is_known_again_after_a_restart_of_the_daemon(up: Up) -> None:
     n1.ready()
     assert n1.links(vm) == ["n1"]
     assert "n1 is up in vm" in manage(n1, UP, "n1", vm)
-    assert "say it again" in manage(n1, DOWN, "n1", vm)
+    assert "run this again" in manage(n1, DOWN, "n1", vm)
     assert n1.links(vm) == ["n1"]
     assert "n1 leaves vm" in manage(n1, DOWN, "n1", vm)
     n1.until_ocfs2("it is left", lambda r: not r.groups and r.live_regions == 0)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.engine.votes import ONE_EACH
+from libo2cb.engine.votes import DEFAULT_VOTES
 from tests.cluster import one_log
 from tests.cluster.one_log import OneLog
 from tests.search.explore import search
@@ -30,7 +30,7 @@ def test_rule_1_without_the_sync_a_first_mount_is_lost(monkeypatch):
 
 
 def test_with_the_votes_of_corosync_the_last_node_never_recovers(monkeypatch):
-    monkeypatch.setattr(one_log, "VOTES", ONE_EACH)
+    monkeypatch.setattr(one_log, "VOTES", DEFAULT_VOTES)
     assert search(SCENES["o2cb-death"], first_only=True).findings
 
 

@@ -79,7 +79,7 @@ def engine_hangs(setup: Setup = DEFAULT_SETUP) -> World:
 
 def no_seat(setup: Setup = DEFAULT_SETUP) -> World:
     world = cluster(1, heard(setup.driver), setup=setup)
-    why = "node 1 does not join the channel: 130 nodes are configured; take nodes out of the nodelist"
+    why = "node 1 cannot join the CPG group: 130 nodes are configured; remove nodes from the nodelist"
     world.ocfs2(1, ChannelDown(why))
     world.settle()
     world.wait(6)

@@ -89,7 +89,7 @@ RULES: Final = (
     Rule(r"systemctl|systemd", corosync),
     Rule(r"systemctl \w+ o2cb_controld", lambda c: corosync(c) and real(c)),
     Rule(r"o2cb_sandbox", lambda c: not corosync(c) or not real(c)),
-    Rule(r"off, be sure|start ocfs2_controld on \S+;", lambda c: corosync(c) or real(c)),
+    Rule(r"off, make sure|start ocfs2_controld on \S+;", lambda c: corosync(c) or real(c)),
     Rule(r"modprobe|configfs|debugfs|dmesg|/sys/|as root", real),
     Rule(r"kernel\.root", lambda c: not real(c)),
     Rule(r"beats? on|on the disk|disk heartbeat o[nf]|heartbeat on disk|of ocfs2-tools", lambda c: not links(c)),
@@ -105,7 +105,7 @@ RULES: Final = (
     Rule(r"wait_for_all", lambda c: links(c) and c.votes.together),
     Rule(r"two_node gives", lambda c: links(c) and c.two_node),
     Rule(r"without two_node", lambda c: links(c) and not c.two_node),
-    Rule(r"alone has quorum", lambda c: links(c) and bool(c.votes.uneven)),
+    Rule(r"only \S+ has quorum", lambda c: links(c) and bool(c.votes.uneven)),
 )
 
 

@@ -444,7 +444,7 @@ def test_24_nothing_is_logged_in_a_signal_handler_and_errors_have_their_own_errn
     with pytest.raises(ListenError, match="No such file or directory"):
         asyncio.run(listen(tmp_path / "nowhere" / "s"))
     (tmp_path / "file").write_text("x")
-    with pytest.raises(ListenError, match="is no socket"):
+    with pytest.raises(ListenError, match="is not a socket"):
         asyncio.run(listen(tmp_path / "file"))
     with pytest.raises(ServiceUnavailable) as refusal:
         ClientConnection(str(tmp_path / "nobody"), frozenset({os.geteuid()}))

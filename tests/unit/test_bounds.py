@@ -269,13 +269,13 @@ def test_a_statement_with_too_many_groups_claims_or_lives_expels_its_sender(monk
     most = _statement(3)
     monkeypatch.setattr(codec, "MAX_GROUPS", 3)
     assert _reread(most) == Envelope(None, (most,))
-    with pytest.raises(BadEnvelope, match="4 groups are more than 3"):
+    with pytest.raises(BadEnvelope, match="4 groups exceed the limit of 3"):
         _reread(_statement(4))
     bare = _statement(4)
-    with pytest.raises(BadEnvelope, match="4 claims are more than 3"):
+    with pytest.raises(BadEnvelope, match="4 claims exceed the limit of 3"):
         _reread(Statement(**{**{f: getattr(bare, f) for f in bare.__slots__}, "table": None}))
     monkeypatch.setattr(codec, "MAX_LIVES", 2)
-    with pytest.raises(BadEnvelope, match="3 nodes are more than 2"):
+    with pytest.raises(BadEnvelope, match="3 nodes exceed the limit of 2"):
         _reread(Statement(**{**{f: getattr(most, f) for f in most.__slots__}, "configured": (1, 2, 3)}))
 
 
@@ -450,7 +450,7 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
 
     with tempfile.TemporaryDirectory(prefix="hub") as home:
         asyncio.run(scene(Path(home)))
-    assert "more than 20 events wait for it" in capsys.readouterr().err
+    assert "more than 20 events are queued for it" in capsys.readouterr().err
 
 
 def _has_heard(payload: bytes) -> Callable[[list[ChannelEvent]], bool]:
@@ -474,7 +474,7 @@ def test_who_asks_the_hub_without_end_is_told_and_closed() -> None:
                     silent.recv(1)  # it listens by now, and will not answer
                     greedy.sendall(line(asked) + line({"op": "status"}) * 1200)
                     answer = await asyncio.to_thread(_all_of, greedy)
-                assert b"more words, or answers that were not read" in answer
+                assert b"too many pending requests or unread replies" in answer
             assert (await hub.ask("status"))["nodes"], "others are served"
             await listener.close()
 
@@ -491,7 +491,7 @@ def _all_of(sock: socket.socket) -> bytes:
 
 def test_a_payload_has_its_size(tmp_path: Path) -> None:
     channel = SandboxChannel(str(tmp_path / "hub"), "n1", B)
-    with pytest.raises(ValueError, match="65536 bytes at most, this one has 65537"):
+    with pytest.raises(ValueError, match="at most 65536 bytes, not 65537"):
         channel.send(b"x" * (MAX_PAYLOAD + 1))
 
     async def scene() -> None:
@@ -500,7 +500,7 @@ def test_a_payload_has_its_size(tmp_path: Path) -> None:
             payload = base64.b64encode(b"x" * (MAX_PAYLOAD + 1)).decode()
             writer.write(line({"op": "join", "node": "n1", "listener": B}) + line({"op": "send", "payload": payload}))
             answer = await asyncio.wait_for(reader.read(), PATIENCE)
-            assert b"a message has 65536 bytes at most" in answer
+            assert b"a message has at most 65536 bytes" in answer
             writer.close()
             await writer.wait_closed()
 

@@ -13,7 +13,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="libo2cb.daemon.units",
         description="Writes the systemd units of o2cb_controld and ocfs2_controld into a directory.",
-        epilog="Then say: systemctl daemon-reload, and systemctl enable --now o2cb_controld ocfs2_controld",
+        epilog="Then run: systemctl daemon-reload, and systemctl enable --now o2cb_controld ocfs2_controld",
     )
     parser.add_argument("directory", type=Path, help="such as /etc/systemd/system")
     parser.add_argument(
@@ -21,7 +21,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         type=Path,
         default=Path(sys.executable).parent,
         metavar="DIR",
-        help="directory that has the two daemons; unless given that of this Python, %(default)s",
+        help="directory that contains the two daemons (default: that of this Python, %(default)s)",
     )
     options = parser.parse_args(arguments)
     try:

@@ -190,7 +190,7 @@ def for_dlm(
     chosen = {**found, **{e.number: NodeAddress(_shortest(e.dlm_address)) for e in entries if e.dlm_address}}
     own = chosen.get(local)
     if own and not own.why and _parsed(own.address) and not has(own.address):
-        do = "write an address that it has in corosync.conf, or bring up the interface"
+        do = "put one of its own addresses into corosync.conf, or bring up the interface"
         chosen[local] = NodeAddress(own.address, f"no interface of this node has {own.address}", do)
     return _flag_duplicates(chosen, lambda address: _parsed(address) is not None)
 
@@ -202,17 +202,17 @@ def _local_address(entry: Entry, known: _Candidates, used: Sequence[str], has: C
     file = "corosync.conf" if written or not entry.host else _HOSTS
     if not address and known.all:
         address = known.all[0]
-        why = f"{address} is a loopback address" + (f", and {_HOSTS} has it for {entry.host}" if entry.host else "")
-        return NodeAddress(address, why, f"write the node's address in the cluster's network in {file}")
+        why = f"{address} is a loopback address" + (f", and {_HOSTS} assigns it to {entry.host}" if entry.host else "")
+        return NodeAddress(address, why, f"put the node's address on the cluster network into {file}")
     if not address:
         return NodeAddress(next(iter(entry.addresses), ""))
     if not has(address):
-        do = f"write an address that it has in {file}, or bring up the interface"
+        do = f"put one of its own addresses into {file}, or bring up the interface"
         return NodeAddress(address, f"no interface of this node has {address}", do)
     if used and all(map(is_loopback, used)):
-        why = f"corosync itself uses {used[0]} for it, a loopback address, and meets no other node"
+        why = f"corosync itself uses {used[0]} for it, a loopback address, so it cannot reach any other node"
         return NodeAddress(
-            address, why, f"take {entry.host} out of the line {used[0]} in {_HOSTS}, and restart corosync"
+            address, why, f"remove {entry.host} from the line {used[0]} in {_HOSTS}, and restart corosync"
         )
     return NodeAddress(address)
 
@@ -223,7 +223,7 @@ def _flag_duplicates(found: dict[int, NodeAddress], usable: Callable[[str], bool
     for number, place in sorted(found.items()):
         first = at.setdefault(place.address, number)
         if first != number and not place.why and usable(place.address):
-            why = f"the node with nodeid {first} is at {place.address} as well"
+            why = f"the node with nodeid {first} also has the address {place.address}"
             do = f"give each its own address in corosync.conf, or in {_HOSTS} of all nodes"
             found[number] = NodeAddress(place.address, why, do)
     return found

@@ -55,7 +55,7 @@ class CorosyncChannel:
     def __init__(self, group: str, enter: Callable[[], None] | None = None) -> None:
         name = group.encode("utf-8", "surrogateescape")
         if len(name) > GROUP_BYTES:
-            raise ValueError(f"a group's name has {GROUP_BYTES} bytes at most, {group!r} has {len(name)}")
+            raise ValueError(f"a group name has at most {GROUP_BYTES} bytes, but {group!r} has {len(name)}")
         libraries()
         self._name = name
         self._link: _ChannelLink | None = None
@@ -74,7 +74,7 @@ class CorosyncChannel:
             ValueError: payload is larger than 64 KiB.
         """
         if len(payload) > MAX_PAYLOAD:
-            raise ValueError(f"a message has {MAX_PAYLOAD} bytes at most, this one has {len(payload)}")
+            raise ValueError(f"a message has at most {MAX_PAYLOAD} bytes, not {len(payload)}")
         if self._link is not None:
             self._link.send(payload)
 
@@ -182,7 +182,7 @@ class _ChannelLink(Connection):
         if self._timer is None:
             self._flush()
         if self._size > MAX_UNSENT:
-            self._session.lose(f"corosync takes no messages: more than {MAX_UNSENT} bytes wait")
+            self._session.lose(f"corosync is not accepting messages: more than {MAX_UNSENT} bytes are queued")
             self._unsent.clear()
             self._size = 0
 

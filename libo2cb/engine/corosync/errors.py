@@ -29,33 +29,33 @@ class _Meaning(NamedTuple):
 
 _NEWER: Final = "compare the versions of the corosync libraries and of corosync itself"
 _MEANINGS: Final[dict[int, _Meaning]] = {
-    2: _Meaning("CS_ERR_LIBRARY", "corosync does not run, or has just ended", "start it: systemctl start corosync"),
-    3: _Meaning("CS_ERR_VERSION", "the library and corosync are of versions that do not fit", _NEWER),
+    2: _Meaning("CS_ERR_LIBRARY", "corosync is not running, or has just exited", "start it: systemctl start corosync"),
+    3: _Meaning("CS_ERR_VERSION", "the library and corosync have incompatible versions", _NEWER),
     4: _Meaning("CS_ERR_INIT", "corosync is still starting"),
     5: _Meaning("CS_ERR_TIMEOUT", "corosync did not answer in time"),
     6: _Meaning("CS_ERR_TRY_AGAIN", "corosync is busy: a new ring is being formed, or its queue is full"),
-    7: _Meaning("CS_ERR_INVALID_PARAM", "corosync does not accept what was asked", _NEWER),
-    8: _Meaning("CS_ERR_NO_MEMORY", "there is no memory left"),
-    9: _Meaning("CS_ERR_BAD_HANDLE", "the connection is closed already"),
+    7: _Meaning("CS_ERR_INVALID_PARAM", "corosync rejected the request as invalid", _NEWER),
+    8: _Meaning("CS_ERR_NO_MEMORY", "out of memory"),
+    9: _Meaning("CS_ERR_BAD_HANDLE", "the connection is already closed"),
     10: _Meaning("CS_ERR_BUSY", "corosync refuses to do this now"),
     11: _Meaning(
         "CS_ERR_ACCESS",
         "corosync admits only root and the users in its uidgid.d",
         "run the daemon as root, or name its user in a file in /etc/corosync/uidgid.d",
     ),
-    12: _Meaning("CS_ERR_NOT_EXIST", "there is no such thing in corosync"),
-    13: _Meaning("CS_ERR_NAME_TOO_LONG", "the name has more bytes than corosync takes"),
-    14: _Meaning("CS_ERR_EXIST", "this process is in the group already"),
+    12: _Meaning("CS_ERR_NOT_EXIST", "corosync has no such object"),
+    13: _Meaning("CS_ERR_NAME_TOO_LONG", "the name is too long for corosync"),
+    14: _Meaning("CS_ERR_EXIST", "this process is already in the group"),
     15: _Meaning(
         "CS_ERR_NO_SPACE",
-        "there is no room in /dev/shm for the connection, which takes 3 MB of it",
-        "make /dev/shm larger, or say qb_ipc_type: socket in the system section of corosync.conf",
+        "there is no space in /dev/shm for the connection, which needs 3 MB",
+        "make /dev/shm larger, or set qb_ipc_type: socket in the system section of corosync.conf",
     ),
     18: _Meaning("CS_ERR_NO_RESOURCES", "corosync has no descriptors or memory left for another connection"),
-    19: _Meaning("CS_ERR_NOT_SUPPORTED", "this corosync cannot do that", _NEWER),
-    20: _Meaning("CS_ERR_BAD_OPERATION", "corosync does not do this in its present state"),
+    19: _Meaning("CS_ERR_NOT_SUPPORTED", "this corosync does not support the request", _NEWER),
+    20: _Meaning("CS_ERR_BAD_OPERATION", "corosync does not allow this in its current state"),
     22: _Meaning("CS_ERR_MESSAGE_ERROR", "the message could not be read", _NEWER),
-    26: _Meaning("CS_ERR_TOO_BIG", "the message is larger than corosync takes"),
+    26: _Meaning("CS_ERR_TOO_BIG", "the message is too large for corosync"),
     100: _Meaning("CS_ERR_SECURITY", "corosync does not trust this process"),
 }
 
@@ -73,7 +73,7 @@ class CorosyncError(O2cbError):
     """
 
     def __init__(self, call: str, error: int) -> None:
-        meaning = _MEANINGS.get(error, _Meaning("an error of corosync", "corosync's own documentation names it"))
+        meaning = _MEANINGS.get(error, _Meaning("unknown corosync error", "see corosync's documentation for this code"))
         super().__init__(call, says=f"failed with {meaning.name} ({error})", why=meaning.why, do=meaning.do)
         self.args = (call, error)
         self.call = call
@@ -92,10 +92,10 @@ _NO_SERVER: Final = frozenset(
 _CONNECTING: Final[dict[int, _Meaning]] = {
     12: _Meaning(
         "CS_ERR_NOT_EXIST",
-        "corosync has made the connection in another /dev/shm than this process sees",
-        "give both the same one: no container, and no mount namespace of its own, for one of them alone",
+        "corosync created the connection in a different /dev/shm from the one that this process sees",
+        "give both the same one: do not run only one of them in a container or its own mount namespace",
     ),
-    19: _Meaning("CS_ERR_NOT_SUPPORTED", "corosync is ending, or runs without this service"),
+    19: _Meaning("CS_ERR_NOT_SUPPORTED", "corosync is shutting down, or runs without this service"),
 }
 
 
@@ -143,7 +143,7 @@ class LibraryMissing(O2cbError):
 
     def __init__(self, library: str, package: str, why: str) -> None:
         super().__init__(
-            library, says="cannot be loaded", why=why, do=f"install it: apt-get install {package} (Debian's name)"
+            library, says="cannot be loaded", why=why, do=f"install it: apt-get install {package} (on Debian)"
         )
         self.args = (library, package, why)
 
@@ -170,8 +170,8 @@ class NoQuorumProvider(O2cbError):
         super().__init__(
             "corosync",
             says="has no quorum provider",
-            why="without one each side of a cut would go on alone",
-            do="write quorum { provider: corosync_votequorum } in corosync.conf on all nodes and restart corosync",
+            why="without one each side of a partition would continue on its own",
+            do="add quorum { provider: corosync_votequorum } to corosync.conf on all nodes and restart corosync",
         )
         self.args = ()
 
@@ -187,8 +187,8 @@ class RingTooLarge(O2cbError):
     def __init__(self, node: int, seats: int) -> None:
         super().__init__(
             f"node {node}",
-            says="does not join the channel",
-            why=f"more than {seats} nodes are configured, and corosync's library has room for no larger ring",
-            do="take the nodes out of the nodelist that do not mount OCFS2",
+            says="cannot join the CPG group",
+            why=f"more than {seats} nodes are configured, and corosync's library supports no larger ring",
+            do="remove the nodes that do not mount OCFS2 from the nodelist",
         )
         self.args = (node, seats)

@@ -27,7 +27,7 @@ MAX_KEY_CHANGES: Final = 100_000
 """More key changes than one reload can cause."""
 RETRY_SECONDS: Final = 10.0
 """Seconds before retrying an unresolved host name or a failed cmap read. A name server may start after this daemon."""
-_UNREAD: Final = "corosync does not tell its configuration, so what it told before still holds here"
+_UNREAD: Final = "cannot read corosync's configuration, so the previous one is still used here"
 
 
 class CorosyncMembership:
@@ -201,7 +201,7 @@ class _MembershipLink(Connection):
         else:
             # corosync stops whatever the answer is, but waits five seconds for clients that do not answer.
             self._call_cfg(lambda: self._reply(allow=True))
-            self.farewell = "corosync was told to stop in any case (corosync-cfgtool -H --force), which asks nobody"
+            self.farewell = "corosync was forced to stop (corosync-cfgtool -H --force), which cannot be vetoed"
 
     def _handle_key_change(self, _: KeyChanged) -> None:
         """Reread the configuration. A reload changes dozens of keys: read once, and again only if more changed."""

@@ -39,7 +39,9 @@ def name_nodes(
     notes = [note for e in entries for note in _notes(e, names[e.number], local, host)]
     for folded, count in sorted(twice.items()):
         name = next(name for name in wished.values() if name.casefold() == folded)
-        notes.append(f"{count} nodes are called {name}: give each its own name; until then they go by their addresses")
+        notes.append(
+            f"{count} nodes are called {name}: give each its own name; until then their addresses are used as names"
+        )
     return names, tuple(notes)
 
 
@@ -55,18 +57,18 @@ def _duplicates(names: Mapping[int, str]) -> dict[str, int]:
 
 
 def _notes(entry: Entry, name: str, local: int, host: str) -> Iterator[str]:
-    write = "write name: in its node section on all nodes"
+    write = "set name: in its node section on all nodes"
     own = entry.number == local and bool(host)
     if entry.name:
         if own and not _matches_host(entry.name, host):
             yield (
-                f"this node is called {entry.name} in corosync.conf, and its host name is {host}: tools that go by the "
-                "host name will not find it; make the two equal"
+                f"this node is called {entry.name} in corosync.conf, but its host name is {host}: tools that use the"
+                " host name will not find it; make the two equal"
             )
     elif not entry.host:
         yield (
-            f"node {entry.number} has no name in corosync.conf and is called {name} after its address, towards other "
-            f"programs too: {write}"
+            f"node {entry.number} has no name in corosync.conf and is called {name} after its address, also in other"
+            f" programs: {write}"
         )
     elif own and not _matches_host(entry.host, host):
         yield f"node {entry.number} has no name in corosync.conf and is called {name}, not {host}: {write}"

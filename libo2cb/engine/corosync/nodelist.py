@@ -143,7 +143,7 @@ def read(
     configured = tuple(nodes[number] for number in sorted(nodes))
     cluster = keys.get("totem.cluster_name", "")
     if not cluster:
-        notes.append("corosync.conf has no cluster_name: write one of 1 to 16 bytes in its totem section on all nodes")
+        notes.append("corosync.conf has no cluster_name: set one of 1 to 16 bytes in its totem section on all nodes")
     renumbered = votes.renumbered(keys, local)
     notes.extend(_common_notes(configured, renumbered or local))
     flag = keys.get("runtime.votequorum.two_node", keys.get("quorum.two_node", 0))
@@ -211,7 +211,7 @@ def _address_notes(entry: Entry, node: ConfiguredNode, unknown: list[str], *, dl
         yield f'node {node.name}: dlm_addr is ignored, because kernel.driver is not "dlm"'
     first = entry.addresses[0] if entry.addresses else "nothing"
     if is_ipv4(node.address) and node.address != first and not is_host_name(first):
-        yield f"node {node.name}: ring0_addr says {first}, so OCFS2 uses its other link, {node.address}"
+        yield f"node {node.name}: ring0_addr is {first}, so OCFS2 uses its other link, {node.address}"
     if unknown:
         yield (
             f"node {node.name}: no {'' if dlm else 'IPv4 '}address was found for {' or '.join(unknown)}; write "
@@ -222,9 +222,12 @@ def _address_notes(entry: Entry, node: ConfiguredNode, unknown: list[str], *, dl
 def _common_notes(nodes: tuple[ConfiguredNode, ...], local: int) -> list[str]:
     notes = []
     if not nodes:
-        notes.append("corosync.conf has no nodelist: no node can be made; write one, with name and ring0_addr of each")
+        notes.append(
+            "corosync.conf has no nodelist: no node can be added; add one, with the name and ring0_addr of each node"
+        )
     elif local not in {n.number for n in nodes}:
         notes.append(
-            f"this node, number {local}, is not in the nodelist of its own corosync: the others will drop it, or have"
+            f"this node, number {local}, is not in the nodelist of its own corosync: the others will drop it, or"
+            " already have"
         )
     return notes

@@ -52,8 +52,8 @@ class ProcessWatch:
             raise ServiceUnavailable(
                 "corosync's process",
                 says="cannot be watched",
-                why="its connections (qb_ipc_type: socket) would not show its end",
-                do="say qb_ipc_type: shm in the system section of corosync.conf, and restart corosync",
+                why="its connections (qb_ipc_type: socket) would not show that it has exited",
+                do="set qb_ipc_type: shm in the system section of corosync.conf, and restart corosync",
             ) from error
 
     def fileno(self) -> int:

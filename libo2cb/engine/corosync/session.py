@@ -16,7 +16,9 @@ FIRST_PAUSE: Final = 0.02
 MAX_PAUSE: Final = 1.0
 CONNECT_SECONDS: Final = 5.0
 """Seconds after which a corosync that does not accept the connection is reported as not responding."""
-NOT_RESPONDING: Final = "corosync admits nobody: it hangs, or is still starting; this goes on by itself when it answers"
+NOT_RESPONDING: Final = (
+    "corosync is not accepting connections: it is hung or still starting; this daemon continues when it responds"
+)
 CLOSE_TIME: Final = 2.0
 """Seconds that close() waits for a corosync that accepts no messages, and again for the connections to close."""
 DRAIN_TIME: Final = 30.0
@@ -48,7 +50,7 @@ class Connection(ABC):
         farewell: the reason to report when it is lost; more specific if corosync announced its shutdown.
     """
 
-    farewell = "corosync went away"
+    farewell = "the connection to corosync was lost"
 
     @abstractmethod
     def open(self) -> None:
@@ -121,7 +123,7 @@ class Connector(Generic[E]):
             RuntimeError: it was already started.
         """
         if self._task is not None:
-            raise RuntimeError("this port was started before")
+            raise RuntimeError("this port has already been started")
         self._sink = sink
         self._task = asyncio.create_task(self._run(), name=self._name)
 
@@ -139,7 +141,7 @@ class Connector(Generic[E]):
         except Exception as error:  # noqa: BLE001 (passed on)
             self._sink = None
             self._task.cancel()
-            context = {"message": f"{self._name}: a sink failed", "exception": error}
+            context = {"message": f"{self._name}: an event handler failed", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
 
     def lose(self, reason: str) -> None:
@@ -251,9 +253,9 @@ class Connector(Generic[E]):
 
     def _bug(self, error: Exception) -> str:
         """Return the reason for an internal error, and report it to the loop's exception handler unless it repeats."""
-        reason = f"what corosync says cannot be dealt with, which is a bug of this daemon: {error!r}"
+        reason = f"internal error while handling a corosync event: {error!r}"
         if not self._is_down or reason != self._reason:
-            context = {"message": f"{self._name}: it connects again", "exception": error}
+            context = {"message": f"{self._name}: reconnecting", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
         return reason
 

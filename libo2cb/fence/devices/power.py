@@ -77,9 +77,9 @@ class PowerDevice(Device):
     def _unproven(self) -> DeviceError:
         node = self.agent.node
         doubted = self.evidence.read() is Trust.OFF_WHILE_RUNNING
-        doubt = "it also said so while the node ran" if doubted else "it was never seen to report it on"
+        doubt = "it also reported that while the node was running" if doubted else "it was never seen to report it on"
         do = f"make sure that {node} is off, then: ocfs2_ctl fence ack {node}"
-        return DeviceError(f"{self.agent.name} says that {node} is already off, but {doubt}", do, urgent=True)
+        return DeviceError(f"{self.agent.name} reports that {node} is already off, but {doubt}", do, urgent=True)
 
     def test(self, *, runs: bool) -> str:
         """`monitor`, then `status`. The answer is kept as evidence."""
@@ -87,16 +87,16 @@ class PowerDevice(Device):
         agent.monitor()
         status = agent.status()
         if not status:
-            return f"{agent.name} answers, and has no status to tell of {node}"
+            return f"{agent.name} answers, but cannot report the status of {node}"
         if status == "off" and runs:
             evidence.saw_off_while_running()
-            why = f"{agent.name} says that {node} is off, but it runs: a fence would not stop it"
+            why = f"{agent.name} reports that {node} is off, but it is running: a fence would not stop it"
             raise DeviceError(why, self.off_while_running())
         said = f"{agent.name} answers: {node} is {status}"
         if status == "on" and (error := evidence.saw_on(forgive=self.off_at_boot)):
             return f"{said}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack"
         if evidence.read() is Trust.OFF_WHILE_RUNNING and not self.off_at_boot:
-            doubt = f"it once said off while {node} ran, so a power failure of {node} needs fence ack"
+            doubt = f"it once reported off while {node} was running, so a power failure of {node} needs fence ack"
             return f"{said}; {doubt} (after a repair, remove {evidence.doubt_file})"
         return said
 

@@ -79,7 +79,9 @@ class ReservationDevice(Device):
         if not missing:
             return f"{name} answers: {node} is on, with key {key:#x}"
         if runs and target and target.mounted and not target.announced:  # a daemon of 0.1, which would not notice
-            raise DeviceError(f"{node} runs, but its key {key:#x} is not on {missing[0]}", f"update or reboot {node}")
+            raise DeviceError(
+                f"{node} is running, but its key {key:#x} is not on {missing[0]}", f"update or reboot {node}"
+            )
         return f"{name} answers: {node} is off, and registers key {key:#x} before it mounts"
 
     def _read(self) -> list[rules.Reading]:

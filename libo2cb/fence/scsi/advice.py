@@ -20,7 +20,7 @@ def check(fencing: Fencing) -> Iterator[CheckLine]:
         )
         yield note("fencing", what, do)
     if names := sorted({path for _, options in tables for path in named_disks(options) if path.startswith("/dev/sd")}):
-        what = f"{' '.join(names)} may be another disk after a reboot, or on another node"
+        what = f"{' '.join(names)} may be a different disk after a reboot, or on another node"
         yield note("fencing", what, "name the disks by their links in /dev/disk/by-id")
 
 

@@ -63,11 +63,11 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
         raise Failure(f"{path} sets the nodes' keys, which must stay: add the disks to the option devices there")
     configured = [each for table in old for each in disk.named_disks(dict(table.options))]
     sources = dict.fromkeys(_shared_volumes(fencing.timeout), "holds a shared volume")
-    sources |= dict.fromkeys(configured, "is configured already") | dict.fromkeys(devices, "")
+    sources |= dict.fromkeys(configured, "is already configured") | dict.fromkeys(devices, "")
     units = {unit: why for source, why in sources.items() for unit in _units(_block_device(source))}
     if len({bool(_wwid(unit)) for unit in units}) > 1:
         single = next(unit.name for unit in units if not _wwid(unit))
-        raise Failure(f"/dev/{single} is no multipath device, unlike the others: run `multipath -a /dev/{single}`")
+        raise Failure(f"/dev/{single} is not a multipath device, unlike the others: run `multipath -a /dev/{single}`")
     names = {_stable_name(unit): unit for unit in units}
     multipath = any(map(_wwid, units))
 

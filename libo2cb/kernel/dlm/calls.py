@@ -143,7 +143,10 @@ class Calls:
         found = []
         for name in self.directories(*COMMS):
             if not name.isdecimal():
-                why, do = "its name is no node number, so another program made it", "end that program, and rmdir it"
+                why, do = (
+                    "its name is not a node number, so another program created it",
+                    "stop that program, and rmdir it",
+                )
                 raise KernelRefusal("read", path_to("read", *COMMS, name), 22, kind=Kind.NODE, why=why, do=do)
             if node := self.node(int(name)):
                 found.append(node)

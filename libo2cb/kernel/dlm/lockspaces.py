@@ -134,7 +134,7 @@ class DlmLockspaces:
     def watch(self, changed: Callable[[str], None]) -> None:
         """Have the running loop call `changed` with a lockspace's name when it has a pending event."""
         if self._changed is not None:
-            raise RuntimeError("the lockspaces are watched already")
+            raise RuntimeError("the lockspaces are already being watched")
         loop = self._loop = asyncio.get_running_loop()
         with self._lock:
             self._listen()
@@ -182,7 +182,7 @@ class DlmLockspaces:
         place = (*SPACES, lockspace, "nodes", str(number))
         node = self._calls.node(number)
         if node is None or not node.complete:
-            why = f"the kernel has no {'complete ' if node else ''}node {number}, and would wait for it without end"
+            why = f"the kernel has no {('complete ' if node else '')}node {number}, and would wait for it forever"
             raise NotThere("mkdir", path_to("mkdir", *place), errnos.ENOENT, kind=Kind.LINK, why=why)
         with contextlib.suppress(AlreadyThere):
             self._calls.mkdir(Kind.REGION, *SPACES, lockspace)
@@ -229,7 +229,7 @@ class DlmLockspaces:
         for other in self._calls.directories(*LOCKSPACES):
             if other != lockspace and lockspace_id(other) == number and self._id(other) == number:
                 path = path_to("write", *LOCKSPACES, lockspace, "id")
-                why = f"lockspace {other} has id {number} too, and would get its messages"
+                why = f"lockspace {other} also has id {number}, and would receive its messages"
                 raise AlreadyThere("write", path, errnos.EEXIST, kind=Kind.REGION, why=why)
         self._calls.write(number, *LOCKSPACES, lockspace, "id")
         return number
@@ -238,7 +238,9 @@ class DlmLockspaces:
         """STOP the lockspace. Returns once no more locks are granted."""
         self._listen()
         if self._running(lockspace) is Running.ENDING:
-            self._refuse(lockspace, "control", errnos.EBUSY, "its leave was answered: the kernel would never return")
+            self._refuse(
+                lockspace, "control", errnos.EBUSY, "its leave event has been answered: the kernel would never return"
+            )
         self._calls.write(0, *LOCKSPACES, lockspace, "control")
         with self._lock:
             self._tracker.stopped(lockspace)
@@ -258,12 +260,12 @@ class DlmLockspaces:
         log.register(self._log.fileno(), select.POLLIN)
         while self._taken(lockspace) == taken and self._running(lockspace) is Running.STOPPED:
             if time.monotonic() > until:
-                why = f"the kernel has not begun after {START_SECONDS:.0f} s, and says nothing"
+                why = f"the kernel has not begun recovery after {START_SECONDS:.0f} s, and has logged nothing"
                 self._refuse(lockspace, "control", errnos.EIO, why)
             log.poll(POLL_SECONDS * 1000)
         with self._lock:
             if self._tracker.unused(lockspace) != unused:
-                why = "the START before was never taken up, and with it the kernel has lost who left"
+                why = "the kernel never acted on the previous START, and has lost its list of departed members"
                 self._refuse(lockspace, "control", errnos.EIO, why)
 
     def _taken(self, lockspace: str) -> int:
@@ -277,12 +279,12 @@ class DlmLockspaces:
         found = (self._made.get((lockspace, number)) or self._calls.node(number) for number in links)
         nodes = {node.number: node for node in found if node is not None}
         if not any(number in nodes and nodes[number].local for number in links):
-            return "this node is not linked"
+            return "this node has no member entry"
         for number in links:
             if number not in nodes or not nodes[number].complete:
-                return f"node {number} is linked, and the kernel has no such node"
+                return f"node {number} has a member entry, but the kernel has no such node"
             if (lockspace, number) not in self._made and not self._linked(lockspace, number):
-                return f"the link of node {number} is incomplete"
+                return f"the member entry of node {number} is incomplete"
         return "" if self._id(lockspace) else "it has no id"
 
     # Events.
@@ -294,7 +296,7 @@ class DlmLockspaces:
             waits, running = self._waits(lockspace), self._running(lockspace)
             stands = running in {Running.STARTING, Running.RUNNING}
             if waits is None:
-                self._refuse(lockspace, "event_done", errnos.EALREADY, "no event of it waits for an answer")
+                self._refuse(lockspace, "event_done", errnos.EALREADY, "it has no pending event")
             # A recovery that fails immediately leaves the lockspace stopped. The kernel still needs the answer, and
             # then leaves.
             if waits is Waits.JOIN and errno == 0 and not stands and not self._tracker.taken(lockspace):
@@ -324,14 +326,14 @@ class DlmLockspaces:
             if kept is None:
                 kept = run("open", Kind.OTHER, "dlm-monitor", fs.open_monitor)
             elif not run("stat", Kind.OTHER, "dlm-monitor", partial(fs.is_monitor, kept)):
-                raise BadValue("adopt", "dlm-monitor", errnos.EINVAL, why=f"descriptor {kept} is something else")
+                raise BadValue("adopt", "dlm-monitor", errnos.EINVAL, why=f"descriptor {kept} refers to another file")
             self._monitor = kept
         return self._monitor
 
     def close_monitor(self) -> None:
         """Close /dev/dlm-monitor permanently."""
         if standing := self._calls.directories(*LOCKSPACES):
-            why = f"lockspace {standing[0]} stands, and would be stopped"
+            why = f"lockspace {standing[0]} exists, and would be stopped"
             raise Pinned("close", "dlm-monitor", errnos.EBUSY, why=why)
         if self._monitor is not None:
             os.close(self._monitor)

@@ -83,9 +83,9 @@ class DlmTree:
         """Describe all lockspaces, whoever created them."""
         links = self.links("")
         return [
-            f"lockspace {shown(name)} links node{'s' if len(nodes) > 1 else ''} {', '.join(nodes)}"
+            f"lockspace {shown(name)} has member node{('s' if len(nodes) > 1 else '')} {', '.join(nodes)}"
             if nodes
-            else f"lockspace {shown(name)} stands"
+            else f"lockspace {shown(name)} exists"
             for name, nodes in links.items()
         ]
 

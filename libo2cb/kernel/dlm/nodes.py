@@ -37,15 +37,18 @@ class DlmNodes:
                 path_to("mkdir", *CLUSTER),
                 errno.ENOSPC,
                 kind=Kind.CLUSTER,
-                why=f"{others[0]} stands beside it, and the kernel obeys the one that was made last",
-                do="end the program that made it, and restart this machine",
+                why=f"{others[0]} also exists, and the kernel uses the one that was created last",
+                do="stop the program that created it, and restart this machine",
             )
         try:
             self._calls.mkdir(Kind.CLUSTER, *CLUSTER)
         except AlreadyThere:
             pass
         except NotThere as refusal:
-            refusal.why, refusal.do = "this kernel runs without fs/dlm", "modprobe dlm (Debian's cloud kernel has none)"
+            refusal.why, refusal.do = (
+                "this kernel has no fs/dlm loaded",
+                "modprobe dlm (Debian's cloud kernel has none)",
+            )
             raise
         wanted = {
             "log_info": "1",  # a restarted daemon finds the pending event in the log
@@ -66,7 +69,7 @@ class DlmNodes:
                 path_to("write", *CLUSTER, attribute),
                 errno.EBUSY,
                 kind=Kind.ATTRIBUTE,
-                why=f'lockspace {lockspaces[0]} was made when this was "{now}", and now it shall be "{value}"',
+                why=f'lockspace {lockspaces[0]} was created when this was "{now}", and the new value is "{value}"',
                 do="unmount the volumes and stop the LVM lockspaces of this node first",
             )
         self._calls.write(value, *CLUSTER, attribute)
@@ -99,7 +102,7 @@ class DlmNodes:
             try:
                 self._calls.rmdir(Kind.NODE, *place)
             except KernelRefusal as also:
-                refusal.add_note(f"and it could not be taken back, so it stands incomplete: {also.sentence()}")
+                refusal.add_note(f"and it could not be removed again, so it remains incomplete: {also.sentence()}")
             raise
 
     def remove_node(self, number: int) -> None:
@@ -112,11 +115,10 @@ class DlmNodes:
         if linking := self.linked(number):
             self._refuse(
                 number,
-                f"lockspace{'s' if len(linking) > 1 else ''} {', '.join(linking)} still "
-                f"link{'' if len(linking) > 1 else 's'} it",
+                f"it is still a member of lockspace{('s' if len(linking) > 1 else '')} {', '.join(linking)}",
             )
         if node.local and (standing := self._calls.directories(*LOCKSPACES)):
-            self._refuse(number, f"it is this node, and lockspace {standing[0]} stands: the kernel would crash")
+            self._refuse(number, f"it is this node, and lockspace {standing[0]} exists: the kernel would crash")
         try:
             self._calls.rmdir(Kind.NODE, *COMMS, str(number))
         except NotThere:
@@ -150,11 +152,11 @@ class DlmNodes:
 def _conflict(other: DlmNode, number: int, addresses: Sequence[str], *, local: bool) -> str:
     """Return how a new node conflicts with an existing one, or "" if it does not. The kernel does not check this."""
     if other.number == number:
-        return "it stands"
+        return "it already exists"
     wanted = {ipaddress.ip_address(address) for address in addresses}
     if shared := wanted & {ipaddress.ip_address(address) for address in other.addresses}:
         return f"node {other.number} has address {shared.pop()}"
-    return f"node {other.number} is this node already" if local and other.local else ""
+    return f"node {other.number} is already the local node" if local and other.local else ""
 
 
 def _sockaddr(number: int, address: str) -> bytes:

@@ -101,7 +101,7 @@ class Cluster(Switchboard):
         key = Key(node, listener, stream)
         port = self._port(key)
         if not port.queue:
-            raise ModelError(f"nothing waits for {listener}.{stream} on node {node}")
+            raise ModelError(f"no event is queued for {listener}.{stream} on node {node}")
         first, engine = port.queue[0], self._engine(node)
         self.ports[key] = replace(port, queue=port.queue[1:])
         if first.ring and first.ring == engine.ring:
@@ -236,7 +236,7 @@ class Cluster(Switchboard):
         for n in named:
             self._engine(n)
         if len(set(named)) != len(named):
-            raise ModelError("a node is on one side of a cut only")
+            raise ModelError("a node can be on only one side of a partition")
         sides = {n: i for i, g in enumerate(parts, 1) for n in g}
         for n, engine in self.engines.items():
             self.engines[n] = replace(engine, side=sides.get(n, 0))
@@ -266,12 +266,12 @@ class Cluster(Switchboard):
 
     def listen(self, node: int, listener: str, pid: int = 0) -> None:
         """Subscribe a process to membership events."""
-        self._open(Key(node, listener, Stream.MEMBERSHIP), Port(pid), EngineDown("the engine does not run"))
+        self._open(Key(node, listener, Stream.MEMBERSHIP), Port(pid), EngineDown("the engine is not running"))
 
     def join(self, node: int, listener: str, pid: int, *, ring_first: bool = False) -> None:
         """Join a process to the CPG group of its name. With `ring_first`, the ring event precedes its own join."""
         port = Port(pid, ring_first=ring_first)
-        self._open(Key(node, listener, Stream.CHANNEL), port, ChannelDown("the engine does not run"))
+        self._open(Key(node, listener, Stream.CHANNEL), port, ChannelDown("the engine is not running"))
 
     def leave(self, node: int, listener: str) -> None:
         """Remove a process from its CPG group with a clean leave."""
@@ -315,7 +315,7 @@ class Cluster(Switchboard):
         """Ask all membership listeners of a node whether its engine may shut down. Returns the request's number."""
         engine = self._need(node, Activity.UP)
         if engine.question:
-            raise ModelError(f"node {node} has an open shutdown question")
+            raise ModelError(f"node {node} has an open shutdown request")
         keys = self._ports(node, Stream.MEMBERSHIP)
         number = engine.asked + 1
         question = Question(number, frozenset(k.listener for k in keys))
@@ -342,7 +342,7 @@ class Cluster(Switchboard):
         """Close the shutdown request and return it. A missing answer counts as a veto. Does not stop the engine."""
         engine = self._engine(node)
         if not engine.question:
-            raise ModelError(f"node {node} has no open shutdown question")
+            raise ModelError(f"node {node} has no open shutdown request")
         self.engines[node] = replace(engine, question=None)
         asked = engine.question
         silence = tuple((who, "no answer") for who in sorted(asked.silent))

@@ -46,7 +46,7 @@ class _Client(Generic[E]):
     async def start(self, sink: Callable[[E], None]) -> None:
         """Start delivering events on the running loop."""
         if self._task is not None:
-            raise RuntimeError("this port was started before")
+            raise RuntimeError("this port has already been started")
         self._sink = sink
         self._task = asyncio.create_task(self._run(), name=f"hub {self._hub}")
         self._task.add_done_callback(_report)
@@ -102,7 +102,7 @@ class _Client(Generic[E]):
             uid = peer_credentials(sock)[1]
             if uid not in (0, os.geteuid()):
                 sock.close()
-                return f"the hub at {self._hub} belongs to uid {uid}, whom this process does not believe", False
+                return f"the hub at {self._hub} belongs to uid {uid}, which this process does not trust", False
             reader, writer = await asyncio.open_unix_connection(sock=sock, limit=MAX_LINE)
         except OSError as error:
             sock.close()
@@ -134,7 +134,7 @@ class _Client(Generic[E]):
             except ConnectionError as error:
                 return f"the connection to the sandbox's hub broke: {error.strerror or error}", count > 0
             except (ValueError, KeyError, TypeError) as error:
-                return f"the sandbox's hub says what this version does not understand: {error}", False
+                return f"the sandbox's hub sent a message that this version does not understand: {error}", False
             self._emit_once(event)
             count += 1
             self.send({"op": "ack", "count": count})
@@ -147,7 +147,9 @@ class _Client(Generic[E]):
 def _report(task: asyncio.Task[None]) -> None:
     """Pass a sink's exception, a bug in the caller, to the loop's exception handler. The port delivers nothing more."""
     if not task.cancelled() and (error := task.exception()):
-        task.get_loop().call_exception_handler({"message": f"{task.get_name()}: a sink failed", "exception": error})
+        task.get_loop().call_exception_handler(
+            {"message": f"{task.get_name()}: an event handler failed", "exception": error}
+        )
 
 
 class SandboxMembership:
@@ -204,7 +206,7 @@ class SandboxChannel:
             ValueError: payload is larger than 64 KiB.
         """
         if len(payload) > MAX_PAYLOAD:
-            raise ValueError(f"a message has {MAX_PAYLOAD} bytes at most, this one has {len(payload)}")
+            raise ValueError(f"a message has at most {MAX_PAYLOAD} bytes, not {len(payload)}")
         self._client.send({"op": "send", "payload": base64.b64encode(payload).decode("ascii")})
 
     async def close(self) -> None:

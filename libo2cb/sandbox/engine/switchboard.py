@@ -58,7 +58,7 @@ class Switchboard:
     def _open(self, key: Key, port: Port, down: Event) -> None:
         engine = self._engine(key.node)
         if key in self.ports:
-            raise ModelError(f"{key.listener} has this stream on node {key.node} already, as pid {self.ports[key].pid}")
+            raise ModelError(f"{key.listener} already has this stream on node {key.node}, as pid {self.ports[key].pid}")
         self.ports[key] = port
         if engine.state is Activity.UP:
             self._attach(key.node)
@@ -193,7 +193,7 @@ class Switchboard:
     def _need(self, node: int, *states: Activity) -> Engine:
         engine = self._engine(node)
         if engine.state not in states:
-            raise ModelError(f"the engine of node {node} is {engine.state}, not {' or '.join(states)}")
+            raise ModelError(f"corosync on node {node} is {engine.state}, not {' or '.join(states)}")
         return engine
 
     def _port(self, key: Key) -> Port:

@@ -57,7 +57,7 @@ def decode(line: bytes) -> Json:
     except RecursionError:
         raise ValueError("a message is nested too deeply") from None
     if not isinstance(message, dict):
-        raise ValueError("a message is a JSON object")  # noqa: TRY004 (one exception type for all invalid input)
+        raise ValueError("a message must be a JSON object")  # noqa: TRY004 (one exception type for all invalid input)
     return message
 
 
@@ -108,7 +108,7 @@ def membership_event(message: Json) -> MembershipEvent:
         case "ShutdownAsked":
             return ShutdownAsked(message["question"])
         case other:
-            raise ValueError(f"the hub sent {other!r} where a membership event belongs")
+            raise ValueError(f"the hub sent {other!r} instead of a membership event")
 
 
 def channel_event(message: Json) -> ChannelEvent:
@@ -128,7 +128,7 @@ def channel_event(message: Json) -> ChannelEvent:
         case "ChannelDown":
             return ChannelDown(message["reason"])
         case other:
-            raise ValueError(f"the hub sent {other!r} where a channel event belongs")
+            raise ValueError(f"the hub sent {other!r} instead of a CPG event")
 
 
 def _ring(ring: Ring) -> tuple[int, int]:

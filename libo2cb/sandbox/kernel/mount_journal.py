@@ -75,7 +75,7 @@ class MountJournal:
         except FileNotFoundError:
             return
         except OSError as error:
-            raise ServiceUnavailable(f"the journal {self._path}", says="cannot be settled") from error
+            raise ServiceUnavailable(f"the journal {self._path}", says="cannot be repaired") from error
 
 
 def _took_effect(line: bytes, mounted: Collection[str]) -> bool:

@@ -128,7 +128,7 @@ class SandboxMounts:
                     "mount",
                     mount_point,
                     errnos.EINVAL,
-                    why=f"no heartbeat region {uuid} stands in this node's tree",
+                    why=f"no heartbeat region {uuid} exists on this node",
                     do="mount it with mount.ocfs2, which asks ocfs2_controld for one; if it did, mount again",
                 )
             if error is not None:
@@ -215,7 +215,7 @@ class SandboxMounts:
         The exit of a process that holds a device does not change the table, so callers must poll `busy` for that.
         """
         if self._watch is not None:
-            raise RuntimeError("the mount table is watched already")
+            raise RuntimeError("the mount table is already being watched")
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
             watch = DirectoryWatch(str(self.directory))
@@ -327,4 +327,4 @@ def _parse(plain: object) -> _Table:
     match plain:
         case {"mounts": [*mounts], "held": [*held]}:
             return _Table(tuple(map(mount, mounts)), tuple(map(hold, held)))
-    raise ValueError("it has no mounts and held")
+    raise ValueError('"mounts" or "held" is missing')

@@ -535,7 +535,7 @@ def newcomer_that_fits_nobody() -> Story:
     s = mounted_pair()
     s.boot(3)
     s.up(3)
-    s.say("n3", OCFS2, Event.VIOLATION, peer="n1", cause="protocol 2.0 is not ours, 1.0")
+    s.say("n3", OCFS2, Event.VIOLATION, peer="n1", cause="protocol 2.0 is incompatible with our version, 1.0")
     s.say("n3", OCFS2, Event.EXITING, cause="this daemon cannot talk to the running cluster: n1: protocol 2.0")
     s.process("n3", OCFS2, Process.ENDED, code=1)
     return s

@@ -88,7 +88,7 @@ def test_a_daemon_that_finds_its_name_taken_says_by_whom(lab: ClientLab, node: C
         assert (line["socket"], line["pid"]) == (SOCKET, thief.pid)
         assert f"taken by pid {thief.pid} (python3)" in node.event(OCFS2, "exiting")["cause"]
 
-        with node.spaces.entered(), pytest.raises(PermissionDenied, match="not the daemon's"):
+        with node.spaces.entered(), pytest.raises(PermissionDenied, match="does not belong to the daemon"):
             Connection(SOCKET)
         thief.communicate(b"go\n", DEADLINE)
     node.start(OCFS2)

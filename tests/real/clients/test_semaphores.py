@@ -84,7 +84,7 @@ def test_a_reference_that_does_not_persist_ends_with_its_process(refs: RegionSem
 def test_what_no_semaphore_holds_is_refused(refs: RegionSemaphores) -> None:
     refs.keep(REGION, MAX_VALUE)
     for wrong in (MAX_VALUE + 1, -1):
-        with pytest.raises(BadSem, match=f"cannot become {wrong}"):
+        with pytest.raises(BadSem, match=f"cannot be set to {wrong}"):
             refs.keep(REGION, wrong)
     with pytest.raises(BadSem):
         refs.get(REGION)
@@ -100,7 +100,7 @@ def test_a_set_that_somebody_removes_unlocked_is_an_error_and_then_made_anew(
 
     change = refs._change
     monkeypatch.setattr(refs, "_change", removed)
-    with pytest.raises(NoSem, match="did not lock it"):
+    with pytest.raises(NoSem, match="did not hold its lock"):
         refs.get(REGION)
     monkeypatch.undo()
     assert refs.get(REGION) == 1

@@ -59,24 +59,24 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
         table, kind = r'(?s)kind = "agents".*(?=\[log\])', "peers: n2 runs with fencing.kind agents"
         for old, new, *patterns in (
             ("port =", "prot =", "config: .* line 2: cluster.prot"),
-            ("port =", 'name = "prod"\nport =', "names: corosync serves cluster demo"),
+            ("port =", 'name = "prod"\nport =', "names: corosync runs cluster demo"),
             ("7777\n", "7000\n", "peers: n2 runs with cluster.port 7777", "peers: n1 runs with"),
             ('"agents"', '"agents"\nsurvivor = "n2"', "peers: n2 runs with fencing.survivor n1", "peers: n1"),
-            ('"agents"', '"agents"\ndelay = 0', "fencing: .*each switches the other off", "peers: n1", "peers: n2"),
+            ('"agents"', '"agents"\ndelay = 0', "fencing: .*each powers the other off", "peers: n1", "peers: n2"),
             ('node = "n2"', 'node = "m2"', "fencing: .*n2 has no fence device", "fencing: .*names m2"),
-            ("n2/fence_dummy", "n2/fence_gone", "fencing: n2: there is no program"),
+            ("n2/fence_dummy", "n2/fence_gone", "fencing: n2: the program .*fence_gone is not installed"),
             (table, 'kind = "none"\n', "fencing: fencing is none", kind, "peers: n1"),
         ):
             with edited(n1.home.config, old, new):
                 names(n1, *patterns)
         with edited(n1.home.config, table, ""):
-            assert "until you have switched it off" in str(check(n1, "note"))
+            assert "until you have powered it off" in str(check(n1, "note"))
         with edited(tmp_path / "n2" / "plug", "on", "broken"):
             names(n1, "fencing: n2: fence_dummy monitor: Failed")
 
         listener = lab.run(n2, [sys.executable, "-c", LISTEN], {})
         until("it listens", lambda: "listens" in listener.said())
-        names(n2, f"ports: .*pid {listener.process.pid}. listens at TCP port 7777")
+        names(n2, f"ports: .*pid {listener.process.pid}. is listening on TCP port 7777")
         assert "accepted" not in listener.said(), "a knock is no connection"
         listener.process.kill()
         listener.wait()

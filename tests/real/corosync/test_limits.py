@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.process
 
 ALL: Final = ["n1", "n2", "n3"]
-TWICE: Final = "2 nodes are called n2: give each its own name; until then they go by their addresses"
+TWICE: Final = "2 nodes are called n2: give each its own name; until then their addresses are used as names"
 NOT_MOUNTED: Final = 32
 LONG: Final = "x" * 65
 BIG: Final = Member(300, "big", ("10.99.0.30",))
@@ -59,8 +59,8 @@ def test_nodes_that_o2cb_cannot_hold_are_named_and_the_others_mount() -> None:
         reload(lab, NAMED, SLASHED)
         for name in ALL:
             why = unfit(lab, name, LONG, "a/b")
-            assert "its name has 65 bytes, and 64 is the limit" in why[LONG]
-            assert "its name holds a slash" in why["a/b"]
+            assert "its name has 65 bytes, but the limit is 64" in why[LONG]
+            assert "its name contains a slash" in why["a/b"]
         # The others, and what they mount, are not touched by it.
         lab["n2"].mount(vm, "/vm")
         for name in ALL[:2]:
@@ -90,7 +90,7 @@ def test_a_live_node_that_o2cb_cannot_hold_is_refused_its_mount_and_hurts_nobody
         lab["n1"].mount(vm, "/vm")
         mount = lab["n3"].begin_mount(vm, "/vm")
         assert mount.wait() == NOT_MOUNTED
-        assert "its name has 65 bytes, and 64 is the limit" in mount.said()
+        assert "its name has 65 bytes, but the limit is 64" in mount.said()
         lab["n2"].mount(vm, "/vm")
         for name in ("n1", "n2"):
             lab[name].group(vm, members=["n1", "n2"], links=[1, 2])
@@ -101,7 +101,7 @@ def test_a_second_link_with_ipv4_is_used_and_who_has_none_is_named(monkeypatch: 
     monkeypatch.setattr(Member, "of", classmethod(lambda cls, n: cls(n, f"n{n}", (f"fd00::{n}", f"10.99.0.{n}"))))
     with RealLab.of(2, Settings(fencing="manual", corosync=engine.Settings(transport="knet", token=1000))) as lab:
         until("both stand", lambda: lab["n1"].addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"})
-        said = "node n2: ring0_addr says fd00::2, so OCFS2 uses its other link, 10.99.0.2"
+        said = "node n2: ring0_addr is fd00::2, so OCFS2 uses its other link, 10.99.0.2"
         lab["n1"].until_o2cb("it is said", lambda r: said in r.notes)
         vm = lab.volume("vm")
         lab["n1"].mount(vm, "/vm")
@@ -118,5 +118,5 @@ def test_a_cluster_name_that_no_superblock_holds_is_refused_by_name() -> None:
         until("it has ended", lambda: not daemon.alive())
         said = n1.event(O2CB, "exiting")["cause"]
         assert json.dumps(long) in said
-        assert "its name has 17 bytes, and 16 is the limit" in said
+        assert "its name has 17 bytes, but the limit is 16" in said
         assert "cluster_name in the totem section of corosync.conf" in said

@@ -74,7 +74,7 @@ def with_pacemaker(directory):
             text = node.home.config.read_text().replace('driver = "sandbox"', 'driver = "dlm"')
             node.home.config.write_text(text.replace('kind = "manual"', 'kind = "pacemaker"\nretry_max = 5.0'))
         lab.start_daemons(*lab.nodes)
-        assert "see that Pacemaker runs" in typed(lab["n1"], "--fence-test", code=2)
+        assert "make sure that Pacemaker is running" in typed(lab["n1"], "--fence-test", code=2)
         for name in lab.nodes:
             started = subprocess.Popen((*lab.prefix(name), *START), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
             processes.callback(started.wait, 60)

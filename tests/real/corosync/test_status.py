@@ -78,8 +78,8 @@ def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> N
 
         network.mute(1, ["10.99.0.2"])
         cut = time.monotonic()
-        assert finding(n1, "link 0 to n2 is cut").tells("repair the network to 10.99.0.2")
-        assert finding(lab["n2"], "link 0 to n1 is cut").verdict is Verdict.ACTION
+        assert finding(n1, "link 0 to n2 is down").mentions("repair the network to 10.99.0.2")
+        assert finding(lab["n2"], "link 0 to n1 is down").verdict is Verdict.ACTION
         print(f"named on both nodes after {time.monotonic() - cut:.1f} s")
         network.unmute(1, ["10.99.0.2"])
         n1.until_o2cb("no link is cut", lambda report: not report.cut_links)

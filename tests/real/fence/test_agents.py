@@ -59,7 +59,7 @@ def test_a_node_that_is_on_again_at_the_status_is_not_fenced(tmp_path):
     bouncing = agent("fence_dummy", tmp_path, f"printf on >{tmp_path}/plug")
     result = fence(fencing(device("n1", bouncing, status_file=plug(tmp_path / "plug"))), "n1")
     assert not result.ok
-    assert "status says that n1 is on" in result.text
+    assert "status reports that n1 is on" in result.text
 
 
 @pytest.mark.parametrize(
@@ -79,10 +79,10 @@ def test_the_test_fences_nobody_and_names_what_is_wrong(dummy, tmp_path):
     assert trial(device("n1", dummy, status_file=on)).ok
     assert trial(device("n1", dummy, status_file=off), runs=False).ok
     for table, said in (
-        (device("n1", dummy, status_file=off), "is off, but it runs"),
+        (device("n1", dummy, status_file=off), "is off, but it is running"),
         (device("n1", dummy, status_file=plug(tmp_path / "x", "?")), "fence_dummy monitor: Failed"),
         (device("n1", dummy, status_file=on, power_wiat=1), "has no option power_wiat write power_wait"),
-        (device("n1", dummy, secrets(tmp_path), status_file=on), "secret line 1 is no option of fence_dummy"),
+        (device("n1", dummy, secrets(tmp_path), status_file=on), "secret line 1 is not an option of fence_dummy"),
         (device("n1", "fence_nothing"), "apt-get install fence-agents"),
         (device("n2", dummy, status_file=on), "n1 has no fence device"),
     ):
@@ -101,7 +101,7 @@ def test_a_password_reaches_the_device_by_the_agents_input_alone(tmp_path):
     table = fencing(*(device(node, program, file, lanplus=True, **options) for node in ("n1", "n2")))
     tester = FenceTester(table)
     assert tester.test("n1", runs=True)[0].ok
-    assert "the same thing for n2 as for n1" in tester.test("n2", runs=True)[0].text
+    assert "the same outlet for n2 as for n1" in tester.test("n2", runs=True)[0].text
     assert fence(table, "n1").ok
     assert all(f"-P {WORD}" in line and "lanplus" in line for line in (tmp_path / "asked").read_text().splitlines())
     seen = (tmp_path / "seen").read_bytes()
@@ -126,7 +126,7 @@ def test_secrets_as_people_save_them(tmp_path, encoding):
 def test_secrets_that_cannot_be_used_are_named_and_not_quoted(tmp_path):
     assert "chmod 600" in trial(device("n1", "true", secrets(tmp_path, mode=0o640))).do
     table = device("n1", "true", secrets(tmp_path, WORD))
-    assert trial(table).text == f"{tmp_path}/secret line 1 is no option"
+    assert trial(table).text == f"{tmp_path}/secret line 1 is not NAME=VALUE"
     if os.geteuid() == 0:
         os.chown(tmp_path / "secret", 1, 1)
         assert "chown root" in trial(table).do

@@ -59,7 +59,7 @@ def test_already_off_counts_only_from_a_device_that_was_right_about_the_node(age
     plug(file, "on")
     assert "a power failure of n2 needs fence ack" in trial(tmp_path, table).text
     plug(file, "off")
-    assert "also said so while the node ran" in fence(tmp_path, table).summary
+    assert "also reported that while the node was running" in fence(tmp_path, table).summary
 
 
 def test_a_call_outlasts_the_agents_waits_and_a_retry_waits_too(agents, tmp_path):
@@ -92,7 +92,7 @@ def test_a_program_that_ignores_the_action_is_never_tested_and_can_fence(tmp_pat
 
 def test_a_plain_program_is_still_heard_when_its_status_says_on(tmp_path):
     program = script(tmp_path / "own", "grep -qE '^action=(off|status)$'")
-    assert "status says that n2 is on" in fence(tmp_path, device("n2", program)).summary
+    assert "status reports that n2 is on" in fence(tmp_path, device("n2", program)).summary
 
 
 def test_the_output_of_a_plain_program_is_for_the_log_alone(tmp_path):
@@ -130,7 +130,7 @@ def test_an_agent_with_options_of_its_own_is_told_apart_by_them(tmp_path):
 def test_a_device_that_would_switch_this_node_is_not_used(agents, tmp_path):
     tool = script(tmp_path / "tool", f"touch {tmp_path}/called")
     table = device("*", agents["ipmilan"], ip="127.0.0.1", ipmitool_path=tool)
-    assert "the same thing for n2 as for n1" in trial(tmp_path, table).text
+    assert "the same outlet for n2 as for n1" in trial(tmp_path, table).text
     assert not fence(tmp_path, table).ok
     assert not (tmp_path / "called").exists()
 
@@ -170,7 +170,7 @@ def test_an_option_of_pacemaker_gets_the_name_of_ours(agents, tmp_path, option, 
         ("", {}, {"power_timeout": 90}, Grade.NOTE, "can need 95 s"),
         ("", {"delay": 15}, {"delay": 15}, Grade.FINE, "waits 35 s"),
         ('survivor = "n2"\n', {"delay": 15}, {}, Grade.WRONG, "too short for n2"),
-        ("delay = 0\n", {}, {}, Grade.WRONG, "each switches the other off"),
+        ("delay = 0\n", {}, {}, Grade.WRONG, "each powers the other off"),
         ("delay = 0\n", {}, {"delay": 15}, Grade.FINE, "n2 survives"),
         ("delay = 0\n", {"delay": 15}, {"delay": 15}, Grade.WRONG, "too short"),
     ],

@@ -81,7 +81,7 @@ def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
     assert (table.agent, table.options) == ("fence_mpath", (("devices", f"{machine.by_id}/dm-uuid-mpath-31"),))
     assert "defaults {\n    reservation_key file" in scsi.MULTIPATH_FILE.read_text()
     assert (tmp_path / "multipathd").read_text() == "reconfigure\n"
-    with pytest.raises(Failure, match="/dev/sdc is no multipath device"):
+    with pytest.raises(Failure, match="/dev/sdc is not a multipath device"):
         machine.plan(machine.lun("sdc", "2").path)
 
 

@@ -52,9 +52,9 @@ FAULTS = (  # what makes it on n1, how it is named, and what mends it; None for 
         "stacks: Pacemaker has the DLM resource dlm",
         "rm -r /var/lib/pacemaker",
     ),
-    (firewall("input", "drop"), "ports: n2 does not reach n1", "nft flush ruleset"),
-    (firewall("input", "reject with tcp reset"), "ports: n2 does not reach n1", "nft flush ruleset"),
-    (firewall("output", "reject with tcp reset"), "ports: n1 does not reach n2", "nft flush ruleset"),
+    (firewall("input", "drop"), "ports: n2 cannot reach n1", "nft flush ruleset"),
+    (firewall("input", "reject with tcp reset"), "ports: n2 cannot reach n1", "nft flush ruleset"),
+    (firewall("output", "reject with tcp reset"), "ports: n1 cannot reach n2", "nft flush ruleset"),
     (fstab("LABEL=gone"), "fstab: .* no device here has LABEL=gone", "true"),
     (fstab("LABEL=vol0", options="defaults"), "fstab: .* would not wait", fstab("LABEL=vol0", "/dev/vdb")),
     (relabel("cman", "other"), "volumes: .* belongs to cluster other", "true"),
@@ -111,7 +111,7 @@ def test_faults_are_named_and_live_mounts_are_not_disturbed():
         cluster.run(1, "umount /sys/kernel/config").worked()
         cluster.run(1, wrong(cluster)["kernel: configfs is not mounted"]).worked()
         cluster.hand_over("dlm_controld")
-        assert any(line.startswith("stacks: dlm_controld runs") for line in wrong(cluster))
+        assert any(line.startswith("stacks: dlm_controld is running") for line in wrong(cluster))
         assert missed == []
 
 

@@ -57,7 +57,7 @@ def test_the_table_is_com_errs(number: int, entry: tuple[str, str]) -> None:
 
 @pytest.mark.parametrize("code", [BASE - 1, BASE + 22, 0, 16])
 def test_a_code_outside_the_table_is_refused(code: int) -> None:
-    with pytest.raises(ValueError, match="no code of the o2cb error table"):
+    with pytest.raises(ValueError, match="not in the o2cb error table"):
         from_code(code)
 
 

@@ -111,7 +111,7 @@ def test_a_node_that_others_do_not_reach_is_named_in_log_and_status() -> None:
     lost = ConfiguredNode(1, "n1", "127.0.1.1", why, todo)
     state, actions = run(State("classic", 7777), EngineUp("prod", 1, (lost, CONFIGURED[1])))
     assert [dict(n.fields)["cause"] for n in logged(actions, Event.NOTE)] == [
-        f"other nodes do not reach n1: {why}; {todo}"
+        f"other nodes cannot reach n1: {why}; {todo}"
     ]
     there = NodeEntry("n1", 1, "127.0.1.1", 7777, local=True)
     read, members = told.KernelRead(("prod",), (there, standing(N2))), Members(Ring(4, 1), True, (1, 2), (1, 2), ())
@@ -119,7 +119,7 @@ def test_a_node_that_others_do_not_reach_is_named_in_log_and_status() -> None:
     assert not logged(actions, Event.NOTE), "once"
     found = findings(status.Facts(o2cb=build(state, 0.0, FACTS)))
     assert (found[0].verdict, found[0].lines) == (Verdict.ACTION, (("why", why), ("do", todo)))
-    assert "other nodes do not reach n1" in found[0].head
+    assert "other nodes cannot reach n1" in found[0].head
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ def test_a_record_is_its_text_padded_with_nuls_to_256_bytes() -> None:
 
 def test_255_bytes_are_carried_and_256_refused() -> None:
     assert Decoder().feed(framing.encode(b"x" * 255)) == [b"x" * 255]
-    with pytest.raises(TextTooLong, match="256 bytes, and a record carries 255"):
+    with pytest.raises(TextTooLong, match="256 bytes, but a record holds at most 255"):
         framing.encode(b"x" * 256)
 
 

@@ -186,11 +186,11 @@ def raw(body: bytes) -> bytes:
     [
         ([], "an object was expected"),
         ({"words": []}, "'change' is missing"),
-        ({"change": 7, "words": []}, "a text was expected, not 7"),
+        ({"change": 7, "words": []}, "a string was expected, not 7"),
         ({"change": None, "words": {}}, "a list was expected"),
-        ({"change": None, "words": [{"word": "sing"}]}, "the word 'sing' is not of protocol 1.3"),
+        ({"change": None, "words": [{"word": "sing"}]}, "the message 'sing' is not part of protocol 1.3"),
         ({"change": "c", "words": [{"word": "join"}]}, "'fs' is missing"),
-        ({"change": "c", "words": [{"word": "join", "fs": 1}]}, "a text was expected"),
+        ({"change": "c", "words": [{"word": "join", "fs": 1}]}, "a string was expected"),
         ({"change": "c", "words": [{"word": "fenced", "life": [True, "b"], "how": ""}]}, "a number was expected"),
         ({"change": "c", "words": [{"word": "started", "fs": "F", "start": [1, 2]}]}, "a list of 3 was expected"),
     ],
@@ -207,7 +207,7 @@ def test_any_body_is_a_document_or_an_error(body: bytes) -> None:
 
 
 def test_another_protocol_is_refused_by_name() -> None:
-    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is not ours, 1\.3"):
+    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is incompatible with our version, 1\.3"):
         Assembler().feed(struct.pack("<4sBBHHI", b"o2gm", 9, 0, 0, 1, 1) + b"{}")
     with pytest.raises(BadEnvelope, match="magic"):
         Assembler().feed(struct.pack("<4sBBHHI", b"http", 1, 0, 0, 1, 1) + b"{}")

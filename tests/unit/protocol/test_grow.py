@@ -23,5 +23,5 @@ def test_a_word_comes_back_and_not_in_another_version(word):
 
 @pytest.mark.parametrize("volume", ["vg/lv", "--help", "", REQUEST.volume + "-real", REQUEST.volume + "\n"])
 def test_a_peer_can_name_nothing_but_a_logical_volumes_uuid(volume):
-    with pytest.raises(framing.BadMessage, match="no UUID"):
+    with pytest.raises(framing.BadMessage, match="not the UUID"):
         grow.parse(f"1 REFRESH 1 {volume} 1 vm lvm_vg".encode())

@@ -152,7 +152,7 @@ def test_truncated_blocks_are_a_bad_message(end: int) -> None:
     if end in (6, 14):
         assert len(handshake.decode(raw[:end])) == end // 6
         return
-    with pytest.raises(BadMessage, match="cut short"):
+    with pytest.raises(BadMessage, match="truncated"):
         handshake.decode(raw[:end])
 
 
@@ -236,7 +236,7 @@ def test_optional_blocks_and_minor_versions_never_refuse(changes: dict[int, byte
 def test_a_node_alone_is_refused_for_a_version_that_cannot_be_read() -> None:
     ours = standard(7777)
     verdict = ours.first_refusal([("A", changed(ours.blocks(), {GROUP: b"\x01"}))])
-    assert sentence(verdict).startswith("node A: group protocol version: 0x01 is no version")
+    assert sentence(verdict).startswith("node A: group protocol version: 0x01 is not a version")
 
 
 def test_the_group_runs_at_the_lowest_minor() -> None:
@@ -338,4 +338,4 @@ def test_the_programs_version_is_told_and_refuses_nobody() -> None:
     assert program_of(handshake.encode({PROGRAM: b"\x1b[2J\xff"})) == "?[2J\ufffd", (
         "what a peer says is shown to people"
     )
-    assert program_of(b"cut short") == ""
+    assert program_of(b"truncated") == ""

@@ -26,10 +26,10 @@ def test_many_words_go_in_several_messages():
 @pytest.mark.parametrize(
     ("message", "why"),
     [
-        (b"o2pl", "no message"),
-        (b"o2gm\1\0", "no message"),
+        (b"o2pl", "not a POSIX lock message"),
+        (b"o2gm\1\0", "not a POSIX lock message"),
         (b"o2pl\2\0", "version 2"),
-        (BYTES[:-1], "within a word"),
+        (BYTES[:-1], "in the middle of a record"),
         (next(encode([WORD._replace(end=6)])), "out of range"),
         (next(encode([WORD._replace(value=2**64 - 1)])), "out of range"),
     ],

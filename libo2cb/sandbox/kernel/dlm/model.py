@@ -153,9 +153,9 @@ class DlmKernel:
         if number != after.number and number in self.peers:
             after = replace(after, peers=self.peers.without(number))
         if name == self.ours and self.spaces:
-            raise UnsafeCall("the local comms entry goes while a lockspace stands", after)
+            raise UnsafeCall("the local comms entry is removed while a lockspace exists", after)
         if any(space.running and number in _numbers(space.members) for space in self.spaces.values()):
-            raise UnsafeCall("a node's comms entry goes while a running lockspace has it", after)
+            raise UnsafeCall("a node's comms entry is removed while a running lockspace has it", after)
         return after
 
     def _put(self, name: str, comm: Comm) -> "DlmKernel":
@@ -211,7 +211,7 @@ class DlmKernel:
         if link.release_recover and (old := self.spaces.get(space)):
             after = replace(after, spaces=self.spaces.put(space, replace(old, to_replay=(*old.to_replay, link.number))))
         if link.fate is Fate.LOST:
-            raise UnsafeCall("a lost life is unlinked before its fence", after)
+            raise UnsafeCall("a failed node is removed before it is fenced", after)
         return after
 
     def _link(self, space: str, name: str, link: Link) -> "DlmKernel":
@@ -236,7 +236,7 @@ class DlmKernel:
         after = replace(self, links=self.links.put(name, read))
         if space.running:
             if any(link.new for link in links.values()):
-                raise UnsafeCall("control=1 on a running lockspace: it will not be seen who came back", after)
+                raise UnsafeCall("control=1 on a running lockspace: a node that has rejoined would go unnoticed", after)
             return after
         members = tuple(sorted(read.values(), key=lambda link: link.number))
         joined = space.joined or space.waits is None
@@ -247,7 +247,7 @@ class DlmKernel:
         failed = any(m.fate is not Fate.WELL and m.known for m in space.members if m.number not in stay)
         # While a uevent is pending, nothing is mounted here, and a mount checks all journals by itself.
         if failed and space.waits is None:
-            raise UnsafeCall("control=1 after a failure while the old comms entry stands", after)
+            raise UnsafeCall("control=1 after a failure while the old comms entry exists", after)
         return after
 
     def set_id(self, name: str, number: int) -> "DlmKernel":

@@ -108,7 +108,7 @@ def by_hand(home: Path, word: str, lockspace: str) -> None:
     """
     what = f'lockspace "{shown(lockspace)}" on {home.name}'
     if DlmHome(home).mounted(lockspace):
-        raise KernelRefusal(word, what, errno.EBUSY, why="it is that of a mounted volume", do="unmount it")
+        raise KernelRefusal(word, what, errno.EBUSY, why="it belongs to a mounted volume", do="unmount it")
     try:
         if word == "join":
             join(home, lockspace, new_only=True)
@@ -117,11 +117,11 @@ def by_hand(home: Path, word: str, lockspace: str) -> None:
     except OSError as error:
         code = error.errno or errno.EIO
         why = {
-            errno.EINVAL: f"a name has 1 to {NAME_BYTES} bytes" if word == "join" else "this node is not in it",
-            errno.EEXIST: "this node is in it already",
-            errno.EUNATCH: "ocfs2_controld does not run",
+            errno.EINVAL: f"a name has 1 to {NAME_BYTES} bytes" if word == "join" else "this node is not a member",
+            errno.EEXIST: "this node is already a member",
+            errno.EUNATCH: "ocfs2_controld is not running",
         }.get(code, "")
-        raise KernelRefusal(word, what, code, why=why, do="" if why else "o2cb_sandbox status says why") from None
+        raise KernelRefusal(word, what, code, why=why, do="" if why else "o2cb_sandbox status shows why") from None
 
 
 def _call(home: DlmHome, call: str, name: str, **more: Any) -> None:

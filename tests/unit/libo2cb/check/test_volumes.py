@@ -105,7 +105,7 @@ def test_good_lines_of_any_type_pass(text):
         (f"/dev/g /w gfs2 {GOOD},locktable=old:web", "does not name cluster prod"),
         (f"/dev/g /w ocfs2 {GOOD}", "write gfs2"),
         (f"/dev/a /m ocsf2 {GOOD}", "write ocfs2"),
-        (f"/dev/x /w gfs2 {GOOD}", "holds no gfs2"),
+        (f"/dev/x /w gfs2 {GOOD}", "contains no gfs2"),
         (f"/dev/a m ocfs2 {GOOD}", "not an absolute path"),
         (f"/dev/a /m ocfs2 {GOOD}, noatime 0 0", "remove all spaces"),
         (f"/dev/g /w gfs2 {GOOD} 0 2", "fsck would run at boot"),

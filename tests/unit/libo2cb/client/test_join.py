@@ -233,7 +233,7 @@ def test_an_interrupt_leaves_no_connection_behind(server: Server) -> None:
 
 
 def test_a_wait_may_end(server: Server) -> None:
-    with pytest.raises(IoError, match=r"was not answered in 0\.05 s: see what"):
+    with pytest.raises(IoError, match=r"was not answered within 0\.05 s: see what"):
         begin_group_join(UUID, "demo", "/d", socket_name=server.name, trusted_uids=ME, timeout=0.05)
     with pytest.raises(ValueError, match="more than 0"):
         ask(server).wait(every=0)
@@ -242,16 +242,16 @@ def test_a_wait_may_end(server: Server) -> None:
 @pytest.mark.parametrize(
     ("answer", "kind", "words"),
     [
-        (b"", IoError, "ended without an answer"),
-        (record(OK)[:255], IoError, "ended inside an answer, after 255 of 256 bytes"),
-        (record(b"rubbish"), IoError, "answers what is no message"),
-        (record(b"STATUS 0"), IoError, "answers what is no message"),
-        (record(b"STATUS zero OK"), IoError, "answers what is no message"),
-        (record(b"\xff" * 255), IoError, "answers what is no message"),
-        (record(b"ITEM x"), InternalFailure, "answered ITEM where STATUS was due"),
-        (record(b"MOUNT a b c d ocfs2"), InternalFailure, "answered MOUNT where STATUS was due"),
-        (record(OK) * 2, IoError, "says more than it was asked"),
-        (record(OK) + b"x", IoError, "says more than it was asked"),
+        (b"", IoError, "closed without a reply"),
+        (record(OK)[:255], IoError, "closed in the middle of a reply, after 255 of 256 bytes"),
+        (record(b"rubbish"), IoError, "sent an invalid message"),
+        (record(b"STATUS 0"), IoError, "sent an invalid message"),
+        (record(b"STATUS zero OK"), IoError, "sent an invalid message"),
+        (record(b"\xff" * 255), IoError, "sent an invalid message"),
+        (record(b"ITEM x"), InternalFailure, "answered ITEM instead of STATUS"),
+        (record(b"MOUNT a b c d ocfs2"), InternalFailure, "answered MOUNT instead of STATUS"),
+        (record(OK) * 2, IoError, "sent an unexpected message"),
+        (record(OK) + b"x", IoError, "sent an unexpected message"),
     ],
 )
 def test_whatever_else_comes_is_a_clear_error(server: Server, answer: bytes, kind: type[O2cbError], words: str) -> None:
@@ -273,7 +273,7 @@ def test_an_answer_with_rubbish_behind_its_nul_is_an_answer(server: Server) -> N
 
 
 def test_a_daemon_that_dies_or_speaks_before_the_result_is_an_error(server: Server) -> None:
-    for last, words in ((b"", "ended without an answer"), (record(OK), "says more than it was asked")):
+    for last, words in ((b"", "closed without a reply"), (record(OK), "sent an unexpected message")):
         join = ask(server)
         peer, _ = server.take()
         peer.sendall(record(OK))
@@ -287,12 +287,12 @@ def test_a_daemon_that_dies_or_speaks_before_the_result_is_an_error(server: Serv
 
 def test_there_is_nothing_to_complete_before_and_after(server: Server) -> None:
     join = ask(server)
-    with pytest.raises(ServiceUnavailable, match="no open join"):
+    with pytest.raises(ServiceUnavailable, match="no join in progress"):
         join.complete(0)
     join.close()
     join.close()
     for call in (lambda: join.complete(0), join.receive, join.wait):
-        with pytest.raises(ServiceUnavailable, match="no open join"):
+        with pytest.raises(ServiceUnavailable, match="no join in progress"):
             call()
 
 
@@ -300,7 +300,7 @@ def test_a_stranger_on_the_name_is_not_believed_and_told_nothing(server: Server)
     stranger = frozenset({os.getuid() + 1})
     with pytest.raises(PermissionDenied) as raised:
         GroupJoin(UUID, "demo", "/d", socket_name=server.name, trusted_uids=stranger)
-    assert f"uid {os.getuid()} listens there with " in str(raised.value)
+    assert f"uid {os.getuid()} is listening on it with " in str(raised.value)
     assert f"(pid {os.getpid()})" in str(raised.value)
     assert text_from(server.accept()) == b""
 
@@ -372,7 +372,9 @@ def test_a_queue_that_stays_full_is_named(tmp_path: Path, monkeypatch: pytest.Mo
             if one.connect_ex(server.name):
                 break
         start = time.monotonic()
-        with pytest.raises(ServiceUnavailable, match="is jammed: its daemon took no connection in 1 s"):
+        with pytest.raises(
+            ServiceUnavailable, match="is not accepting connections: its daemon accepted no connection within 1 s"
+        ):
             group_leave(UUID, socket_name=server.name, trusted_uids=ME)
         assert time.monotonic() - start > 0.9  # it did wait
 

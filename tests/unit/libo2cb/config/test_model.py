@@ -65,7 +65,7 @@ def test_in_the_sandbox_fencing_is_a_command_that_must_be_given() -> None:
 def test_the_sandbox_is_never_chosen_silently() -> None:
     error = refused("")
     assert [problem.key for problem in error.problems] == ["engine", "kernel"]
-    assert "table [engine] is needed" in str(error)
+    assert "table [engine] is required" in str(error)
     assert "'corosync' or 'o2cb' or 'sandbox'" in str(refused('[engine]\n[kernel]\ndriver = "links"\n'))
 
 
@@ -74,7 +74,7 @@ def test_the_sandbox_is_never_chosen_silently() -> None:
     [
         (REAL + "\n[cluster]\nprot = 1\n", 8, "cluster.prot", 'unknown key (did you mean "port"?)'),
         (REAL + "[sokets]\n", 6, "sokets", 'did you mean "sockets"?'),
-        ("colour = 1\n" + REAL, 1, "colour", "known here: cluster, engine"),
+        ("colour = 1\n" + REAL, 1, "colour", "valid keys: cluster, engine"),
         (REAL + "[cluster]\nport = 0\n", 7, "cluster.port", "greater than or equal to 1, not 0"),
         (REAL + "[cluster]\nport = 65535\n", 7, "cluster.port", "65534"),
         (REAL + '[cluster]\nport = "7777"\n', 7, "cluster.port", "write  port = 7777"),
@@ -83,7 +83,7 @@ def test_the_sandbox_is_never_chosen_silently() -> None:
             REAL + '[cluster]\nname = "seventeen bytes.."\n',
             7,
             "cluster.name",
-            '"seventeen bytes.." is no cluster\'s name: its name has 17 bytes, and 16 is',
+            '"seventeen bytes.." is not a valid cluster name: its name has 17 bytes, but',
         ),
         (REAL + '[cluster]\nname = "a/b"\n', 7, "cluster.name", "a slash"),
         (REAL + "[timeouts]\nmount = nan\n", 7, "timeouts.mount", "finite"),
@@ -92,10 +92,15 @@ def test_the_sandbox_is_never_chosen_silently() -> None:
         (REAL + '[log]\nformat = "xml"\n', 7, "log.format", "'human' or 'json'"),
         (REAL + '[sockets]\nrun = "run"\n', 7, "sockets.run", "not an absolute path"),
         (REAL + '[sockets]\nclients = "sock"\n', 7, "sockets.clients", 'neither "@NAME"'),
-        (REAL + '[sockets]\nclients = "@x"\nordering = "@x"\n', 8, "sockets.ordering", "two names"),
+        (REAL + '[sockets]\nclients = "@x"\nordering = "@x"\n', 8, "sockets.ordering", "different names"),
         (REAL + '[fencing]\nkind = "command"\n', 6, "fencing.command", "fencing.command must name"),
-        (REAL + '[fencing]\ncommand = ["x"]\n', 6, "fencing.kind", 'say kind = "command"'),
-        (REAL + '[fencing]\nkind = "command"\ncommand = ["a",\n  7]\n', 8, "fencing.command.1", "valid string, not 7"),
+        (REAL + '[fencing]\ncommand = ["x"]\n', 6, "fencing.kind", 'set kind = "command"'),
+        (
+            REAL + '[fencing]\nkind = "command"\ncommand = ["a",\n  7]\n',
+            8,
+            "fencing.command.1",
+            "a string in quotes, not 7",
+        ),
         (
             '[engine]\nkind = "sandbox"\n[kernel]\ndriver="links"\n[fencing]\nkind="none"\n',
             1,
@@ -103,7 +108,7 @@ def test_the_sandbox_is_never_chosen_silently() -> None:
             "engine.hub and engine.node",
         ),
         (REAL.replace("[kernel]", 'hub = "/h"\n[kernel]'), 4, "engine.hub", "only the sandbox has this key"),
-        ('engine = "corosync"\n[kernel]\ndriver="links"\n', 1, "engine", "is a table: write [engine]"),
+        ('engine = "corosync"\n[kernel]\ndriver="links"\n', 1, "engine", "must be a table: write [engine]"),
         (
             '[engine]\nkind = "corosync"\n[kernel]\ndriver = "sandbox"\n',
             3,
@@ -128,14 +133,14 @@ def test_all_errors_are_told_at_once() -> None:
     ("text", "line"), [("a = 1\nb =\n", 2), ("a = 1\na = 2\n", 2), ("[x\n", 1), ('a = 1\nb = """\nc\n', 2)]
 )
 def test_what_is_no_toml_is_shown_by_line(text: str, line: int) -> None:
-    assert str(refused(text)).startswith(f"{FILE} line {line}: is no TOML: ")
+    assert str(refused(text)).startswith(f"{FILE} line {line}: is not valid TOML: ")
 
 
 @pytest.mark.parametrize("name", ["@" + "n" * 107, "/" + "n" * 106])
 def test_a_socket_name_may_fill_sun_path_and_no_more(name: str) -> None:
     assert parse(REAL + f'[sockets]\nclients = "{name}"\n').sockets.clients == name
     error = refused(REAL + f'[sockets]\nclients = "{name}n"\n')
-    assert "the name takes 109 bytes, and the kernel has room for 108" in str(error)
+    assert "the name is 109 bytes long, but the kernel allows 108" in str(error)
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
@@ -170,7 +175,7 @@ def test_a_file_is_read_and_its_limits_are_named(tmp_path: Path) -> None:
     path.write_bytes(SANDBOX.replace("\n", "\r\n").encode())
     assert load(path) == parse(SANDBOX)
     path.write_bytes(b"#\nx = '\xff'\n" + REAL.encode())
-    with pytest.raises(ConfigError, match=r"c\.toml line 2: TOML is written in UTF-8"):
+    with pytest.raises(ConfigError, match=r"c\.toml line 2: is not valid UTF-8"):
         load(path)
     path.write_bytes(b"#" * 300_000)
     with pytest.raises(ConfigError, match="larger than"):

@@ -22,15 +22,15 @@ secrets = "/etc/ocfs2/node{0}-{1}.secret"
 """
 LARGEST = HEAD + '[fencing]\nkind = "agents"\n' + "".join(DEVICE.format(n, k) for n in range(128) for k in (1, 2, 3))
 BEYOND = {
-    "brackets": ("x = " + "[" * 2000 + "]" * 2000, "line 5: has more than 16 brackets"),
-    "braces": ("x = " + "{a=" * 2000, "line 5: has more than 16 brackets"),
-    "wide brackets": ("x = " + "\uff3b" * 900, "line 5: is no TOML"),
+    "brackets": ("x = " + "[" * 2000 + "]" * 2000, "line 5: has more than 16 nested brackets"),
+    "braces": ("x = " + "{a=" * 2000, "line 5: has more than 16 nested brackets"),
+    "wide brackets": ("x = " + "\uff3b" * 900, "line 5: is not valid TOML"),
     "dots": ("a" + ".a" * 2000 + " = 1", "line 5: has a key with more than 16 dots"),
     "dots between quotes": ("[a" + ' . "a"' * 2000 + "]", "line 5: has a key with more than 16 dots"),
     "digits": ("x = " + "9" * 5000, "line 5: has a number or key of more than 1000"),
     "hexadecimal": ("[cluster]\nport = 0x" + "f_f" * 5000, "line 6: has a number or key of more than 1000"),
     "keys": ("".join(f"k{n}=1\n" for n in range(25_000)), "more than 12000 keys and values"),
-    "mistakes": ("".join(f"k{n}=1\n" for n in range(11_000)), "has 11000 mistakes; the first is kernel.k0"),
+    "errors": ("".join(f"k{n}=1\n" for n in range(11_000)), "has 11000 errors; the first is kernel.k0"),
     "lines": ("\n" * 200_000, "has more than 65536 lines"),
     "text": (f'[log]\nlevel = "{"x" * 200_000}"', "line 6: log.level"),
     "size": ("#" * MAX_FILE_BYTES, f"is larger than {MAX_FILE_BYTES} bytes"),

@@ -31,7 +31,7 @@ def test_it_lasts_while_either_daemon_or_a_parked_copy_has_it(tmp_path: Path) ->
 def test_a_running_dlm_controld_is_named(tmp_path: Path) -> None:
     with (tmp_path / "pid").open("w") as file:
         fcntl.lockf(file, fcntl.LOCK_EX)
-        with pytest.raises(ServiceUnavailable, match=rf"dlm_controld runs \(pid {os.getpid()} .*disable --now dlm"):
+        with pytest.raises(ServiceUnavailable, match=rf"dlm_controld is running \(pid {os.getpid()} .*--now dlm"):
             take(tmp_path / "pid")
 
 

@@ -32,7 +32,7 @@ def test_an_error_stays_until_a_run_is_ready_or_ends_as_it_should(tmp_path: Path
 
 def test_an_exception_is_recorded_and_goes_on(tmp_path: Path) -> None:
     refusal = ConfigurationError("libquorum.so.5", says="cannot be loaded", do="install it")
-    for error, said in ((refusal, str(refusal)), (KeyError("x"), "it has a bug, which its log shows: KeyError('x')")):
+    for error, said in ((refusal, str(refusal)), (KeyError("x"), "internal error, see its log: KeyError('x')")):
         with pytest.raises(type(error)), LastExit(tmp_path, NAME):
             raise error
         assert cause(tmp_path) == said

@@ -304,7 +304,7 @@ def test_a_wrong_port_is_refused(port: str, capsys: pytest.CaptureFixture[str]) 
     with pytest.raises(SystemExit) as caught:
         cli.parse("d", "It serves.", [f"--port={port}"])
     assert caught.value.code == 2
-    assert "a port is a number from 1 to 65534" in capsys.readouterr().err
+    assert "expected a number from 1 to 65534" in capsys.readouterr().err
 
 
 def test_version_help_and_failure(capsys: pytest.CaptureFixture[str]) -> None:

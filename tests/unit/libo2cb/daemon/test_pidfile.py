@@ -118,7 +118,7 @@ def test_a_link_or_a_directory_is_no_pid_file(tmp_path: Path) -> None:
     precious = tmp_path / "precious"
     precious.write_text("data")
     (tmp_path / "d.pid").symlink_to(precious)
-    with pytest.raises(PidFileError, match=r"d\.pid cannot be made"):
+    with pytest.raises(PidFileError, match=r"cannot create the pid file .*d\.pid"):
         PidFile.take(tmp_path / "d.pid")
     assert precious.read_text() == "data"
     with pytest.raises(PidFileError, match="Is a directory"):

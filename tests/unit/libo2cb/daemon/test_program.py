@@ -30,8 +30,8 @@ def test_program_and_arguments_in_one_text_are_shown_as_a_list(fence: Path) -> N
 
 
 def test_what_is_not_there_or_cannot_be_executed_is_named(fence: Path) -> None:
-    assert "no such program" in said("/nowhere/fence x")
-    assert "no such program" in said('it"s')
+    assert "does not exist" in said("/nowhere/fence x")
+    assert "does not exist" in said('it"s')
     fence.chmod(0o644)
     assert "chmod +x" in said(str(fence))
-    assert "no such program" in said(str(fence.parent))
+    assert "does not exist" in said(str(fence.parent))

@@ -263,7 +263,7 @@ def test_one_uid_has_so_many_connections_and_the_next_is_told(tmp_path: Path) ->
             for sock in socks[:3]:
                 assert await ask(sock, b"x") == b"x"
             text = (await read(socks[3])).partition(b"\0")[0]
-            assert text.startswith(b"STATUS 24 uid %d has 3 connections already" % os.getuid())
+            assert text.startswith(b"STATUS 24 uid %d already has 3 connections" % os.getuid())
             assert await read(socks[3]) == b""
             assert server.violations == {Violation.TOO_MANY_CONNECTIONS: 1}
             socks[0].close()
@@ -308,7 +308,7 @@ def test_strangers_can_neither_fill_the_place_of_root_nor_connect_to_a_private_p
             sys.executable, "-c", source, name, private, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
         assert stranger.stdout is not None
-        assert (await stranger.stdout.readline()).startswith(b"STATUS 24 uid 65534 has 2 connections")
+        assert (await stranger.stdout.readline()).startswith(b"STATUS 24 uid 65534 already has 2 connections")
         assert await stranger.stdout.readline() == b"denied\n"
         with client(name) as one, client(name) as two:
             assert await ask(one, b"x") == b"x"
@@ -339,7 +339,7 @@ def test_without_descriptors_left_a_client_is_told_and_the_loop_does_not_spin(tm
                             fillers.append(os.open("/dev/null", os.O_RDONLY))
                         except OSError:
                             break
-                    assert (await read(refused)).startswith(b"STATUS 24 the daemon has no descriptor left")
+                    assert (await read(refused)).startswith(b"STATUS 24 the daemon is out of file descriptors")
                     assert await ask(early, b"y") == b"y"
                     assert await ask(late, b"z") == b"z"
                 finally:
@@ -486,7 +486,7 @@ def test_a_taken_name_is_refused_with_its_holder(tmp_path: Path, kind: str) -> N
             if kind == "abstract":
                 holder = stack.enter_context(socket.socket(socket.AF_UNIX))
                 holder.bind("\0" + name[1:])
-            with pytest.raises(NameTaken, match=rf"{name} is taken by pid {os.getpid()} \(") as caught:
+            with pytest.raises(NameTaken, match=rf"{name} is in use by pid {os.getpid()} \(") as caught:
                 RecordServer(Echo(), name).listen()
             assert caught.value.holder is not None
         if kind == "path":
@@ -502,7 +502,7 @@ def test_a_path_left_over_is_taken_over_and_what_is_no_socket_is_not(tmp_path: P
             assert await ask(sock, b"x") == b"x"
         precious = tmp_path / "precious"
         precious.write_text("data")
-        with pytest.raises(ListenError, match="is no socket; it is not removed"):
+        with pytest.raises(ListenError, match="is not a socket, so it is not removed"):
             RecordServer(Echo(), str(precious)).listen()
         assert precious.read_text() == "data"
         with pytest.raises(ListenError, match="No such file or directory"):
@@ -632,7 +632,7 @@ def test_the_client_believes_no_stranger(tmp_path: Path) -> None:
         ordering = RecordClient(asking, name, trusted=frozenset({os.geteuid() + 1}))
         ordering.start()
         await until(lambda: asking.events)
-        assert f"(pid {os.getpid()}) of uid {os.geteuid()}, which is not to be believed" in asking.events[0]
+        assert f"(pid {os.getpid()}) of uid {os.geteuid()}, which is not trusted" in asking.events[0]
         await until(lambda: ordering.violations[Violation.UNTRUSTED_SERVER] > 1)
         assert len(asking.events) == 1
         assert not ordering.is_connected

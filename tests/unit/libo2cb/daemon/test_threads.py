@@ -89,7 +89,7 @@ def test_without_a_thread_the_answer_says_so(monkeypatch: pytest.MonkeyPatch) ->
             raise RuntimeError("can't start new thread")
 
         monkeypatch.setattr(threading.Thread, "start", refuse)
-        with pytest.raises(OSError, match="no thread can be started") as caught:
+        with pytest.raises(OSError, match="cannot start a thread") as caught:
             await within(Worker("w").do(lambda: 1))
         assert caught.value.errno == EAGAIN
 

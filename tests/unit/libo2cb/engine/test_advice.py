@@ -25,14 +25,14 @@ THREE = (*TWO, ConfiguredNode(3, "n3", "10.0.0.3"))
     [
         (3, "command", False, []),
         (2, "command", True, []),
-        (3, "manual", False, ["will not recover alone"]),
+        (3, "manual", False, ["will not recover automatically"]),
         (3, "none", False, ["destroys data"]),
         (2, "command", False, ["two nodes without two_node"]),
-        (2, "manual", False, ["will not recover alone", "two nodes without two_node"]),
-        (2, "manual", True, ["will not recover alone", "both wait for an operator"]),
+        (2, "manual", False, ["will not recover automatically", "two nodes without two_node"]),
+        (2, "manual", True, ["will not recover automatically", "both wait for an operator"]),
         (2, "none", True, ["destroys data", "data is lost"]),
         (2, "", True, []),
-        (1, "manual", False, ["will not recover alone"]),
+        (1, "manual", False, ["will not recover automatically"]),
     ],
 )
 def test_what_can_happen_is_said_of_each_kind(nodes: int, kind: str, two_node: bool, words: list[str]) -> None:

@@ -96,7 +96,7 @@ def test_what_cannot_be_taken_back_is_said_and_made_again_later(kernel: TreeKern
     with pytest.raises(KernelRefusal) as refusal:
         o2cb_add_node(kernel, "c", N1)
     assert refusal.value.errno == errno.EIO
-    assert "it stands incomplete" in refusal.value.__notes__[0]
+    assert "it remains incomplete" in refusal.value.__notes__[0]
     assert [s.name for s in incomplete_nodes(kernel, "c")] == ["n1"]
     with pytest.raises(Pinned):
         o2cb_add_node(kernel, "c", N1)

@@ -87,9 +87,9 @@ def test_a_daemon_that_has_ended_is_started_again_in_the_same_life(box: Box) -> 
     for process in box.living("n1"):
         process.kill(signal.SIGKILL)
     wait(lambda: not box.living("n1"))
-    assert "n1 was on; started again: o2cb_controld" in box.ok("start", "n1", "--daemon", DAEMON)
+    assert "n1 was already on; restarted: o2cb_controld" in box.ok("start", "n1", "--daemon", DAEMON)
     assert box.status()["n1"]["boot"] == boot
-    assert "n1 is on already" in box.refused("start", "n1", "--daemon", DAEMON)
+    assert "n1 is already on" in box.refused("start", "n1", "--daemon", DAEMON)
 
 
 def test_the_life_of_a_sandbox(box: Box) -> None:
@@ -102,8 +102,8 @@ def test_the_life_of_a_sandbox(box: Box) -> None:
     assert status["n2"]["members"] == [1, 2]
     assert (status["n2"]["power"], status["n2"]["engine"], status["n2"]["quorate"]) == ("on", "up", True)
     assert "n2" in box.ok("status")
-    assert "is up already" in box.refused("up")
-    assert "n2 is on already" in box.refused("start", "n2", "--daemon", DAEMON)
+    assert "is already up" in box.refused("up")
+    assert "n2 is already on" in box.refused("start", "n2", "--daemon", DAEMON)
 
     (home.root / "kernel" / "tree" / "sandbox").mkdir()
     (image := home.root / "image").write_bytes(b"\0" * 4096)
@@ -112,13 +112,13 @@ def test_the_life_of_a_sandbox(box: Box) -> None:
     assert left_to_init is not None
     victims, first_life = [*box.living("n2"), left_to_init], status["n2"]["boot"]
     SandboxRefs(box.sandbox.node("n2").root).keep("F", 2)
-    assert box.ok("kill", "n2") == "n2 is off: verified, no process of it lives\n"
+    assert box.ok("kill", "n2") == "n2 is off: verified, none of its processes is running\n"
     assert SandboxRefs(box.sandbox.node("n2").root).count("F") == 0, "what the kernel counted is gone with it"
     assert not any(p.alive() for p in victims)
     assert len(box.living("n1")) == 2, "only that node"
     assert not (home.root / "kernel" / "tree").exists()
     assert SandboxMounts(home.mounts).entries() == []
-    assert box.ok("kill", "n2") == "n2 is off already: verified, no process of it lives\n"
+    assert box.ok("kill", "n2") == "n2 is off already: verified, none of its processes is running\n"
     assert "n2 is off" in box.refused("engine", "n2", "start")
     assert box.status()["n1"]["members"] == [1]
 
@@ -158,7 +158,7 @@ def test_a_registered_process_dies_with_its_node_and_none_registers_on_a_dead_on
         assert client.stdout.readline() == "in\n"
         box.ok("kill", "n1")
         assert client.wait(PATIENCE) == -signal.SIGKILL
-    with pytest.raises(SandboxError, match="n1 is off; switch it on"):
+    with pytest.raises(SandboxError, match="n1 is off; power it on"):
         register_process(home.root)
 
 
@@ -230,7 +230,7 @@ def test_a_paused_node_is_stopped_and_lost_and_comes_back(box: Box) -> None:
     [
         (("hold", "n1", "ocfs2_controled"), "invalid choice: 'ocfs2_controled'"),
         (("release", "n1", "ocfs2_controld.chanel"), "invalid choice: 'ocfs2_controld.chanel'"),
-        (("order", "n1", "o2cb_controld,ocfs2"), '"ocfs2" is no daemon'),
+        (("order", "n1", "o2cb_controld,ocfs2"), '"ocfs2" is not a daemon'),
     ],
 )
 def test_a_stream_that_is_none_is_wrong_usage(box: Box, words: tuple[str, ...], says: str) -> None:
@@ -338,7 +338,7 @@ def test_a_number_behind_up_is_no_directory_unless_one_stands_there(box: Box, tm
     assert "--nodes 3" in done.stderr
     assert "./3" in done.stderr
     assert [*tmp_path.iterdir()] == []
-    assert "name two directories" in box.refused("up", str(tmp_path / "other"))
+    assert "name different directories" in box.refused("up", str(tmp_path / "other"))
     assert [*tmp_path.iterdir()] == []
     assert arguments.home(None, "./3") == Path.cwd() / "3"
     (tmp_path / "3").mkdir()
@@ -348,9 +348,9 @@ def test_a_number_behind_up_is_no_directory_unless_one_stands_there(box: Box, tm
 @pytest.mark.parametrize(
     ("words", "says"),
     [
-        (("readdress", "n1", "n2"), '"n2" is no address'),
-        (("start", "n1", "--address", "10.0.0"), '"10.0.0" is no address'),
-        (("order", "n1", "o2cb_controld"), "has no order"),
+        (("readdress", "n1", "n2"), '"n2" is not an address'),
+        (("start", "n1", "--address", "10.0.0"), '"10.0.0" is not an address'),
+        (("order", "n1", "o2cb_controld"), "is not an order"),
         (("up", "--cluster", "storage-cluster-1"), "17 bytes"),
         (("up", "--cluster", ""), "empty"),
     ],
@@ -375,4 +375,4 @@ def test_blanks_between_names_are_none_of_the_names() -> None:
 
 
 def test_down_says_where_no_sandbox_is(tmp_path: Path) -> None:
-    assert Box(tmp_path / "nowhere").ok("down") == f"nothing is up: {tmp_path / 'nowhere'} holds no sandbox\n"
+    assert Box(tmp_path / "nowhere").ok("down") == f"nothing is up: {tmp_path / 'nowhere'} contains no sandbox\n"

@@ -73,10 +73,10 @@ def test_a_field_of_a_later_version_is_passed_over() -> None:
     [
         ({"schema": SCHEMA + 1}, "has schema 2, this program reads 1"),
         ({"schema": None}, "has schema None"),
-        ({"pid": "many"}, "wrong at pid"),
-        ({"nodes": [{"name": "n1"}]}, "wrong at nodes.0.number"),
-        ({"daemon": "ocfs2_controld"}, "wrong at daemon"),
-        ({"uptime": float("inf")}, "wrong at uptime"),
+        ({"pid": "many"}, "invalid at pid"),
+        ({"nodes": [{"name": "n1"}]}, "invalid at nodes.0.number"),
+        ({"daemon": "ocfs2_controld"}, "invalid at daemon"),
+        ({"uptime": float("inf")}, "invalid at uptime"),
     ],
 )
 def test_what_cannot_be_read_says_where(change: dict[str, object], says: str) -> None:

@@ -62,12 +62,12 @@ def test_as_people_edit_it(convert, old, new):
 @pytest.mark.parametrize(
     ("old", "new", "said"),
     [
-        ("number = 1", "number = 0", "line 11: number: node n1 has it too"),
-        ("number = 1", "number = 255", "no number from 0 to 254"),
-        ("10.99.0.2", "n2", 'line 10: ip_address: "n2" is no IPv4'),
-        ("\nnode:", "\n", "line 9: ip_port stands in line 2 too"),
+        ("number = 1", "number = 0", "line 11: number: node n1 has the same value"),
+        ("number = 1", "number = 255", "not a number from 0 to 254"),
+        ("10.99.0.2", "n2", 'line 10: ip_address: "n2" is not an IPv4'),
+        ("\nnode:", "\n", "line 9: ip_port is also set in line 2"),
         ("\tname = n2\n", "", "line 8: name: this node has none"),
-        ("name = demo", "name = prod", 'no stanza "cluster:" has the name demo'),
+        ("name = demo", "name = prod", 'no "cluster:" stanza has the name demo'),
         ("ip_port", "port", "line 2"),
         pytest.param(CONF, "", "is it the right file", id="empty"),
         pytest.param(CONF, "#" * 2**21, "larger than", id="large"),

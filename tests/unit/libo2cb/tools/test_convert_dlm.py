@@ -101,10 +101,10 @@ def test_a_value_beyond_our_limits_is_named():
     [
         ("\nconnect pdu node=1", 'line 2: no line "device pdu AGENT"'),
         ("device a fence_x\nconnect a port=1", "line 2: connect needs node=NODEID"),
-        ("device a fence_x password=my s3cret", "line 1: the arguments of an agent"),
-        ("device fence_x password=s3cret", "line 1: is no NAME=VALUE"),
-        ("device a fence_x\ndevice a fence_y", "line 2: a is defined in line 1 too"),
-        ("device a fence_x\nfence_all fence_y", "line 2: fence_all and lines device exclude"),
+        ("device a fence_x password=my s3cret", "line 1: agent arguments"),
+        ("device fence_x password=s3cret", "line 1: is neither NAME=VALUE"),
+        ("device a fence_x\ndevice a fence_y", "line 2: a is also defined in line 1"),
+        ("device a fence_x\nfence_all fence_y", "line 2: fence_all and device lines are mutually exclusive"),
     ],
 )
 def test_a_mistake_is_named_with_its_line(text, said):

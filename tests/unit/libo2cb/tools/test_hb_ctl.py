@@ -317,7 +317,7 @@ def test_with_the_classic_driver_nothing_is_asked_of_the_daemon_that_does_not_ru
 
 def test_a_stranger_on_the_socket_is_not_believed(node: Node) -> None:
     node.tells(samples.healthy()).start()
-    with pytest.raises(Unanswered, match="not to be trusted"):
+    with pytest.raises(Unanswered, match="not trusted"):
         ask_report(Ocfs2Report, str(node.home / "c"), frozenset({os.geteuid() + 1}))
     assert node.seen == []
 
@@ -331,7 +331,7 @@ def test_only_the_sandbox_trusts_our_own_user(node: Node) -> None:
 
 @pytest.mark.parametrize(
     ("report", "says"),
-    [("{}", "has schema None"), ("nonsense", "not valid JSON"), (None, "silent for 0.2 s")],
+    [("{}", "has schema None"), ("nonsense", "not valid JSON"), (None, "sent nothing for 0.2 s")],
 )
 def test_a_report_that_cannot_be_read_counts_as_silence(node: Node, report: str | None, says: str) -> None:
     node.script.o2cb = report
@@ -343,7 +343,7 @@ def test_a_report_that_cannot_be_read_counts_as_silence(node: Node, report: str 
 def test_a_report_without_end_is_left(node: Node) -> None:
     node.script.o2cb = "x" * 100_000
     node.start()
-    with pytest.raises(Unanswered, match="no end"):
+    with pytest.raises(Unanswered, match="too long"):
         ask_report(O2cbReport, str(node.home / "o"), frozenset({os.geteuid()}), DEADLINE, max_bytes=10_000)
 
 

@@ -171,7 +171,7 @@ def test_a_lost_node_is_neither_up_nor_down_for_a_manager(node: Node) -> None:
     config = common.configuration(str(node.config))
     facts = samples.dead()
     assert facts.ocfs2 is not None
-    for fenced, why in ((False, "not yet fenced"), (True, "lost and fenced")):
+    for fenced, why in ((False, "not yet fenced"), (True, "failed and is fenced")):
         groups = tuple(
             g.model_copy(update={"lost": tuple(x.model_copy(update={"fenced": fenced}) for x in g.lost)})
             for g in facts.ocfs2.groups
@@ -210,7 +210,7 @@ def test_a_name_goes_before_a_number(node: Node) -> None:
     peers = tuple(peer.model_copy(update={"name": called[peer.number]}) for peer in facts.ocfs2.nodes)
     node.tells(replace(facts, ocfs2=facts.ocfs2.model_copy(update={"nodes": peers}))).start()
     config = common.configuration(str(node.config))
-    with pytest.raises(RegionInUse, match="node 2 cannot be put down in vm-images: it is lost"):
+    with pytest.raises(RegionInUse, match="node 2 cannot be taken down in vm-images: it has failed"):
         node_down(config, samples.VM, "2")
-    with pytest.raises(RegionInUse, match="node n2 cannot be put down in vm-images: it is a living member"):
+    with pytest.raises(RegionInUse, match="node n2 cannot be taken down in vm-images: it is a live member"):
         node_down(config, samples.VM, "n2")

@@ -110,7 +110,7 @@ def test_the_same_mount_twice_asks_nobody(node: Node) -> None:
     node.mounts.enter(image(node), "/srv/demo", UUID)
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert "is mounted on /srv/demo already" in said
+    assert "is already mounted on /srv/demo" in said
     assert node.seen == []
 
 
@@ -123,7 +123,7 @@ def test_a_mount_is_a_process_of_its_node_and_impossible_while_that_is_off(node:
     NodeHome(node.home).mark.unlink()
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert "is off; switch it on" in said
+    assert "is off; power it on" in said
     assert unmount(node, "/srv/demo") == 32
 
 
@@ -240,7 +240,7 @@ def test_a_daemon_that_ends_under_a_mount_is_named(node: Node) -> None:
     code, said = ended(process)
     assert code == 32
     assert "demo was not mounted" in said
-    assert "ended without an answer" in said
+    assert "closed without a reply" in said
 
 
 def test_without_a_daemon_a_mount_says_what_to_start(node: Node) -> None:
@@ -250,7 +250,7 @@ def test_without_a_daemon_a_mount_says_what_to_start(node: Node) -> None:
     LastExit(node.home / "run", "ocfs2_controld").record("its name is empty")
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert re.search("start ocfs2_controld, which ended at .* UTC: its name is empty", said)
+    assert re.search("start ocfs2_controld, which exited at .* UTC: its name is empty", said)
 
 
 def test_a_waiting_mount_tells_what_for_and_then_how_it_ended(node: Node) -> None:
@@ -353,7 +353,7 @@ def test_a_region_that_went_after_the_answer_fails_the_mount_as_on_a_real_kernel
     node.start()
     code, said = ended(mounting(node, image(node), "/srv/demo"))
     assert code == 32
-    assert f"EINVAL (Invalid argument): no heartbeat region {UUID} stands in this node's tree" in said
+    assert f"EINVAL (Invalid argument): no heartbeat region {UUID} exists on this node" in said
     assert node.seen[-1] == client.MountResult("ocfs2", UUID, errno.EINVAL, "ocfs2")
     assert node.mounts.mounts() == []
 

@@ -194,7 +194,7 @@ def test_what_runs_by_an_elder_start_is_stopped_before_it_starts_anew() -> None:
     assert Started(F, group.start) in turn.messages
 
 
-OTHER = "protocol 2.0 is not ours, 1.0"
+OTHER = "protocol 2.0 is incompatible with our version, 1.0"
 
 
 def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:

@@ -36,7 +36,7 @@ def asked_for(identity: NodeIdentity) -> Step:
         (NodeIdentity(3, "10.0.0.3", 7777, "a/b"), "a slash"),
         (NodeIdentity(3, "10.0.0.3", 7777, ""), "its name is empty"),
         (NodeIdentity(2**31, "10.0.0.3", 7777, "n3"), "2147483648 is outside 1 to 254"),
-        (NodeIdentity(3, "a host", 7777, "n3"), "no dotted IPv4 address"),
+        (NodeIdentity(3, "a host", 7777, "n3"), "not a dotted IPv4 address"),
     ],
 )
 def test_what_no_lock_can_name_is_refused_here_and_everything_that_is_said_can_be_said(
@@ -60,4 +60,4 @@ def test_a_refusal_is_forgotten_when_the_node_is_needed_no_more() -> None:
 def test_the_reason_fits_a_status_however_long_the_name_is() -> None:
     turn = asked_for(NodeIdentity(3, "10.0.0.3", 7777, "x" * 255))
     ((_, (_, text)),) = turn.state.locks.refused.items()
-    assert text == "its name has 255 bytes, and 64 is the limit; give it a name of 1 to 64 bytes without a slash"
+    assert text == "its name has 255 bytes, but the limit is 64; give it a name of 1 to 64 bytes without a slash"

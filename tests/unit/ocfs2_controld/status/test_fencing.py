@@ -35,7 +35,7 @@ def test_a_stopped_corosync_is_waited_for(fencing, number):
     shown = screen(world, number)
     assert "n2's corosync was stopped" in shown
     assert "fenced in 24 s" in shown
-    assert "switch n2 off" not in shown
+    assert "power n2 off" not in shown
     assert "fence ack" not in shown
 
 
@@ -58,7 +58,7 @@ def test_a_fenced_node_says_so_and_leaves_the_survivor_alone(fencing):
     shown = screen(world, 2)
     assert "this node is fenced: its key is gone" in shown
     assert "reboot this node" in shown
-    assert "switch n1 off" not in shown
+    assert "power n1 off" not in shown
     assert "fence ack" not in shown
     assert (2, 1) not in world.fences
 

@@ -35,7 +35,7 @@ def told_to(found: tuple[Finding, ...]) -> list[str]:
         (lost_by_hand, 1, "ocfs2_ctl fence ack n2"),
         (lost_by_hand, 3, "ocfs2_ctl fence ack n2"),
         (fence_fails, 1, "ocfs2_ctl fence ack n2"),
-        (engine_away, 1, "start the cluster engine"),
+        (engine_away, 1, "start the membership layer"),
         (no_quorum, 1, "bring the missing nodes up"),
         (engine_hangs, 1, "hang"),
         (no_seat, 1, "correct the problem described in the reason"),
@@ -77,7 +77,7 @@ def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
     world.settle()
     assert found()[0].lines[:2] == (
         ("why", 'fence command for n2 on n1: attempt 1 failed, "see the log of n1"'),
-        ("do", "switch n2 off, be sure that it is off, then:  ocfs2_ctl fence ack n2"),
+        ("do", "power n2 off, make sure that it is off, then:  ocfs2_ctl fence ack n2"),
     )
     world.wait(6)
     assert found()[0].lines[0] == ("why", "fence command for n2 on n1: attempt 2 is in progress")

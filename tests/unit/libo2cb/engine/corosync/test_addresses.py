@@ -29,14 +29,14 @@ def test_the_own_name_at_127_0_1_1_gives_way_to_the_address_that_others_reach() 
     place = own("db1", used=(LOOP,), resolved=both)
     assert place.address == REAL
     assert "corosync itself uses 127.0.1.1" in place.why
-    assert place.do == "take db1 out of the line 127.0.1.1 in /etc/hosts, and restart corosync"
+    assert place.do == "remove db1 from the line 127.0.1.1 in /etc/hosts, and restart corosync"
 
 
 def test_where_there_is_no_other_address_the_cause_is_named() -> None:
     place = own("db1", used=("fd00::1",), resolved={"db1": (LOOP,)})
     assert place.address == LOOP, "who mounts alone goes on doing so"
-    assert place.why == "127.0.1.1 is a loopback address, and /etc/hosts has it for db1"
-    assert place.do == "write the node's address in the cluster's network in /etc/hosts"
+    assert place.why == "127.0.1.1 is a loopback address, and /etc/hosts assigns it to db1"
+    assert place.do == "put the node's address on the cluster network into /etc/hosts"
     assert "in corosync.conf" in own("127.0.0.1").do
 
 
@@ -72,7 +72,7 @@ def test_who_is_at_the_address_of_another_is_named() -> None:
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)), Entry(2, 3, "c", ("10.0.0.3",)))
     found = choose_addresses(entries, OWN, {}, {"db2": REAL}, lambda _: True)
     assert found[OWN] == NodeAddress(REAL)
-    assert found[2].why == "the node with nodeid 1 is at 10.0.0.1 as well"
+    assert found[2].why == "the node with nodeid 1 also has the address 10.0.0.1"
     assert found[3] == NodeAddress("10.0.0.3")
 
 

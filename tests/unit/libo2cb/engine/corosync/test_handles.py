@@ -56,10 +56,10 @@ def test_neither_compiler_nor_parser_is_imported_at_run_time() -> None:
 @pytest.mark.parametrize(
     ("code", "words"),
     [
-        (2, "cpg_join failed with CS_ERR_LIBRARY (2): corosync does not run, or has just ended; start it"),
+        (2, "cpg_join failed with CS_ERR_LIBRARY (2): corosync is not running, or has just exited; start it"),
         (11, "CS_ERR_ACCESS (11): corosync admits only root and the users in its uidgid.d; run the daemon as root, or"),
         (15, "make /dev/shm larger"),
-        (9999, "cpg_join failed with an error of corosync (9999)"),
+        (9999, "cpg_join failed with unknown corosync error (9999)"),
     ],
 )
 def test_an_error_names_call_code_and_meaning_and_what_to_do(code: int, words: str) -> None:
@@ -262,7 +262,7 @@ def test_without_a_thread_a_call_is_not_made_and_the_next_one_tries_again(monkey
         worker = Worker("w")
         with monkeypatch.context() as patch:
             patch.setattr(threading.Thread, "start", _no_thread)
-            with pytest.raises(OSError, match="no thread can be started"):
+            with pytest.raises(OSError, match="cannot start a thread"):
                 await worker.call(lambda: 1)
             assert Resolver().resolve(["n1"], PATIENCE) == {}
         assert await worker.call(lambda: 2) == 2
@@ -376,14 +376,14 @@ def test_a_connection_that_is_refused_is_not_kept() -> None:
 @pytest.mark.parametrize(
     ("code", "errno", "words", "away"),
     [
-        (2, ECONNREFUSED, "CS_ERR_LIBRARY (2): corosync does not run, or has just ended; start it", True),
+        (2, ECONNREFUSED, "CS_ERR_LIBRARY (2): corosync is not running, or has just exited; start it", True),
         (2, EMFILE, "corosync has no descriptor left for another connection; let it open more", False),
         (2, ENFILE, "Too many open files in system; let this machine open more files", False),
         (2, EIO, "CS_ERR_LIBRARY (2): Input/output error", False),
         (6, EAGAIN, "corosync is busy", True),
-        (8, ENOMEM, "there is no memory left", False),
+        (8, ENOMEM, "out of memory", False),
         (11, EACCES, "corosync admits only root", False),
-        (12, ENOENT, "in another /dev/shm than this process sees; give both the same one", False),
+        (12, ENOENT, "in a different /dev/shm from the one that this process sees; give both the same one", False),
         (15, ENOSPC, "make /dev/shm larger", False),
     ],
 )
@@ -567,7 +567,7 @@ def test_the_engine_is_the_one_that_is_named() -> None:
 
 
 def test_a_group_has_128_bytes_and_a_message_64_kib() -> None:
-    with pytest.raises(ValueError, match="128 bytes at most"):
+    with pytest.raises(ValueError, match="at most 128 bytes"):
         CorosyncChannel("ö" * 65)
     assert nodelist.MAX_RING_MEMBERS == 128
 

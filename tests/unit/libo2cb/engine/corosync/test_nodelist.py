@@ -86,7 +86,7 @@ def test_what_is_worth_asking_for_again_is_what_stands_in_the_way() -> None:
 
 def test_another_link_and_a_host_name_nobody_knows_are_noted_with_the_node() -> None:
     _, notes = read(cluster(entry(0, 1, "n1", "fd00::1", "10.1.0.1"), entry(1, 2, "n2", "lost")))
-    assert "node n1: ring0_addr says fd00::1, so OCFS2 uses its other link, 10.1.0.1" in notes
+    assert "node n1: ring0_addr is fd00::1, so OCFS2 uses its other link, 10.1.0.1" in notes
     assert "node n2: no IPv4 address was found for lost" in notes
 
 
@@ -100,7 +100,7 @@ def test_a_node_without_a_name_is_called_by_its_host_name_or_its_address_and_nev
     nodes, notes = read(cluster(entry(0, 1, "", "10.0.0.1"), entry(1, 2, "", "10.0.0.2")), host="db1")
     assert [n.name for n in nodes] == ["10.0.0.1", "10.0.0.2"]
     assert (
-        "node 2 has no name in corosync.conf and is called 10.0.0.2 after its address, towards other programs" in notes
+        "node 2 has no name in corosync.conf and is called 10.0.0.2 after its address, also in other programs" in notes
     )
     _, notes = read(cluster(entry(0, 1, "", "ring_a"), N2), host="db1", ring_a="10.0.0.1")
     assert "is called ring_a, not db1: write name:" in notes
@@ -251,6 +251,6 @@ def test_a_dlm_addr_that_is_missing_here_or_used_twice_is_named() -> None:
     found = nodelist.read(keys, 1, "n1", {}, has=lambda address: ":" not in address, dlm=True)
     assert [node.unreached for node in found.nodes] == [
         "no interface of this node has fd01::1",
-        "the node with nodeid 1 is at fd01::1 as well",
+        "the node with nodeid 1 also has the address fd01::1",
     ]
     assert found.unresolved, "the interface may come up later"

@@ -67,7 +67,7 @@ def test_any_other_exit_code_is_no_fence_and_says_what_the_command_said() -> Non
 def test_a_command_that_is_killed_has_fenced_nobody() -> None:
     outcome = run(("/bin/sh", "-c", "kill -9 $$"), DB3, LONG)
     assert not outcome.ok
-    assert outcome.text == "ended by signal 9"
+    assert outcome.text == "killed by signal 9"
 
 
 def test_a_command_that_is_not_there_is_named() -> None:
@@ -87,7 +87,7 @@ def test_at_the_timeout_the_command_and_its_children_are_killed(tmp_path: Path) 
     outcome = run(("/bin/sh", "-c", f"sleep 1000 & echo $! $$ > {pids}; echo working; wait"), DB3, 1.0)
     assert not outcome.ok
     assert outcome.code is None
-    assert outcome.text == "the fence command did not end within 1 s: working"
+    assert outcome.text == "the fence command did not finish within 1 s: working"
     assert outcome.seconds < LONG
     deadline = time.monotonic() + LONG
     for pid in map(int, pids.read_text().split()):
@@ -113,7 +113,7 @@ def test_of_much_output_the_end_is_kept() -> None:
 
 
 def test_without_a_word_success_still_says_something() -> None:
-    assert run(("true",), DB3, LONG).text == "the fence command says that it is off"
+    assert run(("true",), DB3, LONG).text == "the fence command reports that it is off"
 
 
 @given(st.integers(-64, 255), st.text(), st.sampled_from(["", "it was given up"]))

@@ -144,7 +144,7 @@ def test_watchers_are_told_of_every_change_and_of_nothing_else(table: SandboxMou
             woken.set()
 
         table.watch(asyncio.get_running_loop(), callback)
-        with pytest.raises(RuntimeError, match="watched already"):
+        with pytest.raises(RuntimeError, match="already being watched"):
             table.watch(asyncio.get_running_loop(), callback)
         other = SandboxMounts(table.directory)
         for change in (

@@ -121,7 +121,7 @@ def test_this_node_goes_while_a_lockspace_stands(both: DlmKernel) -> None:
 
 def test_a_lost_life_is_unlinked_before_its_fence(both: DlmKernel) -> None:
     lost = both.lose(N).stop("F")
-    with pytest.raises(UnsafeCall, match="before its fence"):
+    with pytest.raises(UnsafeCall, match="before it is fenced"):
         lost.remove_link("F", "2")
     assert lost.heal(N).links["F"]["2"].fate is Fate.WELL
     assert "2" not in lost.fence(N).remove_link("F", "2").links["F"]
