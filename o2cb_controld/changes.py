@@ -341,7 +341,7 @@ def reconcile(s: Step) -> None:
 
 def expedite_retries(s: Step) -> None:
     """Bring forward the slow retries (IDLE_RETRY_SECONDS) of changes that something is now waiting for."""
-    renewed = s.state.difference().renewed()
+    renewed = s.state.difference().renewed() if s.state.slots else ()
     for number, slot in s.state.slots.items():
         if slot.blocked and slot.retry_at > s.now + MAX_BACKOFF_SECONDS and number not in renewed:
             s.slot(number).retry_at = s.now

@@ -45,6 +45,7 @@ def settle(s: Step, fs: str) -> None:
     if not state.complete:
         _forget_idle(s, fs)  # nothing is sent during a state exchange, but this is purely local
         return
+    group = state.group(fs)  # only a delivered message changes the table
     for rule in (
         _resume_adopted,
         _finish,
@@ -54,7 +55,7 @@ def settle(s: Step, fs: str) -> None:
         _expel_unresponsive,
         _update_needed_locks,
     ):
-        rule(s, fs, state.local(fs), state.group(fs))
+        rule(s, fs, state.local(fs), group)
 
 
 def _forget_idle(s: Step, fs: str) -> None:
