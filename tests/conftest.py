@@ -1,7 +1,7 @@
-"""How tests are dealt out to several processes (`pytest -n`): the tests of a file go to one, in their order.
+"""How `pytest -n` distributes tests: all tests of a file go to one worker, in order.
 
-So what a file shares is made once, a lab with its daemons for instance. What waits most and what takes longest is dealt
-out first: else one process would still be at it when the others have ended.
+A file's shared fixtures, such as a lab with its daemons, are therefore built once. The slowest folders are scheduled
+first, so that no worker is still busy long after the others have finished.
 """
 
 from collections.abc import Generator
@@ -31,7 +31,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Remember whether the test itself has failed: then its lab is not waited for to come to rest."""
+    """Record whether the test itself has failed, so that teardown does not wait for its lab to settle."""
     report = yield
     if call.when == "call":
         item.stash[FAILED] = report.failed

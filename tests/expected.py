@@ -1,6 +1,6 @@
-"""Texts that stand in files: what a test says must be what was written down, to the byte.
+"""Golden files: a test's output must equal a stored file, byte for byte.
 
-To write them anew: UPDATE_EXPECTED=1 pytest FILE, then read the difference: it is the review.
+To regenerate them run UPDATE_EXPECTED=1 pytest FILE, and review the diff.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""A process that has no descriptor left."""
+"""Runs this process out of file descriptors."""
 
 import os
 import resource
@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 
 @contextmanager
 def no_descriptors() -> Iterator[None]:
-    """This process has none left within. What is open stays open."""
+    """Within the block no descriptor can be opened. Open ones stay open."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     held = [os.open("/dev/null", os.O_RDONLY)]
     resource.setrlimit(resource.RLIMIT_NOFILE, (held[0] + 50, hard))

@@ -6,7 +6,7 @@ In the end:
 
 - memory: the median of the last fifth of the rests is at most 1 % above that of the second;
 - descriptors: equal at all rests of one run of a daemon, but for the first, which is before its first mount;
-- laws: the judges of tests/laws find none broken in all that was recorded.
+- laws: the judges of tests/invariants find none broken in all that was recorded.
 
 A daemon that was started with its node is another run: its numbers are compared with each other, and all runs' medians
 of memory with one another by the time at which they were taken. At least two nodes are never switched off.

@@ -1,1 +1,1 @@
-"""One cluster of simulated machines with the real minds of both daemons: what simulation, search and stories share."""
+"""A simulated cluster that runs both daemons' real controllers. Simulation, search and transcripts share it."""

@@ -1,6 +1,6 @@
-"""The judged world of simulation and stories: it remembers what has happened, and judges what only a memory can show.
+"""The world of simulation and transcripts: it keeps the whole history, and adds the checks that need it.
 
-Besides, a run may be recorded for the judges of tests/laws, which read kernel calls, engine and logs.
+A run can also be recorded for the checkers in tests/invariants, which read kernel calls, membership events and logs.
 """
 
 from collections import Counter
@@ -16,23 +16,23 @@ from ocfs2_controld.group.reconcile_group import RUNS_ON
 from ocfs2_controld.status.waits import waits
 from protocol.group import StartName
 from protocol.identity import Life
-from tests.cluster.lawful import Broken, Lawful
+from tests.cluster.invariants import Broken, InvariantWorld
 from tests.cluster.world import O2CB, OCFS2, Choice, SimNode, uuid
-from tests.laws import RULES, HistoryBuilder, Judge, moment
-from tests.laws.history import Client, Engine, Fact, Kernel, Process
+from tests.invariants import RULES, HistoryBuilder, Judge, predicates
+from tests.invariants.history import Client, Engine, Fact, Kernel, Process
 
 if TYPE_CHECKING:
     from protocol.group import GroupTable
 
-FILESYSTEMS = Lawful.filesystems
+FILESYSTEMS = InvariantWorld.filesystems
 KEPT_TABLES = 4000
-"""Points of changes of which the table is remembered."""
+"""For how many points in membership changes the replicated table is remembered."""
 SECOND = 1_000_000_000
 
 
 @dataclass
 class Tally:
-    """What a run has been through."""
+    """Statistics of a run."""
 
     steps: int = 0
     faults: dict[str, int] = field(default_factory=dict)
@@ -44,8 +44,8 @@ class Tally:
     facts: int = 0
 
 
-class Judged(Lawful):
-    """The judged world, which remembers all that has happened."""
+class Judged(InvariantWorld):
+    """The world with invariant checks that remembers its whole history."""
 
     def __init__(self, size: int, *, recorded: bool = False, **options: Any) -> None:
         super().__init__(size, **options)
@@ -68,7 +68,7 @@ class Judged(Lawful):
     # what happens
 
     def lie(self, index: int) -> None:
-        """An operator says that a node is off, and it is not."""
+        """An operator acknowledges that a node is off, although it is not."""
         actor, target = self.fences.pop(index)
         self.lied.add(self.life(target))
         self.ocfs2(actor, told.FenceDone(target, told.Proof.OFF, "an operator says so"))
@@ -111,11 +111,11 @@ class Judged(Lawful):
 
     @property
     def recorded(self) -> bool:
-        """Whether the judges of tests/laws hear this run too."""
+        """Whether this run is also recorded for the checkers in tests/invariants."""
         return self._builder is not None
 
     def record(self) -> tuple[Fact, ...]:
-        """All that was recorded."""
+        """The recorded history."""
         return tuple(self._builder.facts) if self._builder is not None else ()
 
     def fact(self, node: int, kind: Kernel | Engine | Process | Client, /, **fields: object) -> None:
@@ -148,7 +148,7 @@ class Judged(Lawful):
             raise Broken(f"law {law}: {sentence}")
 
     def finish(self) -> None:
-        """The end of the record: what is due sometime is due now."""
+        """End the history, and check what must hold eventually."""
         self.tally.seconds = self.now
         if self._bench is not None and (found := self._bench.finish(at_rest=True)):
             self._judged(found[0].law, found[0].sentence)
@@ -172,7 +172,7 @@ class Judged(Lawful):
                 pass
 
     def _merged(self, node: SimNode) -> None:
-        """Two sides of a cut may each announce a fence of one life. The table keeps one, and both devices may act."""
+        """Both sides of a partition may announce a fence of one boot. The table keeps one; both devices may act."""
         tables = [x.table for x in node.ocfs2.channel.statements.values() if x.table is not None]
         announced = Counter(life for life, _ in {pair for t in tables for pair in t.begun.items() if pair[1].node})
         self.announced_twice |= {life for life, count in announced.items() if count > 1}
@@ -191,19 +191,20 @@ class Judged(Lawful):
         super()._judge_start(node, fields)
 
     def _is_recovered(self, life: Life, fs: str) -> bool:
-        """Only if it goes on with the filesystem mounted, or as good as mounted: else a join was undone."""
+        """Only if the node continues with the filesystem mounted, or about to be: otherwise a join was undone."""
         node = self.nodes[life.node]
         told = any(c.mounts and uuid(c.fs) == fs and {0, 114} & set(c.answered) for c in node.clients.values())
         return node.life == life and (told or node.writes(fs))
 
     def _has_made(self, node: SimNode, fs: str, start: StartName) -> bool:
-        """This one, and not only another."""
+        """Requires exactly this START, not a later one."""
         return (self.life(node.number), fs, str(start)) in self.starts
 
     def _judge_loss(self, node: SimNode, name: str) -> None:
-        """Law 8: A's daemon dies, A does not: for the grace time nobody may take A for lost.
+        """Invariant 8: if A's daemon dies but A does not, no node may treat A as failed during the grace time.
 
-        Unless it was lost before: A was cut off, and its fence is under way. A's next daemon hears of that as news.
+        The exception: A had already failed by a partition, and its fence is in progress. A's next daemon learns that
+        anew.
         """
         self.given_up.add(name)
         for life, (since, ring) in self.fallen.items():
@@ -221,7 +222,7 @@ class Judged(Lawful):
     def _judge_link(self, node: SimNode, fs: str, number: int, name: str) -> None:
         self.link_of[self.life(node.number), fs, number] = name
         standing = node.standing(number)
-        if standing is None or (wrong := moment.unfit(node, standing)):
+        if standing is None or (wrong := predicates.unfit(node, standing)):
             raise Broken(f"law 2: n{node.number} links n{number}, which {wrong}")
         life = next((x for x in self.addresses if str(x) == name), None)
         if life in self.moved and fs not in self.nodes[number].kernel.regions:
@@ -232,7 +233,7 @@ class Judged(Lawful):
             raise Broken(f"law 4: n{node.number} links n{number} at {standing.address}, not its life's address")
 
     def address_of(self, life: Life) -> str:
-        """Where a life is: as its own kernel has it, which a reload may have moved; else where it booted."""
+        """A boot's address: the one in its own kernel, which a reload may have changed; else the one it booted with."""
         node = self.nodes[life.node]
         own = [x.address for x in node.kernel.nodes if x.local and x.complete] if self.life(life.node) == life else []
         return own[0] if own else self.addresses[life]
@@ -270,14 +271,14 @@ class Judged(Lawful):
         return {fs for fs, local in state.locals.items() if local.running} if state is not None else set()
 
     def _judge_away(self, node: SimNode, before: set[str], event: ChannelMembers) -> None:
-        """Law 8: nobody stops for a daemon that has gone alone, where all speak group protocol 1.1."""
+        """Invariant 8: with group protocol 1.1 on all nodes, the exit of a daemon alone stops no group."""
         new = node.ocfs2 is not None and node.ocfs2.minor >= RUNS_ON
         stopped = before - self._running(node.number)
         if new and stopped and all(why is not Reason.NODEDOWN for _, why in event.left):
             raise Broken(f"law 8: n{node.number} stops {min(stopped)} for a daemon that is away")
 
     def _judge_stop(self, node: SimNode, gone: set[int]) -> None:
-        """Law 6: a group stops at once when a member is lost."""
+        """Invariant 6: a group stops at once when a member fails."""
         assert node.ocfs2 is not None
         for fs, local in node.ocfs2.locals.items():
             lost = gone & {x.node for x in node.ocfs2.group(fs).members}
@@ -285,7 +286,7 @@ class Judged(Lawful):
                 raise Broken(f"law 6: {fs} runs on n{node.number}, which was told that n{min(lost)} is gone")
 
     def _judge_table(self, number: int, words: list[told.MessageDelivered]) -> None:
-        """Who has heard the same words in the same change has the same table, whoever it is."""
+        """Nodes that have received the same messages in the same membership change have the same table."""
         state = self.nodes[number].ocfs2
         assert state is not None
         change = state.channel.change
@@ -310,9 +311,9 @@ class Judged(Lawful):
         self.judge()
 
     def _judge_eviction(self, node: SimNode, target: int) -> None:
-        """Law 6: who has a node evicted was told that it has quorum, and still has it if no other ring has come since.
+        """Invariant 6: a node that evicts another was told that it has quorum, and has it unless a new ring has formed.
 
-        A has B and C evicted at once. Without B it has no quorum; but that is another ring, of which A cannot know yet.
+        A evicts B and C at once. Without B it has no quorum, but that is a new ring, which A cannot know of yet.
         """
         told = self.quorate.get(node.number, False)
         for event in self._untaken.get(node.number, ()):
@@ -323,7 +324,7 @@ class Judged(Lawful):
         super()._judge_eviction(node, target)
 
     def _judge_fence(self, node: SimNode, life: Life) -> None:
-        """Law 11: besides, a device is to be begun once for a life."""
+        """Invariant 11, and in addition: a fence device is started only once for a boot."""
         super()._judge_fence(node, life)
         assert node.ocfs2 is not None
         if self._is_requested(node, life):
@@ -342,7 +343,7 @@ class Judged(Lawful):
                 begun.difference_update([x for x in begun if x[0] == number])
 
     def judge_waits(self) -> None:
-        """Law 17: what has waited for longer than five seconds was named when the last second struck."""
+        """Invariant 17: whatever has waited for more than five seconds was reported by the last tick."""
         for node in self.nodes.values():
             if node.o2cb is not None and O2CB not in node.paused and not node.o2cb_todo:
                 ends = node.o2cb.shutdown in {ShutdownPhase.EMPTYING, ShutdownPhase.CLOSING}

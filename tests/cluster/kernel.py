@@ -16,7 +16,7 @@ UNSET = "0.0.0.0"  # noqa: S104 (the kernel's "not set")
 
 
 class Refusal(Exception):
-    """The kernel says no."""
+    """The kernel refuses a call."""
 
     def __init__(self, errno: int) -> None:
         super().__init__(names[errno])
@@ -40,7 +40,7 @@ class Flock:
 
 @dataclass(frozen=True, slots=True)
 class KernelModel:
-    """What stands.
+    """The kernel's state.
 
     Attributes:
         cluster: the one cluster, "" for none.
@@ -64,7 +64,7 @@ class KernelModel:
         return self.regions
 
     def create_cluster(self, cluster: str) -> "KernelModel":
-        """EEXIST; ENOSPC when another stands."""
+        """EEXIST; ENOSPC if another cluster exists."""
         if self.cluster:
             raise Refusal(EEXIST if self.cluster == cluster else ENOSPC)
         return replace(self, cluster=cluster)
@@ -86,7 +86,7 @@ class KernelModel:
         return tuple(sorted(region for region, n in self.links if n == name))
 
     def make_bare_node(self, name: str) -> "KernelModel":
-        """Mkdir alone: what a daemon leaves that is killed right after it."""
+        """Only mkdir, as by a daemon that is killed right after it."""
         if self.node(name):
             raise Refusal(EEXIST)
         return replace(self, nodes=tuple(sorted((*self.nodes, NodeEntry(name, 0, UNSET, 0, False)))))
@@ -111,7 +111,7 @@ class KernelModel:
         return self.make_bare_node(identity.name).complete_node(identity, local)
 
     def remove_node(self, name: str) -> "KernelModel":
-        """ENOENT; EBUSY while a link or something else pins it, and for the local node while a region stands."""
+        """ENOENT; EBUSY while a link or something else pins it, and for the local node while a region exists."""
         node = self.node(name)
         if node is None:
             raise Refusal(ENOENT)

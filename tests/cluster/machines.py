@@ -1,7 +1,7 @@
 """The machines of a simulated cluster: nodes with their kernels, daemons, clients and mounts.
 
-What a daemon does in one step it does at once, unless `careful` is set: then each action is a choice of its own, and
-the daemon can be killed between any two.
+A daemon performs all actions of a step at once, unless `careful` is set. Then each action is a separate choice, and the
+daemon can be killed between any two.
 """
 
 from collections import deque
@@ -34,24 +34,24 @@ from protocol.handshake import GROUP, PROTOCOL, Version, decode, standard
 from protocol.handshake import encode as blocks_of
 from protocol.identity import Life
 from tests.cluster.kernel import KernelModel
-from tests.laws.history import Client as Mounts
-from tests.laws.history import Engine, Kernel, Process
+from tests.invariants.history import Client as Mounts
+from tests.invariants.history import Engine, Kernel, Process
 
 CLUSTER, PORT, PROGRAM = "demo", 7777, "0.1.0"
 KEPT = 1000
-"""Envelopes that are kept decoded."""
+"""How many decoded envelopes are cached."""
 O2CB, OCFS2 = "o2cb_controld", "ocfs2_controld"
 
 
 @lru_cache
 def uuid(fs: str) -> str:
-    """The UUID of a filesystem that stories call F, G, ..."""
+    """The UUID of a filesystem that transcripts call F, G, ..."""
     return (fs.encode().hex().upper() * 32)[:32]
 
 
 @lru_cache
 def short(fs: str) -> str:
-    """What stories call the filesystem of this UUID."""
+    """The short name of the filesystem with this UUID."""
     return next((name for name in "FGHIJ" if uuid(name) == fs), fs[:8])
 
 
@@ -100,19 +100,19 @@ class SimNode:
 
     @property
     def boot(self) -> str:
-        """The boot id of the present life."""
+        """The current boot id."""
         return f"boot{self.boots}"
 
     # what the laws look at
 
     @property
     def life(self) -> Life | None:
-        """Its present life; None while it is off."""
+        """Its current boot; None while it is off."""
         return Life(self.number, self.boot) if self.power else None
 
     @property
     def in_use(self) -> bool:
-        """Whether a filesystem is mounted here, or a region stands."""
+        """Whether a filesystem is mounted here, or a region exists."""
         return bool(self.kernel.regions) or any(self.mounts.values())
 
     def writes(self, fs: str) -> bool:
@@ -137,16 +137,16 @@ class Machines:
 
     Args:
         size: number of nodes, named n1, n2, ...
-        fencing: how lost nodes are fenced.
-        tell: told each line of the story.
-        careful: actions one by one.
+        fencing: how failed nodes are fenced.
+        tell: called with each line of the transcript.
+        careful: perform actions one by one.
         two_node: either of two nodes has quorum alone.
-        setup: what is typed on the nodes.
+        setup: determines the commands that advice names.
     """
 
     driver = "sandbox"
     booted = KernelModel()
-    """The kernel of a node that is switched on."""
+    """The kernel of a node that has just booted."""
 
     def __init__(
         self,
@@ -185,7 +185,7 @@ class Machines:
         self._whole: set[bytes] = set()
 
     def fact(self, node: int, kind: Kernel | Engine | Process | Mounts, /, **fields: object) -> None:
-        """Something has happened to a node that the judges of the laws want to know; here nobody listens."""
+        """Hook for events that the invariant checkers need; does nothing here."""
 
     # power and processes
 
@@ -201,7 +201,7 @@ class Machines:
         self.start_ocfs2(number)
 
     def power_off(self, number: int, *, unreceived: Iterable[int] = ()) -> None:
-        """Take a node's power."""
+        """Cut a node's power."""
         node = self.nodes[number]
         if not node.power:
             return
@@ -211,7 +211,7 @@ class Machines:
         self.nodes[number] = SimNode(number, node.name, boots=node.boots, kernel=self.booted)
 
     def lower_votes(self, number: int) -> bool:
-        """An operator lowers the expected votes, so that this node's ring has quorum; whether it had none."""
+        """An operator lowers the expected votes so that this node's ring has quorum. Return whether it had none."""
         engine = self.engine.engines[number]
         if engine.state is not Activity.UP or engine.quorate:
             return False
@@ -230,7 +230,7 @@ class Machines:
         self.ocfs2(number, ocev.ClientOpened(self.connections, peer), request)
 
     def evict(self, number: int, target: int) -> None:
-        """One node asks the engine to put another out."""
+        """One node asks corosync to evict another."""
         self.engine.evict(number, target)
 
     def start_o2cb(self, number: int) -> None:
@@ -273,7 +273,7 @@ class Machines:
         self.engine.join(number, OCFS2, node.ocfs2_pid)
 
     def _found(self, node: SimNode) -> list[ocev.Event]:
-        """What a daemon that starts is told of the kernel."""
+        """The kernel state that a starting daemon reads."""
         regions: dict[str, tuple[int, ...]] = {}
         for region in node.kernel.regions:
             linked = [n for r, n in node.kernel.links if r == region]
@@ -325,7 +325,7 @@ class Machines:
         self.engine.process_died(number, OCFS2)
 
     def pause(self, number: int, daemon: str) -> None:
-        """SIGSTOP: the daemon does nothing more, and what it is told waits."""
+        """SIGSTOP: the daemon does nothing more, and its events queue up."""
         self.nodes[number].paused.add(daemon)
 
     def go_on(self, number: int, daemon: str) -> None:
@@ -406,7 +406,7 @@ class Machines:
             node.ocfs2_inbox.append(ocev.ClientClosed(connection))
 
     def mount_succeeds(self, number: int, connection: int, *, tell_daemon: bool = True) -> None:
-        """mount(2) has succeeded; the client says so."""
+        """mount(2) has succeeded, and the client reports it."""
         node = self.nodes[number]
         client = node.clients[connection]
         client.mounted = True
@@ -468,11 +468,11 @@ class Machines:
         return ocmind.step(state, self.now, taken)
 
     def _waits(self, _node: SimNode, _action: o2do.Action | ocdo.Action) -> bool:
-        """Whether an action is a choice of its own, instead of done at once."""
+        """Whether an action is a separate choice, instead of being performed at once."""
         return self.careful
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
-        """A daemon has said something; here nobody listens."""
+        """Hook for a daemon's log entries; does nothing here."""
 
     # what their shells do
 

@@ -20,7 +20,7 @@ from ocfs2_controld.core import events as told
 from ocfs2_controld.plugins.reservations import view
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.reservations import Announcement
-from tests.cluster.lawful import Broken, Lawful
+from tests.cluster.invariants import Broken, InvariantWorld
 from tests.cluster.world import OCFS2, Choice, SimNode
 
 STARTING = told.FencingReadiness("scsi", "the disks have not been read yet")
@@ -60,8 +60,8 @@ def blank(luns):
     return San(tuple(rules.Reading(f"lun{i}") for i in range(luns)))
 
 
-class Reservations(Lawful):
-    """To be mixed in before a judged world."""
+class Reservations(InvariantWorld):
+    """A mixin, to be listed before a world with invariant checks."""
 
     san = blank(1)
 

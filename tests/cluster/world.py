@@ -1,6 +1,6 @@
-"""A whole cluster in one process: the daemons' real minds, the pure engine model, a pure kernel for each node.
+"""A whole cluster in one process: the real controllers, a pure model of corosync, and a pure kernel per node.
 
-Nothing happens by itself: `choices` lists what can happen next and `do` lets one of it happen, so that a transcript, a
+Nothing happens by itself: `choices` lists what can happen next and `do` performs one of them, so that a transcript, a
 seeded scheduler and a search can all drive the same world.
 """
 
@@ -11,18 +11,18 @@ from ocfs2_controld import timers
 from ocfs2_controld.core import events as ocev
 from protocol import ordering
 from protocol.group import Assembler, BadEnvelope, Envelope, ViewMember
+from tests.cluster.executors import Executors
 from tests.cluster.machines import CLUSTER, KEPT, O2CB, OCFS2, PORT, Choice, Client, SimNode, uuid
-from tests.cluster.shells import Shells
-from tests.laws.history import Engine
+from tests.invariants.history import Engine
 
 __all__ = ["CLUSTER", "O2CB", "OCFS2", "PORT", "Choice", "Client", "SimNode", "World", "uuid"]
 
 
-class World(Shells):
+class World(Executors):
     """The cluster, and what can happen to it next."""
 
     def choices(self) -> list[Choice]:
-        """Everything that can happen now without anybody's doing."""
+        """Everything that can happen now without outside intervention."""
         found = self._choices_of_kernels()
         for node in self.nodes.values():
             if not node.power:
@@ -71,7 +71,7 @@ class World(Shells):
         return f"{node} {choice[0]}" in self.held
 
     def do(self, choice: Choice) -> None:
-        """Let one thing happen."""
+        """Perform one choice."""
         match choice:
             case ("o2cb acts", n):
                 self._o2cb_act(self.nodes[int(n)])
@@ -160,7 +160,7 @@ class World(Shells):
         self.ocfs2(number, event)
 
     def _read(self, node: SimNode, sender: ViewMember, payload: bytes) -> Envelope | None:
-        """What this piece completes. A whole envelope is the same to each who reads it, and decoded once."""
+        """The envelope that this piece completes. It is the same for every receiver, so it is decoded once."""
         if payload in self._decoded:
             node.assemblers.pop(sender, None)
             return self._decoded[payload]
@@ -176,7 +176,7 @@ class World(Shells):
     # time
 
     def settle(self, limit: int = 20_000) -> None:
-        """Let happen whatever can, the first choice first, without time passing."""
+        """Perform the first choice until none is left, without advancing time."""
         for _ in range(limit):
             found = self.choices()
             if not found:
@@ -185,7 +185,7 @@ class World(Shells):
         raise AssertionError("the world does not come to rest: " + repr(self.choices()[:5]))
 
     def wakes(self) -> list[float]:
-        """The moments at which some daemon wants to look again."""
+        """The times at which some daemon has a timer."""
         found: list[float] = []
         for node in self.nodes.values():
             if node.o2cb is not None and O2CB not in node.paused and node.o2cb.wake_at is not None:

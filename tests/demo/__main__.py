@@ -13,11 +13,11 @@ from typing import Final
 
 from libo2cb.status.screens import wants_colour
 from tests.demo.dlm_scenes import DlmPlay
-from tests.demo.paper import Paper
+from tests.demo.layout import Paper
 from tests.demo.scenes import Play, RacePlay
 from tests.demo.stage import Stage
-from tests.laws import judge, report
-from tests.laws.loading import load
+from tests.invariants import judge, report
+from tests.invariants.loading import load
 from tests.process.lab import KEEP
 
 KEPT: Final = "demo: no invariant was violated"
@@ -89,7 +89,7 @@ def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
         if last != KEPT:
             os.environ[KEEP] = "1"
     if keep or last != KEPT:
-        paper.line(f"The logs are kept in {stage.root}; to check them again: python -m tests.laws {stage.root}")
+        paper.line(f"The logs are kept in {stage.root}; to check them again: python -m tests.invariants {stage.root}")
     return last
 
 

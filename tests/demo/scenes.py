@@ -10,9 +10,9 @@ from typing import Final
 
 from libo2cb.sandbox import power
 from libo2cb.tools.mount import PAUSE
-from tests.demo.paper import Paper
+from tests.demo.layout import Paper
+from tests.demo.narration import Names
 from tests.demo.stage import LABEL, NODES, Stage
-from tests.demo.telling import Names
 from tests.demo.timeline import Timeline
 from tests.process.lab import DAEMONS, O2CB, OCFS2, exit_code
 

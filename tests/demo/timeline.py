@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from libo2cb.events import Event
-from tests.demo.telling import Names, Step, tell
-from tests.laws.history import Fact, Kernel, Source
-from tests.laws.loading import load
+from tests.demo.narration import Names, Step, tell
+from tests.invariants.history import Fact, Kernel, Source
+from tests.invariants.loading import load
 
 
 class Timeline:

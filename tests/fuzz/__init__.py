@@ -1,1 +1,1 @@
-"""Byte scripts against the clients' socket: kept ones in everyday runs, new ones by `python -m tests.fuzz`."""
+"""Byte scripts for the client socket: the corpus runs with the tests, and `python -m tests.fuzz` makes new ones."""

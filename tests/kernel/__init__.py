@@ -1,1 +1,1 @@
-"""What the kernel's cluster tree answers: one suite, run on every adapter."""
+"""One suite for the kernel's cluster tree, run on every adapter."""

@@ -1,1 +1,1 @@
-"""Edits of the minds that somebody could make by mistake: each must be caught. See tests/README.md."""
+"""Plausible mistakes in the controllers, each of which a test must catch. See tests/README.md."""

@@ -41,9 +41,8 @@ from libo2cb.sandbox.engine.wire import Json
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, read_record, write_config
 from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.sandbox.plan import Plan
-from tests.keeper import kept
-from tests.laws import judge, report
-from tests.laws.loading import load
+from tests.invariants import judge, report
+from tests.invariants.loading import load
 from tests.process.node import (
     CLUSTER,
     DAEMONS,
@@ -58,6 +57,7 @@ from tests.process.node import (
     exit_code,
     until,
 )
+from tests.sandbox_cleanup import cleaned_up
 
 if TYPE_CHECKING:
     from libo2cb.status.schema import Group
@@ -141,7 +141,7 @@ class Lab:
         for name in self.nodes:
             write_config(self.sandbox, name, settings)
         plan.write(self.sandbox.plan)
-        self._kept.enter_context(kept(self.sandbox.root))
+        self._kept.enter_context(cleaned_up(self.sandbox.root))
         command = (sys.executable, "-m", "libo2cb.sandbox.hub", "--home", str(self.sandbox.root))
         hub = power.spawn(command, self.sandbox.root / "hub.log", self.sandbox.hub_record)
         self.keep(hub)

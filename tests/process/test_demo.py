@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.demo.__main__ import KEPT, judged
-from tests.demo.paper import WIDTH, Paper
+from tests.demo.layout import WIDTH, Paper
 from tests.demo.scenes import RACE
 
 pytestmark = pytest.mark.process

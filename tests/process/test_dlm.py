@@ -18,8 +18,8 @@ from libo2cb.sandbox.kernel.dlm import programs
 from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 from libo2cb.sandbox.kernel.home import clear_stop, set_stop
 from libo2cb.tools.mount import PAUSE
-from tests.laws import judge
-from tests.laws.loading import load
+from tests.invariants import judge
+from tests.invariants.loading import load
 from tests.process.conftest import Up
 from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Lab, Node, Tool, Volume, until
 from tests.unit.libo2cb.daemon.test_dlm_claim import would_start

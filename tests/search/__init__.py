@@ -1,1 +1,1 @@
-"""Exhaustive search of small worlds with the real minds of both daemons: `python -m tests.search`."""
+"""Exhaustive search of small configurations with both daemons' real controllers: `python -m tests.search`."""

@@ -14,14 +14,14 @@ from ocfs2_controld.core.events import Call, SignalReceived, Tick
 from ocfs2_controld.drivers.dlm.state import dlm_state
 from protocol import ordering
 from protocol.identity import NodeIdentity
-from tests.cluster.dlm.lawful import DlmLawful
+from tests.cluster.dlm.invariants import DlmInvariantWorld
 from tests.cluster.world import Choice, SimNode
 from tests.search.judge import FS, Broken
 from tests.search.scene import Option, Scene
 from tests.search.world import SearchWorld
 
 
-class DlmSearchWorld(SearchWorld, DlmLawful):
+class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
     """The world of a scene on stock kernels."""
 
     filesystems = "FG"

@@ -1,4 +1,4 @@
-"""The laws as they are judged in a search: those of tests/cluster/lawful.py, and what one state shows by itself.
+"""The laws as they are judged in a search: those of tests/cluster/invariants.py, and what one state shows by itself.
 
 A search goes back and forth between states, so nothing here may remember a history but what is part of the state, and
 that is as little as will do (`forget`).
@@ -10,14 +10,14 @@ from typing import Any
 from libo2cb.events import Event, Log
 from libo2cb.sandbox.engine.model import Key, Stream
 from protocol.identity import Life
-from tests.cluster.lawful import Broken, Lawful
+from tests.cluster.invariants import Broken, InvariantWorld
 from tests.cluster.world import O2CB, OCFS2, SimNode, uuid
-from tests.laws import moment
+from tests.invariants import predicates
 
 FS = "F"
 
 
-class JudgedWorld(Lawful):
+class JudgedWorld(InvariantWorld):
     """The judged world, with what must hold in a state."""
 
     filesystems = FS
@@ -63,7 +63,7 @@ class JudgedWorld(Lawful):
 
     def _judge_link(self, node: SimNode, region: str, name: str) -> None:
         standing, state = node.kernel.node(name), node.ocfs2
-        if standing is None or (wrong := moment.unfit(node, standing)):
+        if standing is None or (wrong := predicates.unfit(node, standing)):
             raise Broken(f"law 2: n{node.number} links {name}, which {wrong}")
         if state is None:
             return

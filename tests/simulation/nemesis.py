@@ -32,7 +32,7 @@ class Run(Plotter):
         seed: all that happens follows from it.
         size: number of nodes; the seed says unless given.
         steps: after how many steps all trouble ends.
-        recorded: whether the judges of tests/laws hear it too.
+        recorded: whether the judges of tests/invariants hear it too.
     """
 
     kind, faults_kind = Judged, Faults

@@ -13,8 +13,8 @@ from tests.simulation.dlm import DlmRun
 from tests.simulation.many import everywhere
 from tests.simulation.nemesis import Replay
 from tests.simulation.shrink import failure_of
+from tests.transcripts.cluster_output import Told
 from tests.transcripts.cluster_story import Story
-from tests.transcripts.cluster_told import Told
 
 F = uuid("F")
 STOP, START, ANSWER = (CallKernel(call, F) for call in (Call.STOP, Call.START, Call.ANSWER))

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from tests.cluster.lawful import Lawful
+from tests.cluster.invariants import InvariantWorld
 from tests.cluster.world import uuid
 
 DELAY = 20.0
 
 
-class TwoNodes(Lawful):
+class TwoNodes(InvariantWorld):
     def __init__(self, seed, delay=DELAY, survivor=""):
         super().__init__(2, two_node=True, careful=True)
         self.chance = random.Random(seed)  # noqa: S311 (a seed is a history)

@@ -18,7 +18,7 @@ from libo2cb.events import Event, Log
 from o2cb_controld import actions as do
 from o2cb_controld import events as told
 from protocol.identity import NodeIdentity
-from tests.laws import O2CB, RULES, Breach, Engine, Fact, Judge, Kernel, Process, Source
+from tests.invariants import O2CB, RULES, Breach, Engine, Fact, Judge, Kernel, Process, Source
 from tests.transcripts.ordering_world import PORT, Ocfs2Side, World, retell
 from tests.transcripts.retelling import StoryError
 

@@ -12,7 +12,7 @@ from protocol.client import Fenced
 from protocol.handshake import Version
 from tests.cluster.reservations import blank
 from tests.cluster.world import O2CB, OCFS2, Choice, Client
-from tests.transcripts.cluster_told import DlmTold, ReservationsTold, Told, group, locks, tree
+from tests.transcripts.cluster_output import DlmTold, ReservationsTold, Told, group, locks, tree
 from tests.transcripts.retelling import StoryError
 
 _MOST_STEPS: Final = 500

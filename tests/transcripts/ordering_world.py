@@ -47,8 +47,8 @@ from o2cb_controld.controller import step
 from o2cb_controld.state import State
 from protocol.identity import NodeIdentity, Ring
 from protocol.ordering import Locked, OrderingMessage
-from tests.cluster.hands import CALLS, carry_out
 from tests.cluster.kernel import KernelModel
+from tests.cluster.kernel_calls import CALLS, execute
 from tests.transcripts import retelling
 from tests.transcripts.ordering_side import Ocfs2Side, ScriptedOcfs2
 from tests.transcripts.retelling import StoryError
@@ -385,7 +385,7 @@ class World:
                 return
         elif isinstance(action, do.RemoveNode):
             self._audit(action.number, action.name)
-        self.kernel, answer = carry_out(self.kernel, action, self.mounts)
+        self.kernel, answer = execute(self.kernel, action, self.mounts)
         line = self._line_of(action, answer)
         if line:
             refused = isinstance(answer, told.CallFailed | told.ClusterRefused)

@@ -36,7 +36,7 @@ from protocol.client import ListClusters, Mount, Status, encode, parse, status
 from protocol.framing import RECORD, BadMessage
 from protocol.identity import NodeIdentity, Ring
 from protocol.ordering import Queued
-from tests.cluster.desk import Desk, F
+from tests.cluster.manual import F, ManualCluster
 from tests.cluster.world import CLUSTER, SimNode, uuid
 from tests.transcripts.ordering_world import ScriptedOcfs2, World
 from tests.unit.libo2cb.daemon.test_server import Echo, ask, client, read, run, until
@@ -49,7 +49,7 @@ NOT_APPLICABLE = {
 BUSY = (EBUSY, "Another mount is in progress")
 
 
-class Shop(Desk):
+class Shop(ManualCluster):
     """The mind of a node of one behind the real socket of its clients."""
 
     def __init__(self, name: str) -> None:
@@ -102,7 +102,7 @@ async def listed(sock: socket.socket) -> list[bytes]:
 CLUSTERS = [b"ITEMCOUNT 1", b"ITEM demo", b"STATUS 0 OK"]
 
 
-def joined(desk: Desk, fs: str = "F") -> Desk:
+def joined(desk: ManualCluster, fs: str = "F") -> ManualCluster:
     """The same cluster, with a first mount of F finished."""
     caller = desk.call()
     caller.mount(fs=fs)
@@ -130,7 +130,7 @@ def addresses(world: World) -> dict[str, str]:
 
 
 def test_01_a_second_mount_that_was_told_114_ends_with_its_mresult() -> None:
-    desk = joined(Desk())
+    desk = joined(ManualCluster())
     second = desk.call()
     assert [code for code, _ in second.mount()] == [114]
     assert second.result() == [(0, "OK")]
@@ -138,7 +138,7 @@ def test_01_a_second_mount_that_was_told_114_ends_with_its_mresult() -> None:
 
 
 def test_02_after_an_unmount_everybody_is_served_as_before() -> None:
-    desk = joined(Desk())
+    desk = joined(ManualCluster())
     desk.mounted()
     caller = desk.call()
     assert caller.unmount() == [(0, "OK")]
@@ -163,11 +163,11 @@ def test_03_a_segmentation_fault_kills_and_does_not_spin() -> None:
 
 
 def test_04_mresult_without_mount_is_answered_22() -> None:
-    assert Desk().call().result()[0][0] == EINVAL
+    assert ManualCluster().call().result()[0][0] == EINVAL
 
 
 def test_05_a_refused_second_mount_leaves_no_error_for_the_owner_of_the_first() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     owner, other = desk.call(), desk.call()
     owner.mount()
     assert other.mount() == [BUSY]
@@ -178,7 +178,7 @@ def test_05_a_refused_second_mount_leaves_no_error_for_the_owner_of_the_first() 
 
 
 def test_06_every_refusal_has_a_text_of_its_own() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("/mnt/a")
     caller = desk.call()
     same = caller.mount("/mnt/a")[0]
@@ -192,7 +192,7 @@ def test_06_every_refusal_has_a_text_of_its_own() -> None:
 
 
 def test_07_a_wrong_mresult_is_answered_and_the_right_one_may_follow() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount("/mnt/a")
     desk.settle()
@@ -205,7 +205,7 @@ def test_07_a_wrong_mresult_is_answered_and_the_right_one_may_follow() -> None:
 
 
 def test_08_a_third_mount_is_told_114_too() -> None:
-    desk = joined(Desk())
+    desk = joined(ManualCluster())
     for _ in range(3):
         caller = desk.call()
         assert [code for code, _ in caller.mount()] == [114]
@@ -213,7 +213,7 @@ def test_08_a_third_mount_is_told_114_too() -> None:
 
 
 def test_09_busy_is_16_and_no_negative_code_can_be_sent() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.call().mount()
     assert desk.call().mount() == [(16, "Another mount is in progress")]
     with pytest.raises(BadMessage):
@@ -224,7 +224,7 @@ def test_09_busy_is_16_and_no_negative_code_can_be_sent() -> None:
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_10_a_client_that_dies_before_its_mresult_keeps_nobody_out(mounted: bool) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     desk.settle()
@@ -238,7 +238,7 @@ def test_10_a_client_that_dies_before_its_mresult_keeps_nobody_out(mounted: bool
 
 
 def test_11_a_connection_is_never_taken_for_one_that_had_its_place(tmp_path: Path) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     dead = desk.call()
     dead.mount()
     desk.settle()
@@ -262,7 +262,7 @@ def test_11_a_connection_is_never_taken_for_one_that_had_its_place(tmp_path: Pat
 
 
 def test_12_an_unmount_does_not_take_the_place_of_the_mounter() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     mounter = desk.call()
     mounter.mount()
     desk.settle()
@@ -271,7 +271,7 @@ def test_12_an_unmount_does_not_take_the_place_of_the_mounter() -> None:
 
 
 def test_13_a_region_that_cannot_be_made_fails_its_mount_and_leaves_nothing() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.here.refusals["MAKE_REGION", "", ""] = EIO
     caller = desk.call()
     caller.mount()
@@ -286,7 +286,7 @@ def test_13_a_region_that_cannot_be_made_fails_its_mount_and_leaves_nothing() ->
 
 
 def test_14_making_a_region_succeeds_when_it_succeeds() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     for _ in range(10):
         joined(desk)
         desk.mounted()
@@ -295,7 +295,7 @@ def test_14_making_a_region_succeeds_when_it_succeeds() -> None:
 
 
 def test_15_a_failed_mount_is_answered_also_when_its_leave_fails() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     desk.settle()
@@ -309,7 +309,7 @@ def test_15_a_failed_mount_is_answered_also_when_its_leave_fails() -> None:
 
 
 def test_16_an_unmount_whose_leave_fails_is_finished_later_and_may_be_said_again() -> None:
-    desk = joined(Desk())
+    desk = joined(ManualCluster())
     desk.here.refusals["UNLINK", "n1", ""] = EIO
     desk.mounted()
     for _ in range(3):
@@ -322,7 +322,7 @@ def test_16_an_unmount_whose_leave_fails_is_finished_later_and_may_be_said_again
 
 
 def test_17_a_long_uuid_is_refused_at_once() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     for length in (33, 64, 200):
         answer = desk.call().send(Mount("ocfs2", "A" * length, CLUSTER, "/dev/F", "ocfs2"))
         assert [code for code, _ in answer] == [ENAMETOOLONG]
@@ -375,7 +375,7 @@ def test_20_a_full_socket_cuts_no_record(tmp_path: Path) -> None:
 
 
 def test_21_two_answers_at_once_are_two_and_a_link_that_fails_makes_no_member() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     f, g = desk.call(), desk.call()
     said = [
         told.ClientRequest(c.connection, Mount("ocfs2", uuid(fs), CLUSTER, f"/dev/{fs}", "ocfs2"), fs)
@@ -385,7 +385,7 @@ def test_21_two_answers_at_once_are_two_and_a_link_that_fails_makes_no_member() 
     desk.settle()
     assert (f.codes, g.codes) == ([0], [0])
 
-    desk = joined(Desk(2))
+    desk = joined(ManualCluster(2))
     desk.here.refusals["LINK", "n2", ""] = EIO
     second = desk.client(2, "F")
     desk.wait(10)
@@ -452,7 +452,7 @@ def test_24_nothing_is_logged_in_a_signal_handler_and_errors_have_their_own_errn
 
 
 def test_25_a_clean_end_by_sigterm_is_exit_0() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.ocfs2(1, told.SignalReceived("SIGTERM"))
     assert [a.code for a in desk.done if isinstance(a, do.Exit)] == [0]
     world = story("signal SIGTERM", "wait 1")
@@ -460,7 +460,7 @@ def test_25_a_clean_end_by_sigterm_is_exit_0() -> None:
 
 
 def test_26_readiness_is_told_when_it_is_true_and_what_is_late_is_waited_for() -> None:
-    desk = Desk(1, up=())
+    desk = ManualCluster(1, up=())
     desk.here.power = True
 
     def readiness() -> bool:
@@ -480,7 +480,7 @@ def test_26_readiness_is_told_when_it_is_true_and_what_is_late_is_waited_for() -
 
 
 def test_27_the_loss_of_the_cluster_tears_nothing_down_under_a_live_mount() -> None:
-    desk = joined(Desk())
+    desk = joined(ManualCluster())
     desk.done.clear()
     before = desk.here.kernel
     desk.engine.crash(1)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.argument import EXPECTED, MEANING, RETURNED, OldStory, Played, play, text
 from tests.expected import check
+from tests.ordering_race import EXPECTED, MEANING, RETURNED, OldStory, Played, play, text
 from tests.transcripts.cluster_story import Story
 
 

@@ -40,7 +40,7 @@ from protocol import group as words
 from protocol.frozen import FrozenMap
 from protocol.group import Assembler, BadEnvelope, Claim, Envelope, Goodbye, Inside, Statement, View, ViewMember, codec
 from protocol.identity import Life, NodeIdentity, Ring
-from tests.cluster.desk import Desk, F
+from tests.cluster.manual import F, ManualCluster
 from tests.cluster.world import uuid
 from tests.engine.ears import PATIENCE, Ear
 from tests.engine.hubs import running_hub
@@ -85,7 +85,7 @@ def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, 
 
 def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_FILESYSTEMS", 2)
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     assert desk.call().mount(fs="G") == []
     assert desk.call().mount(fs="H") == [
@@ -98,7 +98,7 @@ def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.
 
 def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_GROUPS", 2)
-    desk = Desk(2)
+    desk = ManualCluster(2)
     for fs in "FG":
         desk.client(2, fs)
         desk.settle()
@@ -114,7 +114,7 @@ def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.Mon
 
 def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_SERVICES", 2)
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2", "by hand")
     (code, text) = desk.call().mount("by another hand")[0]
     assert code == errno.ENOSPC
@@ -135,7 +135,7 @@ def test_counts_have_fixed_names() -> None:
 
 
 def test_what_was_sighted_is_forgotten_with_its_cause() -> None:
-    desk, sightings = Desk(3, up=(1, 2)), FirstSeen()
+    desk, sightings = ManualCluster(3, up=(1, 2)), FirstSeen()
     sightings.update(desk.state, 1.0)
     assert set(sightings.daemons) == {1, 2}
     desk.held.add("n2 ocfs2_controld")
@@ -154,7 +154,7 @@ def test_what_was_sighted_is_forgotten_with_its_cause() -> None:
 
 def test_a_long_life_leaves_nothing_in_either_mind() -> None:
     """Mounts, unmounts, deaths and returns: all states are then as large as they were, but for longer numbers."""
-    desk = Desk(3)
+    desk = ManualCluster(3)
 
     def live(rounds: int) -> None:
         for _ in range(rounds):
@@ -186,7 +186,7 @@ def test_a_long_life_leaves_nothing_in_either_mind() -> None:
 
 @pytest.mark.parametrize("number", [0, 255, 2**31 - 1])
 def test_a_hint_about_a_number_that_no_node_has_is_a_violation(number: int) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(number, "why"), descriptor=False))
     assert desk.state.counts["violations"] == 1
     desk.ocfs2(1, told.OrderingReceived(ordering.Waiting(254, "why"), descriptor=False))
@@ -360,7 +360,7 @@ def _big() -> words.Expel:
 
 
 def test_statements_are_kept_of_members_only() -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     before = desk.state.channel
     stranger = ViewMember(9, 999)
     desk.ocfs2(1, told.MessageDelivered(stranger, Envelope(None, (_statement(0),))))

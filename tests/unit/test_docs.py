@@ -25,8 +25,8 @@ from libo2cb.config import Config, ConfigError, parse
 from libo2cb.events import Event
 from libo2cb.sandbox.cli import _parser as sandbox_parser
 from libo2cb.status.verdict import EXITS
-from tests.keeper import kept
-from tests.laws import NUMBER_OF_LAWS, RULES
+from tests.invariants import NUMBER_OF_LAWS, RULES
+from tests.sandbox_cleanup import cleaned_up
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -271,7 +271,7 @@ def home() -> Iterator[Path]:
     (commands / "python").write_text(f'#!/bin/sh\nexec {sys.executable} "$@"\n')
     (commands / "python").chmod(0o755)
     try:
-        with kept(made / "box", made):
+        with cleaned_up(made / "box", made):
             yield made
     finally:
         for box in made.glob("*/hub.json"):

@@ -70,8 +70,8 @@ from protocol.group import (
 from protocol.group import Fenced as FencedWord
 from protocol.identity import Life, NodeIdentity, Ring
 from tests import tables
-from tests.cluster.desk import Desk
 from tests.cluster.kernel import Refusal
+from tests.cluster.manual import ManualCluster
 from tests.cluster.world import CLUSTER, uuid
 from tests.simulation.nemesis import Broken, Run
 from tests.transcripts.ordering_world import ScriptedOcfs2, World
@@ -505,7 +505,7 @@ def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: d
 
 def live(spies: dict[str, Spy]) -> None:
     """A plain life, lives with all kinds of trouble, and walks of o2cb_controld."""
-    desk = Desk(3)
+    desk = ManualCluster(3)
     desk.used("ocfs2")
     desk.client(2, "F")
     desk.settle()

@@ -1,1 +1,1 @@
-"""The simulated cluster with the driver dlm."""
+"""The simulated cluster with the dlm driver."""

@@ -1,21 +1,21 @@
-"""The judged world of simulation and stories, with the driver dlm."""
+"""The checked world of simulation and transcripts, with the dlm driver."""
 
 from typing import Any
 
 from libo2cb.kernel.dlm.port import Waits
 from o2cb_controld.changes import IDLE_RETRY_SECONDS
 from ocfs2_controld.core.events import Event
-from tests.cluster.dlm.lawful import DlmLawful
+from tests.cluster.dlm.invariants import DlmInvariantWorld
 from tests.cluster.dlm.port import ModelPort
 from tests.cluster.judged import OCFS2, Broken, Judged
 from tests.cluster.machines import SimNode, short
 
 
-class DlmJudged(Judged, DlmLawful):
-    """It knows the time, too."""
+class DlmJudged(Judged, DlmInvariantWorld):
+    """Adds the checks that depend on time."""
 
-    _is_recovered = DlmLawful._is_recovered
-    _judge_mount = DlmLawful._judge_mount
+    _is_recovered = DlmInvariantWorld._is_recovered
+    _judge_mount = DlmInvariantWorld._judge_mount
 
     def __init__(self, size: int, **options: Any) -> None:
         super().__init__(size, **options)
@@ -30,7 +30,7 @@ class DlmJudged(Judged, DlmLawful):
         super()._mounted(node, name)
 
     def judge_waits(self) -> None:
-        """Law 20: no join holds up the other mounts and umounts of its node for longer than is set."""
+        """Invariant 20: a join blocks its node's other mounts and umounts no longer than configured."""
         super().judge_waits()
         for n, node in self.nodes.items():
             self._judge_leisure(node)
@@ -41,7 +41,7 @@ class DlmJudged(Judged, DlmLawful):
                 raise Broken(f"law 20: on n{n} the join of {short(event[0])} waits past its time")
 
     def _judge_leisure(self, node: SimNode) -> None:
-        """Law 3: no entry is renewed at leisure while a lock waits for that."""
+        """Invariant 3: recreating a node entry is not put off while a lock request waits for it."""
         for request in node.o2cb.requests.values() if node.o2cb is not None and not node.o2cb_todo else ():
             slot = node.o2cb.slots.get(request.identity.number)
             if (

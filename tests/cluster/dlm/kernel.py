@@ -20,10 +20,10 @@ class Program:
     """A process in mount(2) or umount(2).
 
     Attributes:
-        fs: its filesystem, by the short name.
+        fs: the short name of its filesystem.
         wants: to join, or to leave.
-        inside: it is the one that the kernel has let through.
-        killed: which takes effect when it has joined: then it leaves again.
+        inside: whether the kernel has let it proceed.
+        killed: the kill takes effect once it has joined; it then leaves again.
     """
 
     fs: str
@@ -34,12 +34,12 @@ class Program:
 
 @dataclass(frozen=True, slots=True)
 class StockKernel(KernelModel):
-    """What stands. Nodes, regions and links show `dlm` to all who look at kernels of any driver.
+    """The kernel's state. Nodes, regions and links mirror `dlm`, for checks that work with any driver.
 
     Attributes:
         dlm: fs/dlm.
-        programs: the first is under way, or next; the others wait for it.
-        uevent: one was sent, and is neither read nor answered.
+        programs: the first is in progress or next; the others wait for it.
+        uevent: one was sent, and has been neither read nor answered.
     """
 
     cluster: str = CLUSTER
@@ -48,7 +48,7 @@ class StockKernel(KernelModel):
     uevent: bool = False
 
     def having(self, dlm: DlmKernel) -> "StockKernel":
-        """This kernel after a call of fs/dlm."""
+        """Return this kernel after a call to fs/dlm."""
         after = replace(self, dlm=dlm)
         if dlm.comms is not self.dlm.comms:
             after = replace(after, nodes=tuple(_standing(dlm, name) for name in sorted(dlm.comms)))
@@ -58,11 +58,11 @@ class StockKernel(KernelModel):
         return after
 
     def runs(self, fs: str) -> bool:
-        """Whether this lockspace stands, and is started."""
+        """Whether this lockspace exists and is started."""
         return fs in self.dlm.spaces and self.dlm.spaces[fs].running
 
     def members(self, fs: str) -> frozenset[int]:
-        """Those of a lockspace's last START."""
+        """The members of a lockspace's last START."""
         space = self.dlm.spaces.get(fs)
         return frozenset(m.number for m in space.members) if space else frozenset()
 
@@ -70,15 +70,15 @@ class StockKernel(KernelModel):
 
     @property
     def used(self) -> frozenset[str]:
-        """Also lockspaces that link nobody yet."""
+        """Includes lockspaces that have no members yet."""
         return self.regions.union(self.dlm.spaces)
 
     def create_cluster(self, _cluster: str) -> "StockKernel":
-        """It stands."""
+        """The cluster always exists."""
         return self
 
     def remove_cluster(self, _cluster: str) -> "StockKernel":
-        """It stays."""
+        """The cluster is never removed."""
         return self
 
     def make_bare_node(self, name: str) -> "StockKernel":
@@ -87,7 +87,7 @@ class StockKernel(KernelModel):
         return self.having(self.dlm.make_comm(name))
 
     def complete_node(self, identity: NodeIdentity, local: bool) -> "StockKernel":
-        """With this node lockspaces can be made, so the monitor has been open before."""
+        """Lockspaces can be created once this node exists, so the monitor must have been opened first."""
         name, dlm = identity.name, self.dlm
         dlm = dlm.set_comm(name, identity.number).add_address(name, inet_aton(identity.address))
         if local:

@@ -1,7 +1,7 @@
-"""The port to fs/dlm on a simulated node, for the real hands of ocfs2_controld.
+"""The fs/dlm port of a simulated node, used by ocfs2_controld's real kernel executor.
 
-The real port refuses calls that it can see to be harmful. Here each of them breaks the run: the mind has to be right
-without that help.
+The real port refuses calls that it can see to be harmful. Here such a call fails the run: the controller has to be
+correct without that help.
 """
 
 from dataclasses import replace
@@ -17,7 +17,7 @@ from tests.cluster.machines import SimNode
 
 
 class ModelPort:
-    """What the hands ask of DlmLockspacesPort and DlmNodesPort."""
+    """The parts of DlmLockspacesPort and DlmNodesPort that the kernel executor uses."""
 
     def __init__(self, node: SimNode) -> None:
         self._node = node
@@ -48,7 +48,7 @@ class ModelPort:
         return next(((name, space.waits) for name, space in self.dlm.spaces.items() if space.waits), None)
 
     def begin_link(self, lockspace: str, number: int) -> None:
-        """The directory alone: what a daemon leaves that is killed in the midst of `link`."""
+        """Create only the directory, as a daemon does that is killed in the middle of `link`."""
         if lockspace not in self.dlm.links:
             self.dlm = self.dlm.make_links(lockspace)
         if str(number) not in self.dlm.links[lockspace]:

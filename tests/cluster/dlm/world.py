@@ -1,8 +1,7 @@
-"""The world with the driver dlm: programs join and leave inside the kernels, and ocfs2_controld answers their events.
+"""The world with the dlm driver: programs join and leave in the kernels, and ocfs2_controld answers the uevents.
 
-Two more things can happen by themselves on a node: ("kernel", N), its first program goes one step on, and
-("uevent", N), its daemon reads of the event that waits.
-The monitor is held as ocfs2_controld/drivers/dlm/monitor.py does it.
+It adds two choices per node: ("kernel", N) advances the first program by one step, and ("uevent", N) lets the daemon
+read the pending uevent. The monitor device is held as in ocfs2_controld/drivers/dlm/monitor.py.
 """
 
 from collections.abc import Iterable
@@ -73,7 +72,7 @@ class DlmWorld(World):
                 super().do(choice)
 
     def read_all(self, number: int) -> bool:
-        """ocfs2_controld takes all that waits for it in one step, as a busy one does; whether it could."""
+        """Let ocfs2_controld take all pending events in one step, as a busy one does. Return whether it could."""
         node = self.nodes[number]
         hung = self.engine.engines[number].state is Activity.HUNG
         if node.ocfs2 is None or OCFS2 in node.paused or node.ocfs2_todo or hung:
@@ -98,7 +97,7 @@ class DlmWorld(World):
         super().power_off(number, unreceived=unreceived)
 
     def start_ocfs2(self, number: int) -> None:
-        """The service lock, then the monitor. While o2cb_controld ends, the daemon does not get so far."""
+        """Take the service lock, then the monitor. While o2cb_controld is exiting, the daemon does not get that far."""
         node = self.nodes[number]
         if held := node.kernel.close_all("monitor").flock("service", False, "monitor"):
             node.kernel = held.having(held.dlm.open_monitor())
@@ -127,7 +126,7 @@ class DlmWorld(World):
         self._line_up(self.nodes[number], Program(fs, Waits.JOIN))
 
     def kill_mount(self, number: int, fs: str) -> bool:
-        """Kill -9 of who is in mount(2); whether anybody is."""
+        """Kill the process that is in mount(2). Return whether there was one."""
         node = self.nodes[number]
         before = node.kernel.programs
         after = tuple(replace(p, killed=True) if (p.fs, p.wants) == (fs, Waits.JOIN) else p for p in before)
@@ -222,7 +221,7 @@ class DlmWorld(World):
         self.tell(f"n{node.number} kernel: {name} mounted")
 
     def _stopped(self, node: SimNode, fs: str) -> None:
-        """By its daemon, or by the kernel."""
+        """A lockspace was stopped by its daemon, or by the kernel."""
 
     def _started(self, node: SimNode, fs: str) -> None:
         """The kernels' recovery ends when all members run with the same members."""
@@ -234,7 +233,7 @@ class DlmWorld(World):
         self.through |= {(n, fs) for n in members}
 
     def _ended(self, node: SimNode, fs: str) -> None:
-        """By a leave or a refusal, or with its node."""
+        """A lockspace ended by a leave, by a refusal, or with its node."""
         self.through -= {(node.number, fs)}
 
     # the shell of ocfs2_controld
@@ -284,7 +283,7 @@ class DlmWorld(World):
         return done
 
     def _withdraw(self, node: SimNode) -> None:
-        """The daemon ends for good, and leaves no join waiting."""
+        """The daemon exits for good, and leaves no join waiting."""
         port = ModelPort(node)
         if all(space.waits is Waits.JOIN and not space.links for space in port.lockspaces()):
             self._close_monitor(node)

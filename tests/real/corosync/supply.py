@@ -7,7 +7,7 @@ engine is a real corosync:
     engine start    starts it                  power_off   unplugs the machine, so that its end is one instant for all
     readdress       another address, by reload             others, then kills corosync
 
-The history is written as a hub writes it (libo2cb/sandbox/history.py), so that tests/laws reads it as it is.
+The history is written as a hub writes it (libo2cb/sandbox/history.py), so that tests/invariants reads it as it is.
 """
 
 import socket

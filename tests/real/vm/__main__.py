@@ -11,7 +11,7 @@ import os
 import sys
 
 from libo2cb.status.screens import wants_colour
-from tests.demo.paper import Paper
+from tests.demo.layout import Paper
 from tests.real.vm import debian, demo, kernel, module
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.lab import Regions, VmLab

@@ -43,9 +43,9 @@ from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools.mount import kernel_mount
 from libo2cb.tools.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
-from tests.laws.history import Fact, Source
-from tests.laws.loading import load as load_history
-from tests.laws.world import World
+from tests.invariants.history import Fact, Source
+from tests.invariants.loading import load as load_history
+from tests.invariants.world import World
 from tests.process.lab import CLUSTER, OCFS2, Daemon, Lab, Node, Tool, Volume, until
 from tests.process.node import DEADLINE, TRUSTED
 from tests.real.vm import trace

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from tests.demo.paper import WIDTH, Paper
-from tests.demo.telling import Step
+from tests.demo.layout import WIDTH, Paper
+from tests.demo.narration import Step
 from tests.real.vm.corosync import O2CB, OCFS2
 from tests.real.vm.dlm_audit import CLUSTER, TREE, calls_of, meaning
 from tests.real.vm.scenes import Stage

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.demo.paper import WIDTH, Paper
+from tests.demo.layout import WIDTH, Paper
 from tests.real.vm import demo, refusals, scenes
 from tests.real.vm.corosync import OCFS2
 from tests.real.vm.scenes import staged

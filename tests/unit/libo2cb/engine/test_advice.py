@@ -13,7 +13,7 @@ from o2cb_controld.controller import step
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts, build
 from ocfs2_controld.core.settings import FencingKind
-from tests.cluster.desk import Desk
+from tests.cluster.manual import ManualCluster
 from tests.unit import samples
 
 TWO = (ConfiguredNode(1, "n1", "10.0.0.1"), ConfiguredNode(2, "n2", "10.0.0.2"))
@@ -76,7 +76,7 @@ def test_status_shows_notes_and_the_classic_driver() -> None:
     [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, f"; {MANUAL_FENCING}"), (FencingKind.NONE, f"; {UNSAFE}")],
 )
 def test_every_mount_hears_that_the_cluster_will_not_recover_alone(kind: FencingKind, warning: str) -> None:
-    desk = Desk(fencing=kind)
+    desk = ManualCluster(fencing=kind)
     first, second = desk.call(), desk.call()
     first.mount()
     desk.settle()

@@ -21,7 +21,7 @@ from libo2cb.sandbox import arguments, power
 from libo2cb.sandbox.homes import NodeSettings, Sandbox, SandboxError, register_process, write_config
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.refs import SandboxRefs
-from tests.keeper import kept
+from tests.sandbox_cleanup import cleaned_up
 
 PATIENCE = 30.0
 # A "daemon" that writes two lines, has a child with a session of its own, and has left a grandchild to init.
@@ -73,7 +73,7 @@ def box() -> Iterator[Box]:
     root = Path(tempfile.mkdtemp(prefix="box"))  # pytest's directories are too long for a Unix socket's name
     made = Box(root)
     try:
-        with kept(root):
+        with cleaned_up(root):
             yield made
             made.ok("down")
     finally:

@@ -9,7 +9,7 @@ from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.filesystem import Role, ServiceKind
 from ocfs2_controld.drivers.links.holders import kind_of
-from tests.cluster.desk import Caller, Desk
+from tests.cluster.manual import Caller, ManualCluster
 
 SERVICES = ("ocfs2", "/mnt/a", "/mnt/b", "fsck.ocfs2", "by hand")
 
@@ -27,7 +27,7 @@ class Walk:
     """Clients that do anything at any time, but for this: who says that it has mounted, has mounted."""
 
     def __init__(self) -> None:
-        self.desk = Desk()
+        self.desk = ManualCluster()
         self.callers: list[Caller] = [self.desk.call() for _ in range(3)]
         self.gone: set[int] = set()
         self.asked: dict[int, int] = {}

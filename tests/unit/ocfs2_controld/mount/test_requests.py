@@ -15,7 +15,7 @@ from ocfs2_controld.core.filesystem import Usage
 from protocol.client import (
     MountResult,
 )
-from tests.cluster.desk import Caller, Desk, F
+from tests.cluster.manual import Caller, F, ManualCluster
 from tests.cluster.world import uuid
 
 ALREADY = 114
@@ -23,7 +23,7 @@ TOOLS = ["fsck.ocfs2", "tunefs.ocfs2", "mkfs.ocfs2"]
 MINE = "a region of my own"
 
 
-def told_caller(desk: Desk, service: str = "ocfs2") -> Caller:
+def told_caller(desk: ManualCluster, service: str = "ocfs2") -> Caller:
     """A client whose MOUNT was answered 0 or 114, and that has not said MRESULT."""
     caller = desk.call()
     caller.mount(service)
@@ -36,7 +36,7 @@ def told_caller(desk: Desk, service: str = "ocfs2") -> Caller:
 
 
 def test_the_first_mount_waits_for_the_join_and_ends_with_mresult() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     assert caller.mount() == []
     assert desk.usage() is Usage.JOINING
@@ -51,7 +51,7 @@ def test_the_first_mount_waits_for_the_join_and_ends_with_mresult() -> None:
 
 
 def test_the_mounter_hears_last() -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     other = desk.client(2, "F")
     desk.settle()
     assert desk.nodes[2].clients.get(other) is None, "its mount is finished"
@@ -64,7 +64,7 @@ def test_the_mounter_hears_last() -> None:
 
 
 def test_a_further_mount_is_told_114_and_one_unmount_does_not_end_the_others() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     caller = desk.call()
     assert caller.mount() == [(ALREADY, "Already mounted, go ahead")]
@@ -84,7 +84,7 @@ def test_a_further_mount_is_told_114_and_one_unmount_does_not_end_the_others() -
 
 
 def test_an_unmount_counts_by_the_mount_table_however_often_it_is_said() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     for _ in range(3):
         assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
@@ -97,7 +97,7 @@ def test_an_unmount_counts_by_the_mount_table_however_often_it_is_said() -> None
 
 
 def test_an_unmount_is_answered_at_once_without_quorum() -> None:
-    desk = Desk(3)
+    desk = ManualCluster(3)
     desk.used("ocfs2")
     for number in (2, 3):
         desk.power_off(number)
@@ -110,7 +110,7 @@ def test_an_unmount_is_answered_at_once_without_quorum() -> None:
 
 
 def test_a_filesystem_seen_mounted_and_then_gone_is_left_without_an_unmount() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.mounted()
     desk.settle()
@@ -119,7 +119,7 @@ def test_a_filesystem_seen_mounted_and_then_gone_is_left_without_an_unmount() ->
 
 @pytest.mark.parametrize("usage", [Usage.MOUNTING, Usage.MOUNTING_AGAIN, Usage.RELEASING], ids=lambda x: x.name)
 def test_a_stopped_group_is_reported_beside_the_wait_for_its_client_or_device(usage):
-    desk = Desk()
+    desk = ManualCluster()
     if usage is not Usage.MOUNTING:
         desk.used("ocfs2")
     if usage is Usage.RELEASING:
@@ -136,7 +136,7 @@ def test_a_stopped_group_is_reported_beside_the_wait_for_its_client_or_device(us
 
 
 def test_umount_l_keeps_the_group_until_the_kernel_says_that_the_device_is_free() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
     desk.mounted()
@@ -155,7 +155,7 @@ def test_umount_l_keeps_the_group_until_the_kernel_says_that_the_device_is_free(
 
 
 def test_the_device_is_never_opened_exclusively_between_mount_and_its_outcome() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     desk.wait(30)
     desk.mounted("/mnt")
@@ -165,7 +165,7 @@ def test_the_device_is_never_opened_exclusively_between_mount_and_its_outcome() 
 
 
 def test_a_mount_that_shows_up_again_while_the_device_is_waited_for_is_kept() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
     desk.mounted()
@@ -186,7 +186,7 @@ def test_a_mount_that_shows_up_again_while_the_device_is_waited_for_is_kept() ->
 
 @pytest.mark.parametrize("busy", [True, False], ids=["releasing", "leaving"])
 def test_a_mount_during_a_leave_waits_for_the_leave_and_then_joins(busy: bool) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     if busy:
         desk.here.busy.add("F")
@@ -207,7 +207,7 @@ def test_a_mount_during_a_leave_waits_for_the_leave_and_then_joins(busy: bool) -
 
 
 def test_who_waits_for_a_leave_may_go_away() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
     desk.mounted()
@@ -221,7 +221,7 @@ def test_who_waits_for_a_leave_may_go_away() -> None:
 
 
 def test_who_waits_for_a_leave_is_told_at_its_deadline_what_uses_the_device() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
     desk.mounted()
@@ -238,7 +238,7 @@ def test_who_waits_for_a_leave_is_told_at_its_deadline_what_uses_the_device() ->
 
 def test_another_device_with_the_same_uuid_does_not_end_the_wait_for_the_first() -> None:
     """A snapshot of F is mounted while `umount -l` still holds F: what is looked at must go on being F."""
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
     desk.mounted()
@@ -253,7 +253,7 @@ def test_another_device_with_the_same_uuid_does_not_end_the_wait_for_the_first()
 
 
 def test_clients_of_2007_mount_unmount_and_are_told_apart_by_their_mount_points() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("/mnt/a")
     again = desk.call().mount("/mnt/a")
     assert again[0][0] == EBUSY
@@ -277,7 +277,7 @@ def test_clients_of_2007_mount_unmount_and_are_told_apart_by_their_mount_points(
 
 
 def test_a_mount_point_that_the_table_no_longer_shows_can_be_mounted_again() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("/mnt/a", "/mnt/b")
     desk.mounted("/mnt/b")
     again = desk.call()
@@ -287,7 +287,7 @@ def test_a_mount_point_that_the_table_no_longer_shows_can_be_mounted_again() -> 
 
 
 def test_a_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("/mnt/a")
     told_caller(desk, "/mnt/b").close()
     assert sorted(desk.services) == ["/mnt/a"]
@@ -300,7 +300,7 @@ def test_a_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
 @pytest.mark.parametrize("tool", TOOLS)
 @pytest.mark.parametrize("end", ["unmount", "process"])
 def test_a_tool_holds_until_unmount_or_the_end_of_its_process(tool: str, end: str) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call(tool)
     caller.mount(tool)
     desk.settle()
@@ -322,7 +322,7 @@ def test_a_tool_holds_until_unmount_or_the_end_of_its_process(tool: str, end: st
 
 
 def test_a_tool_that_runs_already_is_named_to_the_next() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("fsck.ocfs2")
     code, text = desk.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
     assert code == EBUSY
@@ -331,7 +331,7 @@ def test_a_tool_that_runs_already_is_named_to_the_next() -> None:
 
 
 def test_a_tool_whose_dlm_failed_says_so_with_a_com_err_code() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk, "fsck.ocfs2")
     assert caller.result(-1485330940, "fsck.ocfs2") == [(0, "OK")]
     desk.settle()
@@ -339,7 +339,7 @@ def test_a_tool_whose_dlm_failed_says_so_with_a_com_err_code() -> None:
 
 
 def test_a_region_started_by_hand_ends_by_unmount_alone() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk, MINE)
     assert caller.result(0, MINE) == [(0, "OK")]
     caller.close()
@@ -353,7 +353,7 @@ def test_a_region_started_by_hand_ends_by_unmount_alone() -> None:
 
 
 def test_mounts_and_holders_each_keep_the_group() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2", "fsck.ocfs2", MINE)
     desk.mounted()
     assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")], "it comes from inside the last umount(2)"
@@ -372,7 +372,7 @@ def test_mounts_and_holders_each_keep_the_group() -> None:
 
 @pytest.mark.parametrize("heard", [True, False], ids=["join said", "join not said"])
 def test_a_client_that_dies_before_its_status_leaves_nothing(heard: bool) -> None:
-    desk = Desk() if heard else Desk(1, up=())
+    desk = ManualCluster() if heard else ManualCluster(1, up=())
     if not heard:
         desk.start_ocfs2(1)
         desk.here.power = True
@@ -386,7 +386,7 @@ def test_a_client_that_dies_before_its_status_leaves_nothing(heard: bool) -> Non
 
 
 def test_a_withdrawal_that_comes_too_late_ends_in_a_leave() -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     desk.client(2, "F")
     desk.settle()
     caller = desk.call()
@@ -402,7 +402,7 @@ def test_a_withdrawal_that_comes_too_late_ends_in_a_leave() -> None:
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_a_client_that_dies_after_its_status_is_resolved_by_the_kernel(mounted: bool) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     if mounted:
         desk.here.mounts["F"] = ["/mnt"]
@@ -419,7 +419,7 @@ def test_a_client_that_dies_after_its_status_is_resolved_by_the_kernel(mounted: 
 @pytest.mark.parametrize("mounted", [True, False])
 @pytest.mark.parametrize("service", ["ocfs2", "/mnt/b", "fsck.ocfs2"])
 def test_a_client_that_dies_after_114_costs_the_others_nothing(mounted: bool, service: str) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     caller = told_caller(desk, service)
     if mounted:
@@ -433,7 +433,7 @@ def test_a_client_that_dies_after_114_costs_the_others_nothing(mounted: bool, se
 
 def test_the_table_may_be_seen_after_the_clients_end() -> None:
     """The device is still in use, so the group is kept until the table is read, and then for good."""
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     desk.here.busy.add("F")
     desk.ocfs2(1, told.ClientClosed(caller.connection))
@@ -445,7 +445,7 @@ def test_the_table_may_be_seen_after_the_clients_end() -> None:
 
 
 def test_a_client_that_ends_after_mresult_changes_nothing() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     caller = desk.call()
     caller.mount()
@@ -461,7 +461,7 @@ def test_a_client_that_ends_after_mresult_changes_nothing() -> None:
 
 @pytest.mark.parametrize("code", [19, -1485330940, 2**31 - 1, -(2**31)])
 def test_a_first_mount_that_failed_is_left_and_mresult_never_echoes_its_error(code: int) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     assert caller.result(code) == [(0, "OK")]
     desk.settle()
@@ -469,7 +469,7 @@ def test_a_first_mount_that_failed_is_left_and_mresult_never_echoes_its_error(co
 
 
 def test_a_further_mount_that_failed_keeps_the_first() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     assert told_caller(desk).result(5) == [(0, "OK")]
     desk.settle()
@@ -478,7 +478,7 @@ def test_a_further_mount_that_failed_keeps_the_first() -> None:
 
 def test_a_mount_that_went_before_its_mresult_is_left() -> None:
     """A has mounted, B unmounts it at once, and only now A's MRESULT 0 comes: seen mounted and gone (law 12)."""
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     desk.mounted("/mnt")
     desk.mounted()
@@ -490,7 +490,7 @@ def test_a_mount_that_went_before_its_mresult_is_left() -> None:
 
 def test_a_mount_that_no_table_shows_is_believed_and_ends_by_unmount() -> None:
     """In a mount namespace of its own the daemon cannot see it."""
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     assert caller.result() == [(0, "OK")]
     desk.wait(1000)
@@ -510,7 +510,7 @@ def test_a_mount_that_no_table_shows_is_believed_and_ends_by_unmount() -> None:
     ],
 )
 def test_an_mresult_that_does_not_fit_is_answered_and_the_operation_stays_open(message: MountResult, code: int) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     for _ in range(3):
         assert [c for c, _ in caller.send(message)] == [code]
@@ -521,7 +521,7 @@ def test_an_mresult_that_does_not_fit_is_answered_and_the_operation_stays_open(m
 
 
 def test_an_mresult_with_a_bad_number_leaves_the_operation_open() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = told_caller(desk)
     text = "Invalid error code string: zz"
     assert caller.garble(EINVAL, text) == [(EINVAL, text)]
@@ -529,7 +529,7 @@ def test_an_mresult_with_a_bad_number_leaves_the_operation_open() -> None:
 
 
 def test_an_mresult_without_its_mount_is_answered_22() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     assert desk.call().result() == [(EINVAL, "Client is not attached to a mountgroup")]
     caller = desk.call()
     caller.mount()
@@ -546,7 +546,7 @@ def test_an_mresult_without_its_mount_is_answered_22() -> None:
 
 @pytest.mark.parametrize("waits", [True, False], ids=["waiting", "told"])
 def test_one_connection_mounts_one_thing_at_a_time(waits: bool) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     if not waits:
@@ -562,7 +562,7 @@ def test_one_connection_mounts_one_thing_at_a_time(waits: bool) -> None:
 
 
 def test_of_500_clients_that_mount_first_one_gets_it_and_the_others_16_at_once() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     callers = [desk.call() for _ in range(500)]
     at_once = [c.mount() for c in callers]
     assert at_once[0] == []
@@ -577,7 +577,7 @@ def test_of_500_clients_that_mount_first_one_gets_it_and_the_others_16_at_once()
 
 
 def test_an_unmount_does_not_take_over_a_mount_in_progress() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     busy = [(EBUSY, "Another mount is in progress")]

@@ -27,7 +27,7 @@ from protocol.client import (
     parse,
 )
 from protocol.group import Envelope, Phase, Refuse
-from tests.cluster.desk import Desk, F
+from tests.cluster.manual import F, ManualCluster
 from tests.cluster.world import CLUSTER, uuid
 
 ALREADY = 114
@@ -61,7 +61,7 @@ def wrong(**changes: str) -> dict[str, str]:
 def test_a_wrong_mount_is_refused_at_once_and_nothing_is_remembered(
     fields: dict[str, str], code: int, words: str
 ) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     answer = caller.send(Mount(**fields), device="devF")
     assert [c for c, _ in answer] == [code]
@@ -74,7 +74,7 @@ def test_a_wrong_mount_is_refused_at_once_and_nothing_is_remembered(
 
 
 def test_a_device_that_cannot_be_looked_at_refuses_its_own_mount_with_the_reason() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     problem = ENOENT, 'Failed to stat device "/dev/F": No such file or directory'
     message = Mount("ocfs2", F, CLUSTER, "/dev/F", "ocfs2")
     assert desk.call().send(message, problem=problem) == [problem]
@@ -82,7 +82,7 @@ def test_a_device_that_cannot_be_looked_at_refuses_its_own_mount_with_the_reason
 
 
 def test_another_device_of_the_same_uuid_is_refused_by_both_names() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     code, text = desk.call().mount(device="G")[0]
     assert code == EINVAL
@@ -92,7 +92,7 @@ def test_another_device_of_the_same_uuid_is_refused_by_both_names() -> None:
 
 @pytest.mark.parametrize("service", ["ocfs2", "/mnt/a", "fsck.ocfs2", MINE])
 def test_an_unmount_of_what_is_not_mounted_is_answered_2(service: str) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     assert desk.call().unmount(service) == [(ENOENT, f"Filesystem {F} is unknown or not mounted anywhere")]
     desk.used(MINE if service != MINE else "ocfs2")
     assert desk.call().unmount(service if service != MINE else "fsck.ocfs2")[0][0] == ENOENT
@@ -116,7 +116,7 @@ def test_an_unmount_of_what_is_not_mounted_is_answered_2(service: str) -> None:
     ],
 )
 def test_every_wrong_request_is_answered_and_changes_nothing(message: ClientMessage, code: int) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     before = desk.state.locals
     assert [c for c, _ in desk.call().send(message)] == [code]
@@ -125,7 +125,7 @@ def test_every_wrong_request_is_answered_and_changes_nothing(message: ClientMess
 
 
 def test_small_and_large_hexadecimal_digits_are_one_filesystem() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     small = desk.call()
     small.send(Mount("ocfs2", F.lower(), CLUSTER, "/dev/F", "ocfs2"), device="devF")
     desk.settle()
@@ -136,7 +136,7 @@ def test_small_and_large_hexadecimal_digits_are_one_filesystem() -> None:
 
 
 def test_a_mount_of_another_cluster_is_refused_also_when_it_came_before_the_engine() -> None:
-    desk = Desk(1, up=())
+    desk = ManualCluster(1, up=())
     desk.here.power = True
     desk.start_o2cb(1)
     desk.start_ocfs2(1)
@@ -150,7 +150,7 @@ def test_a_mount_of_another_cluster_is_refused_also_when_it_came_before_the_engi
 @pytest.mark.parametrize("errno", [1, 108, 0, -16, 2**31, 10**30])
 @pytest.mark.parametrize("reason", ["n2 cannot link n1: no", ""])
 def test_a_peer_that_refuses_the_join_cannot_make_an_answer_that_no_client_reads(errno: int, reason: str) -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     desk.client(2, "F")
     desk.settle()
     caller = desk.call()
@@ -181,7 +181,7 @@ def test_a_peer_that_refuses_the_join_cannot_make_an_answer_that_no_client_reads
     ],
 )
 def test_only_root_changes_anything(message: ClientMessage) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     before = desk.state.locals
     stranger = desk.call(uid=1000, trusted=False)
@@ -192,7 +192,7 @@ def test_only_root_changes_anything(message: ClientMessage) -> None:
 
 
 def test_anybody_is_served_lists() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2", "/mnt/b", "fsck.ocfs2")
     caller = desk.call(uid=1000, trusted=False)
     for message in (ListClusters(), ListFs("ocfs2", CLUSTER), ListMounts("ocfs2", F.lower())):
@@ -202,13 +202,13 @@ def test_anybody_is_served_lists() -> None:
 
 
 def test_lists_are_true_before_the_engine_has_answered_and_after_everything_was_left() -> None:
-    desk = Desk(1, up=())
+    desk = ManualCluster(1, up=())
     desk.here.power = True
     desk.start_ocfs2(1)
     caller = desk.call()
     caller.send(ListClusters())
     assert caller.lists == [()]
-    up = Desk()
+    up = ManualCluster()
     caller = up.call()
     caller.send(ListFs("ocfs2", CLUSTER))
     assert caller.lists == [()]
@@ -216,7 +216,7 @@ def test_lists_are_true_before_the_engine_has_answered_and_after_everything_was_
 
 @pytest.mark.parametrize("role", ["waiting", "told"])
 def test_lists_are_served_in_the_midst_of_a_mount(role: str) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     if role == "told":
@@ -232,7 +232,7 @@ def test_lists_are_served_in_the_midst_of_a_mount(role: str) -> None:
 
 
 def test_a_mount_without_quorum_says_so_at_its_deadline() -> None:
-    desk = Desk(3, up=(1,))
+    desk = ManualCluster(3, up=(1,))
     caller = desk.call()
     caller.mount()
     desk.wait(299)
@@ -245,7 +245,7 @@ def test_a_mount_without_quorum_says_so_at_its_deadline() -> None:
 
 
 def test_a_mount_without_o2cb_controld_says_so_at_its_deadline() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.kill_o2cb(1)
     desk.settle()
     caller = desk.call()
@@ -257,7 +257,7 @@ def test_a_mount_without_o2cb_controld_says_so_at_its_deadline() -> None:
 
 
 def test_a_mount_without_an_engine_says_so_at_its_deadline() -> None:
-    desk = Desk(1, up=())
+    desk = ManualCluster(1, up=())
     desk.here.power = True
     desk.start_ocfs2(1)
     caller = desk.call()
@@ -269,7 +269,7 @@ def test_a_mount_without_an_engine_says_so_at_its_deadline() -> None:
 
 
 def test_a_mount_is_answered_within_its_deadline_while_the_engine_hangs() -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     caller = desk.call()
     desk.engine.hang(1)
     caller.mount()
@@ -283,7 +283,7 @@ def test_a_mount_is_answered_within_its_deadline_while_the_engine_hangs() -> Non
 
 
 def test_a_mount_that_waits_for_a_lost_node_names_it_at_its_deadline() -> None:
-    desk = Desk(3, fencing=FencingKind.MANUAL)
+    desk = ManualCluster(3, fencing=FencingKind.MANUAL)
     desk.client(2, "F")
     desk.settle()
     desk.power_off(2)
@@ -296,7 +296,7 @@ def test_a_mount_that_waits_for_a_lost_node_names_it_at_its_deadline() -> None:
 
 
 def test_a_mount_while_o2cb_controld_is_ending_is_refused_with_that_reason() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     locked = desk.here.kernel.flock("service", True, "o2cb")
     assert locked is not None
     desk.here.kernel = locked
@@ -318,14 +318,14 @@ def test_a_mount_while_o2cb_controld_is_ending_is_refused_with_that_reason() -> 
 SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT"]
 
 
-def exits(desk: Desk) -> list[do.Exit]:
+def exits(desk: ManualCluster) -> list[do.Exit]:
     return [a for a in desk.done if isinstance(a, do.Exit)]
 
 
 @pytest.mark.parametrize("name", SIGNALS)
 @pytest.mark.parametrize("when", ["joining", "told", "used", "releasing"])
 def test_no_signal_ends_the_daemon_while_a_group_is_live_and_none_is_remembered(name: str, when: str) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     if when != "joining":
@@ -350,7 +350,7 @@ def test_no_signal_ends_the_daemon_while_a_group_is_live_and_none_is_remembered(
 
 
 def test_the_service_managers_stop_under_a_live_group_makes_way_for_a_successor() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     caller = desk.call()
     caller.mount()
     desk.settle()
@@ -366,7 +366,7 @@ def test_the_service_managers_stop_under_a_live_group_makes_way_for_a_successor(
 
 @pytest.mark.parametrize("name", [*SIGNALS, replacement.SIGNAL])
 def test_a_signal_ends_an_idle_daemon_with_0_after_its_goodbye(name: str) -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.done.clear()
     desk.ocfs2(1, told.SignalReceived(name))
     kinds = [type(a) for a in desk.done if not isinstance(a, Log)]
@@ -375,7 +375,7 @@ def test_a_signal_ends_an_idle_daemon_with_0_after_its_goodbye(name: str) -> Non
 
 
 def test_the_engines_question_is_answered_no_with_the_reason_while_a_group_is_live() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.ocfs2(1, ShutdownAsked(1))
     desk.used("ocfs2")
     desk.ocfs2(1, ShutdownAsked(2))
@@ -386,7 +386,7 @@ def test_the_engines_question_is_answered_no_with_the_reason_while_a_group_is_li
 
 
 def test_the_engines_question_is_answered_yes_while_nothing_is_live() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.ocfs2(1, ShutdownAsked(7))
     answer = next(a for a in desk.done if isinstance(a, do.AnswerShutdown))
     assert (answer.question, answer.allow) == (7, True)
@@ -394,7 +394,7 @@ def test_the_engines_question_is_answered_yes_while_nothing_is_live() -> None:
 
 
 def test_replace_ends_the_daemon_and_leaves_everything_standing_for_its_successor() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     links = desk.here.kernel.links
     caller = desk.call("ocfs2_hb_ctl")
@@ -414,9 +414,9 @@ def test_replace_ends_the_daemon_and_leaves_everything_standing_for_its_successo
 # FENCED
 
 
-def lost_node() -> Desk:
+def lost_node() -> ManualCluster:
     """n1 and n2 have F mounted, n3 watches; n2 is lost, and an operator has to say that it is off."""
-    desk = Desk(3, fencing=FencingKind.MANUAL)
+    desk = ManualCluster(3, fencing=FencingKind.MANUAL)
     desk.used("ocfs2")
     desk.client(2, "F")
     desk.settle()

@@ -18,7 +18,7 @@ from ocfs2_controld.runtime.queries import FirstSeen
 from ocfs2_controld.status.report import Facts, build, life_text
 from protocol.handshake import standard, started_of
 from protocol.identity import Life
-from tests.cluster.desk import Desk
+from tests.cluster.manual import ManualCluster
 from tests.cluster.world import World, uuid
 
 STARTED = 1_700_000_000.0
@@ -180,7 +180,7 @@ def test_nothing_that_waits_for_less_than_five_seconds_is_named(mounted: World) 
 
 
 def test_a_wait_that_is_over_and_begins_again_before_any_tick_is_said_again() -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     desk.client(1, "F")
     desk.settle()
     for times in (1, 2):
@@ -348,9 +348,9 @@ def test_with_manual_fencing_nobody_acts_and_no_try_is_counted() -> None:
 STRAY = "the mount group of /mnt/a"
 
 
-def stray() -> Desk:
+def stray() -> ManualCluster:
     """n1 has mounted F by a client that asked nobody; n2 has it by one that did."""
-    desk = Desk(2)
+    desk = ManualCluster(2)
     desk.client(2, "F")
     desk.settle()
     desk.mounted("/mnt/a")

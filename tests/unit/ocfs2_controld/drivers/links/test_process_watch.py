@@ -24,14 +24,14 @@ from ocfs2_controld.core.filesystem import ServiceKind, Usage
 from ocfs2_controld.drivers.links import holders
 from ocfs2_controld.drivers.links.process_watch import running_tools
 from protocol.frozen import EMPTY
-from tests.cluster.desk import Desk, F
+from tests.cluster.manual import F, ManualCluster
 from tests.process.node import until
 
 MINE, YOURS = "a region of my own", "another's backup"
 VOLUME = Path(power.__file__).with_name("volume.img")
 
 
-def hold(desk: Desk, *names: str) -> None:
+def hold(desk: ManualCluster, *names: str) -> None:
     """Hold F by these services, from MOUNT to MRESULT."""
     for name in names:
         caller = desk.call("ocfs2_hb_ctl")
@@ -41,12 +41,12 @@ def hold(desk: Desk, *names: str) -> None:
         caller.close()
 
 
-def kept(desk: Desk) -> list[int]:
+def kept(desk: ManualCluster) -> list[int]:
     """The counts that the kernel was told, in order."""
     return [a.count for a in desk.done if isinstance(a, do.KeepRefs)]
 
 
-def restarted(desk: Desk) -> Desk:
+def restarted(desk: ManualCluster) -> ManualCluster:
     """The daemon of n1 is killed, and another begins."""
     desk.kill_ocfs2(1)
     desk.settle()
@@ -59,7 +59,7 @@ def restarted(desk: Desk) -> Desk:
 
 
 def test_only_holders_by_hand_are_counted_and_before_they_are_answered() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2", "fsck.ocfs2")
     assert kept(desk) == []
     hold(desk, MINE, YOURS)
@@ -76,7 +76,7 @@ def test_only_holders_by_hand_are_counted_and_before_they_are_answered() -> None
 
 def test_a_region_held_by_hand_outlives_the_daemon_and_ends_by_any_name() -> None:
     """The kernel counts and knows no names: which of two names is told twice cannot be known, and need not be."""
-    desk = Desk()
+    desk = ManualCluster()
     desk.used(MINE, YOURS)
     restarted(desk)
     assert desk.usage() is Usage.USED
@@ -96,7 +96,7 @@ def test_a_region_held_by_hand_outlives_the_daemon_and_ends_by_any_name() -> Non
 
 
 def test_a_name_that_is_known_ends_itself_and_no_unnamed_one() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used(MINE)
     restarted(desk)
     hold(desk, YOURS)
@@ -109,7 +109,7 @@ def test_a_name_that_is_known_ends_itself_and_no_unnamed_one() -> None:
 
 
 def test_a_region_that_nobody_is_counted_for_is_left_at_a_restart() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.mounts.clear()
     restarted(desk)
@@ -118,7 +118,7 @@ def test_a_region_that_nobody_is_counted_for_is_left_at_a_restart() -> None:
 
 
 def test_a_power_off_forgets_the_counts() -> None:
-    desk = Desk(2)
+    desk = ManualCluster(2)
     desk.used(MINE)
     assert desk.here.refs == {F: 1}
     desk.power_off(1)
@@ -131,7 +131,7 @@ def test_a_power_off_forgets_the_counts() -> None:
 
 
 def test_a_tool_that_is_found_at_work_holds_until_its_process_ends() -> None:
-    desk = Desk()
+    desk = ManualCluster()
     desk.used("fsck.ocfs2")
     desk.here.tools[F] = (told.Tool("fsck.ocfs2", 4711, 12.0),)
     restarted(desk)

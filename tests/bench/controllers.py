@@ -1,0 +1,90 @@
+"""What the minds need for a mount's cycle: the steps of real cycles, taken again and again.
+
+    python -m tests.bench.controllers
+
+A mind is pure, so a step that is taken again does the same work. The least time of many is the step's own, whatever
+else the machine does.
+"""
+
+import asyncio
+import gc
+import json
+import os
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.sandbox import power
+from o2cb_controld.runtime import daemon as o2cb
+from ocfs2_controld.runtime import daemon as ocfs2
+from tests.bench import rounds, serving
+
+CYCLES = 10
+TURNS = 100
+
+
+def recorded(step: Callable[..., Any], steps: list[tuple[Any, ...]]) -> Callable[..., Any]:
+    """The same step, whose arguments are kept."""
+
+    def stepped(*arguments: Any) -> Any:
+        steps.append(arguments)
+        return step(*arguments)
+
+    return stepped
+
+
+async def steps_of_cycles(home: Path) -> dict[str, list[tuple[Any, ...]]]:
+    """The arguments of all steps that both minds take in some cycles."""
+    found: dict[str, list[tuple[Any, ...]]] = {"o2cb_controld": [], "ocfs2_controld": []}
+    for daemon, steps in zip((o2cb, ocfs2), found.values(), strict=True):
+        daemon.step = recorded(daemon.step, steps)
+    serve = asyncio.create_task(serving.serve(home, os.pipe()[0]))
+    while not (home / "log").exists() or (home / "log").read_text().count('"event":"ready"') < len(found):
+        assert not serve.done()
+        await asyncio.sleep(0.05)
+    device = home / "volume.img"
+    device.write_bytes(Path(power.__file__).with_name("volume.img").read_bytes())
+    work = rounds.cycle(home / "c.sock", read_superblock(str(device)).uuid, str(device), "bench")
+    await asyncio.to_thread(work)
+    for steps in found.values():
+        steps.clear()
+    for _ in range(CYCLES):
+        await asyncio.to_thread(work)
+    return {daemon: list(steps) for daemon, steps in found.items()}
+
+
+def least(step: Callable[..., Any], steps: list[tuple[Any, ...]]) -> float:
+    """Seconds of all these steps, each at its best."""
+    best = [float("inf")] * len(steps)
+    for _ in range(TURNS):
+        for number, arguments in enumerate(steps):
+            began = time.perf_counter()
+            step(*arguments)
+            best[number] = min(best[number], time.perf_counter() - began)
+    return sum(best)
+
+
+def main() -> None:
+    """Measure, and print."""
+    minds = {"o2cb_controld": o2cb.step, "ocfs2_controld": ocfs2.step}
+    with tempfile.TemporaryDirectory(prefix="ocfs2b") as name:
+        steps = asyncio.run(steps_of_cycles(Path(name)))
+    gc.disable()
+    result = {}
+    for daemon, step in minds.items():
+        taken = least(step, steps[daemon])
+        count = len(steps[daemon])
+        result[daemon] = {
+            "steps_a_cycle": count / CYCLES,
+            "least_us_a_step": round(taken / count * 1e6, 1),
+            "least_us_a_cycle": round(taken / CYCLES * 1e6, 1),
+        }
+    sys.stdout.write(json.dumps(result, indent=2) + "\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,75 @@
+"""Executes o2cb_controld's kernel actions on the immutable kernel of a simulated node."""
+
+from collections.abc import Iterable
+
+from o2cb_controld import actions as do
+from o2cb_controld import events as told
+from tests.cluster.kernel import KernelModel, Refusal
+
+CALLS = (
+    *(do.ReadKernel, do.MakeCluster, do.RemoveCluster, do.TryLock, do.Unlock, do.ListLinks, do.MakeNode, do.RemoveNode),
+    *(do.ClaimService, do.ReleaseService, do.FindUsers),
+)
+"""The actions that are kernel calls."""
+
+
+def execute(
+    kernel: KernelModel, action: do.Action, mounts: Iterable[str] = (), *, refusal: int = 0
+) -> tuple[KernelModel, told.ControllerEvent | None]:
+    """Return the kernel after a call, and the resulting event.
+
+    Args:
+        kernel: its state before the call.
+        action: the call.
+        mounts: what the node has mounted.
+        refusal: an errno with which the call fails in any state; 0 for none.
+    """
+    try:
+        if refusal:
+            raise Refusal(refusal)
+        return _call(kernel, action, mounts)
+    except Refusal as no:
+        if isinstance(action, do.MakeNode):
+            return kernel, told.CallFailed(action.identity.number, no.errno)
+        if isinstance(action, do.RemoveNode):
+            return kernel, told.CallFailed(action.number, no.errno)
+        if isinstance(action, do.MakeCluster | do.RemoveCluster):
+            return kernel, told.ClusterRefused(no.errno)
+        raise
+
+
+def _call(k: KernelModel, action: do.Action, mounts: Iterable[str]) -> tuple[KernelModel, told.ControllerEvent | None]:
+    match action:
+        case do.ReadKernel(cluster):
+            return k, told.KernelRead((k.cluster,) if k.cluster else (), k.nodes if k.cluster == cluster else ())
+        case do.MakeCluster(cluster):
+            return k.create_cluster(cluster), told.ClusterMade()
+        case do.RemoveCluster(cluster):
+            return k.remove_cluster(cluster), told.ClusterRemoved()
+        case do.TryLock(number):
+            locked = k.flock(str(number), True, "o2cb") if number else k
+            return (k, told.LockBusy(number)) if locked is None else (locked, told.LockTaken(number))
+        case do.Unlock(number):
+            return k.close(str(number), True, "o2cb") if number else k, None
+        case do.ListLinks(number, name):
+            return k, told.LinksListed(number, k.linked(name))
+        case do.MakeNode(identity, local):
+            return k.make_node(identity, local), told.NodeMade(identity.number, identity, local)
+        case do.RemoveNode(number, name):
+            return k.remove_node(name), told.NodeRemoved(number, name)
+        case do.ClaimService():
+            claimed = k.flock("service", True, "o2cb")
+            return claimed or k, told.ServiceLockResult(claimed is not None)
+        case do.ReleaseService():
+            return k.close("service", True, "o2cb"), None
+        case do.FindUsers():
+            uses = (
+                *(f"{r} links {n}" for r, n in sorted(k.links)),
+                *(f"region {r} stands" for r in sorted(k.used)),
+                *(f"{m} is mounted" for m in sorted(mounts)),
+            )
+            return k, told.UsersFound(uses)
+    raise AssertionError(f"this is not for the hands: {action}")
+
+
+__all__ = ["CALLS", "execute"]

@@ -1,0 +1,35 @@
+"""python -m tests.invariants DIR: checks the logs in a sandbox directory, and prints the verdicts."""
+
+import argparse
+import sys
+from pathlib import Path
+
+from tests.invariants import judge, report
+from tests.invariants.loading import load
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """Check a sandbox directory.
+
+    Returns:
+        0 if every invariant that applies holds, 1 if one was violated, 2 if there was nothing to check.
+    """
+    parser = argparse.ArgumentParser(prog="python -m tests.invariants", description="Judges a recorded sandbox home.")
+    parser.add_argument("directory", type=Path, help="the home that o2cb_sandbox made")
+    parser.add_argument("--at-rest", action="store_true", help="it had come to rest: judge what is due sometime, too")
+    options = parser.parse_args(arguments)
+    try:
+        history = load(options.directory, at_rest=options.at_rest)
+    except (OSError, ValueError) as wrong:
+        print(f"cannot judge {options.directory}: {wrong}", file=sys.stderr)
+        return 2
+    if not len(history):
+        print(f"cannot judge {options.directory}: nothing is recorded there", file=sys.stderr)
+        return 2
+    verdicts = judge(history)
+    print(report(history, verdicts))
+    return 0 if all(verdict.kept for verdict in verdicts) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

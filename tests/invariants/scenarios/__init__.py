@@ -1,0 +1,17 @@
+"""Test histories for the checkers: some violate each invariant, and some satisfy all."""
+
+from tests.invariants.scenarios import clients, lifecycle, lockspaces, ordering, passing, recovery, safety
+from tests.invariants.scenarios.cluster import Story, Telling
+
+KEEPS = (*passing.KEEPS, *lockspaces.KEEPS)
+BREAKS: dict[int, tuple[Telling, ...]] = {
+    **ordering.BREAKS,
+    **recovery.BREAKS,
+    **safety.BREAKS,
+    **clients.BREAKS,
+    **lifecycle.BREAKS,
+}
+"""By law: stories that break it."""
+BREAKS |= {law: (*BREAKS.get(law, ()), *stories) for law, stories in lockspaces.BREAKS.items()}
+
+__all__ = ["BREAKS", "KEEPS", "Story", "Telling"]

@@ -1,0 +1,128 @@
+"""Scenarios with the dlm driver: what the kernels of n1 and n2 have recorded."""
+
+from tests.invariants.history import OCFS2, Kernel
+from tests.invariants.scenarios.cluster import F, Story, Telling
+
+
+def call(s: Story, n: int, kind: Kernel, **fields: object) -> None:
+    s.kernel(f"n{n}", kind, fs=F, errno=0, **fields)
+
+
+def joining() -> Story:
+    """n1 runs F, and n2 has asked to join it, and has linked both."""
+    s = Story()
+    for n in (1, 2):
+        s.boot(n)
+        s.up(n, OCFS2)
+        s.make(n, 1)
+        s.make(n, 2)
+    call(s, 1, Kernel.ASK, what="join")
+    s.link(1, 1)
+    call(s, 1, Kernel.START)
+    call(s, 1, Kernel.ANSWER, result=0)
+    call(s, 2, Kernel.ASK, what="join")
+    s.link(2, 1)
+    s.link(2, 2)
+    return s
+
+
+def running() -> Story:
+    s = joining()
+    call(s, 1, Kernel.STOP)
+    s.link(1, 2)
+    for n in (1, 2):
+        call(s, n, Kernel.START)
+    call(s, 2, Kernel.ANSWER, result=0)
+    return s
+
+
+def without_n2(s: Story) -> Story:
+    s.off(2)
+    call(s, 1, Kernel.STOP)
+    s.unlink(1, 2)
+    return s
+
+
+def forgotten_and_back() -> Story:
+    s = without_n2(running())
+    s.back(2)
+    s.rmdir(1, 2)
+    s.make(1, 2)
+    call(s, 1, Kernel.START)
+    return s
+
+
+def who_has_left_keeps_its_entry() -> Story:
+    s = running()
+    call(s, 2, Kernel.ASK, what="leave")
+    call(without_n2(s), 1, Kernel.START)
+    return s
+
+
+def a_closed_monitor_is_a_stop() -> Story:
+    s = running()
+    s.kernel("n2", Kernel.CLOSE_MONITOR)
+    call(s, 1, Kernel.STOP)
+    for n in (1, 2):
+        call(s, n, Kernel.START)
+    return s
+
+
+def start_on_the_old_entry() -> Story:
+    s = without_n2(running())
+    call(s, 1, Kernel.START)
+    return s
+
+
+def one_sided_start() -> Story:
+    s = running()
+    call(s, 1, Kernel.STOP)
+    call(s, 1, Kernel.START)
+    return s
+
+
+def joiner_starts_alone() -> Story:
+    s = joining()
+    call(s, 2, Kernel.START)
+    return s
+
+
+def unlink_before_the_stop() -> Story:
+    s = running()
+    s.off(2)
+    s.unlink(1, 2)
+    return s
+
+
+def answered_twice() -> Story:
+    s = running()
+    call(s, 2, Kernel.ANSWER, result=0)
+    return s
+
+
+def let_in_without_a_start() -> Story:
+    s = joining()
+    call(s, 2, Kernel.ANSWER, result=0)
+    return s
+
+
+def monitor_was_not_parked() -> Story:
+    s = running()
+    s.kernel("n1", Kernel.STORE)
+    s.kernel("n1", Kernel.CLOSE_MONITOR)
+    return s
+
+
+def stop_after_the_leave() -> Story:
+    s = running()
+    s.kernel("n1", Kernel.HARM, why="control=0 comes after an answered leave")
+    return s
+
+
+KEEPS: tuple[Telling, ...] = (forgotten_and_back, who_has_left_keeps_its_entry, a_closed_monitor_is_a_stop)
+BREAKS: dict[int, tuple[Telling, ...]] = {
+    5: (monitor_was_not_parked,),
+    19: (start_on_the_old_entry, one_sided_start, joiner_starts_alone, unlink_before_the_stop),
+    20: (joining, answered_twice, let_in_without_a_start),
+    21: (stop_after_the_leave,),
+}

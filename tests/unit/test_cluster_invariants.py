@@ -1,0 +1,207 @@
+"""Each law that simulation, stories and search judge at a deed, broken once: in the world of either."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.events import Event, log
+from o2cb_controld import actions as o2do
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.events import Call
+from protocol.frozen import FrozenMap
+from protocol.identity import Life
+from tests.cluster.invariants import Broken, InvariantWorld
+from tests.cluster.judged import Judged
+from tests.cluster.world import O2CB, OCFS2, Client, uuid
+from tests.search.judge import JudgedWorld
+
+F = uuid("F")
+LIVES = ["1/boot1", "2/boot1", "3/boot1"]
+
+
+def says(world: InvariantWorld, number: int, event: Event, **fields: object) -> None:
+    """A line of ocfs2_controld."""
+    world._note(world.nodes[number], OCFS2, log(event, fs=F, **fields))
+
+
+def does(world: InvariantWorld, number: int, action: object) -> None:
+    """A deed of ocfs2_controld, or of o2cb_controld."""
+    node = world.nodes[number]
+    if isinstance(action, o2do.Action):
+        node.o2cb_todo.append(action)
+        world._o2cb_act(node)
+    else:
+        node.ocfs2_todo.append(action)
+        world._ocfs2_act(node)
+
+
+def starts(world: InvariantWorld, number: int, members: list[str], lost: list[str], count: int = 9) -> None:
+    ring = world.engine.engines[number].ring
+    says(world, number, Event.GROUP_STARTED, start=f"{ring}#{count}", members=members, lost=lost)
+
+
+def stop(world: InvariantWorld, *numbers: int) -> None:
+    """These have stopped the group, in their minds."""
+    for number in numbers:
+        node = world.nodes[number]
+        assert node.ocfs2 is not None
+        local = replace(node.ocfs2.local(F), running=False)
+        node.ocfs2 = replace(node.ocfs2, locals=FrozenMap({**node.ocfs2.locals, F: local}))
+
+
+def cut_off(world: InvariantWorld) -> None:
+    """n1 loses sight of the others, and is told."""
+    world.engine.cut([[1], [2, 3]])
+    world.settle()
+
+
+def removes_a_linked_node(world: InvariantWorld) -> None:
+    does(world, 1, o2do.RemoveNode(2, "n2"))
+
+
+def closes_the_lock_of_a_linked_node(world: InvariantWorld) -> None:
+    does(world, 1, ocdo.CloseLock((2, "10.0.0.12", 7777)))
+
+
+def links_what_does_not_stand(world: InvariantWorld) -> None:
+    does(world, 1, ocdo.CallKernel(Call.LINK, F, 9))
+
+
+def links_without_a_lock(world: InvariantWorld) -> None:
+    world.nodes[1].kernel = world.nodes[1].kernel.close_all("ocfs2")
+    does(world, 1, ocdo.CallKernel(Call.LINK, F, 2))
+
+
+def links_an_old_address(world: InvariantWorld) -> None:
+    kernel = world.nodes[1].kernel
+    nodes = tuple(replace(n, address="10.0.0.99") if n.number == 2 else n for n in kernel.nodes)
+    world.nodes[1].kernel = replace(kernel, nodes=nodes)
+    world.judge()
+
+
+def writes_unlinked(world: InvariantWorld) -> None:
+    world.nodes[1].kernel = world.nodes[1].kernel.unlink(F, "n2")
+    world.judge()
+
+
+def starts_without_quorum(world: InvariantWorld) -> None:
+    cut_off(world)
+    starts(world, 1, LIVES[:1], [])
+
+
+def fences_without_quorum(world: InvariantWorld) -> None:
+    cut_off(world)
+    does(world, 1, ocdo.RunFence(Life(2, "boot1"), "n2", "10.0.0.12"))
+
+
+def evicts_without_quorum(world: InvariantWorld) -> None:
+    cut_off(world)
+    does(world, 1, ocdo.Evict(2, ""))
+
+
+def starts_before_all_have_stopped(world: InvariantWorld) -> None:
+    starts(world, 1, LIVES, [])
+
+
+def finishes_what_another_has_not_made(world: InvariantWorld) -> None:
+    ring = world.engine.engines[1].ring
+    says(world, 1, Event.GROUP_FINISHED, start=f"{ring}#9", members=LIVES)
+
+
+def starts_with_the_recovered(world: InvariantWorld) -> None:
+    stop(world, 1, 2, 3)
+    world.recovered.add((Life(3, "boot1"), F, Life(2, "boot1")))
+    starts(world, 1, LIVES, [])
+
+
+def remembers_whom_it_has_recovered(world: InvariantWorld) -> None:
+    stop(world, 1, 2, 3)
+    world.lied.add(Life(3, "boot1"))
+    starts(world, 1, LIVES[:2], LIVES[2:])
+    starts(world, 2, LIVES, [], 10)
+
+
+def answers_before_it_is_linked(world: InvariantWorld) -> None:
+    does(world, 2, ocdo.CallKernel(Call.UNLINK, F, 1))
+    world.nodes[1].clients[99] = Client(1, "F", "ocfs2")
+    does(world, 1, ocdo.Answer(99, 0, "mount it"))
+
+
+def answers_for_an_elder_start(world: InvariantWorld) -> None:
+    world.nodes[1].mounts.clear()
+    world.made.clear()
+    world.nodes[1].clients[99] = Client(1, "F", "ocfs2")
+    does(world, 1, ocdo.Answer(99, 0, "mount it"))
+
+
+def starts_without_a_writer(world: InvariantWorld) -> None:
+    starts(world, 1, LIVES[:2], LIVES[2:])
+
+
+def fences_a_new_life(world: InvariantWorld) -> None:
+    does(world, 1, ocdo.RunFence(Life(2, "boot0"), "n2", "10.0.0.12"))
+
+
+def o2cb_ends(world: InvariantWorld) -> None:
+    does(world, 1, o2do.Exit(0))
+
+
+def o2cb_lets_the_engine_go(world: InvariantWorld) -> None:
+    does(world, 1, o2do.AnswerShutdown(1, True, ""))
+
+
+def ocfs2_ends(world: InvariantWorld) -> None:
+    does(world, 1, ocdo.Exit(0, "asked"))
+
+
+def ocfs2_lets_the_engine_go(world: InvariantWorld) -> None:
+    does(world, 1, ocdo.AnswerShutdown(1, True, ""))
+
+
+def a_surprise(world: InvariantWorld) -> None:
+    world._note(world.nodes[1], O2CB, log(Event.SURPRISE, state="idle", cause="x"))
+
+
+BREAKS: dict[Callable[[InvariantWorld], None], str] = {
+    removes_a_linked_node: "law 1: n1 asks to remove n2",
+    closes_the_lock_of_a_linked_node: "law 1: n1 closes the lock of n2",
+    links_what_does_not_stand: "law 2: n1 would link n9, which does not stand",
+    links_without_a_lock: "law 2: n1 would link n2 without its lock",
+    links_an_old_address: "law 4: n1 and n2 write to F; its link is to 10.0.0.99",
+    writes_unlinked: "laws 4, 10: n1 and n2 write to F",
+    starts_without_quorum: "law 6: n1 starts .* without quorum",
+    fences_without_quorum: "law 6: n1 fences without quorum",
+    evicts_without_quorum: "law 6: n1 has n2 evicted without quorum",
+    starts_before_all_have_stopped: "law 6: n1 starts .*, and n2 has not stopped",
+    finishes_what_another_has_not_made: "law 7: n1 finishes START .*, which n1 has not made",
+    starts_with_the_recovered: "law 9: n1 starts .* with 3/boot1, which 2/boot1 has recovered",
+    remembers_whom_it_has_recovered: "law 9: n2 starts .* with 3/boot1, which 1/boot1 has recovered",
+    answers_before_it_is_linked: "law 10: n1 hears 0, and n2 does not link n1",
+    answers_for_an_elder_start: "law 10: n1 hears 0 and has made START",
+    starts_without_a_writer: "law 11: n1 starts .* without n3, which can write",
+    fences_a_new_life: "law 11: n1 has n2 switched off, whose new life it has heard",
+    o2cb_ends: "law 15: o2cb_controld of n1 ends",
+    o2cb_lets_the_engine_go: "law 15: o2cb_controld of n1 lets the engine go",
+    ocfs2_ends: "law 15: ocfs2_controld of n1 ends",
+    ocfs2_lets_the_engine_go: "law 15: ocfs2_controld of n1 lets the engine go",
+    a_surprise: "a surprise",
+}
+
+
+@pytest.mark.parametrize("kind", [Judged, JudgedWorld])
+@pytest.mark.parametrize("breaks", BREAKS, ids=lambda it: it.__name__)
+def test_a_deed_that_breaks_a_law_is_found(
+    kind: type[InvariantWorld], breaks: Callable[[InvariantWorld], None]
+) -> None:
+    world = kind(3)
+    world.manual_fences = True
+    for number in world.nodes:
+        world.power_on(number)
+    world.settle()
+    for number in world.nodes:
+        world.client(number, "F")
+        world.settle()
+    world.judge()
+    with pytest.raises(Broken, match=BREAKS[breaks]):
+        breaks(world)
