@@ -5,9 +5,7 @@ from collections.abc import Iterable
 from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.state import State
-from protocol.group import (
-    Phase,
-)
+from protocol.group import Phase
 from protocol.identity import Life
 
 

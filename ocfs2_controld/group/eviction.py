@@ -10,10 +10,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.group.stop import exit_daemon, reset_node, stop_groups_of
 from ocfs2_controld.group.views import EVICT_SECONDS, begin_exchange
 from protocol.frozen import replace
-from protocol.group import (
-    Expel,
-    ViewMember,
-)
+from protocol.group import Expel, ViewMember
 
 
 def handle_expel(s: Step, sender: ViewMember, message: Expel) -> None:

@@ -2,14 +2,7 @@
 
 from collections.abc import Sequence
 
-from libo2cb.engine.port import (
-    Configured,
-    ConfiguredNode,
-    EngineDown,
-    EngineUp,
-    Members,
-    ShutdownAsked,
-)
+from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from ocfs2_controld.core.actions import AnswerShutdown

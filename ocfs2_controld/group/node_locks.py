@@ -79,18 +79,14 @@ def handle_message(s: Step, event: OrderingReceived) -> None:
         case Queued() | Refused():
             pass  # an answer to a cancelled request
         case Waiting():
-            s.count("violations")
-            s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=f"there is no node {message.number}"))
+            _violation(s, f"there is no node {message.number}")
         case _:
-            s.count("violations")
-            s.do(
-                log(
-                    Event.VIOLATION,
-                    "warning",
-                    peer="o2cb_controld",
-                    cause=f"{message.word} is not a message that it may send",
-                )
-            )
+            _violation(s, f"{message.word} is not a message that it may send")
+
+
+def _violation(s: Step, cause: str) -> None:
+    s.count("violations")
+    s.do(log(Event.VIOLATION, "warning", peer="o2cb_controld", cause=cause))
 
 
 def _granted(s: Step, request: int, descriptor: bool) -> None:
@@ -98,15 +94,7 @@ def _granted(s: Step, request: int, descriptor: bool) -> None:
     locks = s.state.locks
     identity = locks.pending.get(request)
     if not descriptor:
-        s.count("violations")
-        s.do(
-            log(
-                Event.VIOLATION,
-                "warning",
-                peer="o2cb_controld",
-                cause="LOCKED arrived without a descriptor, so it grants nothing",
-            )
-        )
+        _violation(s, "LOCKED arrived without a descriptor, so it grants nothing")
         if identity is not None:
             _set_locks(s, replace(locks, pending=locks.pending.without(request)))
             s.needs_changed = True

@@ -18,15 +18,7 @@ from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.status.reasons import name_of, title
 from protocol.frozen import FrozenMap
-from protocol.group import (
-    Group,
-    HaveLock,
-    Join,
-    Phase,
-    Refuse,
-    Stopped,
-    Withdraw,
-)
+from protocol.group import Group, HaveLock, Join, Phase, Refuse, Stopped, Withdraw
 from protocol.identity import Life, NodeIdentity
 
 MAX_ERRNO = 4095

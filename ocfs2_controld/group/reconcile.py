@@ -25,18 +25,7 @@ from ocfs2_controld.group.reconcile_group import (
 )
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
-from protocol.group import (
-    NO_START,
-    NOBODY,
-    Claim,
-    Group,
-    GroupTable,
-    Phase,
-    StartName,
-    Statement,
-    View,
-    ViewMember,
-)
+from protocol.group import NO_START, NOBODY, Claim, Group, GroupTable, Phase, StartName, Statement, View, ViewMember
 from protocol.handshake import Handshake
 from protocol.identity import UNKNOWN_BOOT, Life
 

@@ -8,15 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
 from protocol.frozen import frozen, replace
-from protocol.group import (
-    Claim,
-    Group,
-    GroupTable,
-    Inside,
-    Phase,
-    StartName,
-    Statement,
-)
+from protocol.group import Claim, Group, GroupTable, Inside, Phase, StartName, Statement
 from protocol.identity import UNKNOWN_BOOT, Life
 
 RUNS_ON = 1

@@ -20,14 +20,7 @@ from ocfs2_controld.group.reconcile import NOT_ALONE, Alone, reconcile
 from ocfs2_controld.group.reconcile_group import RUNS_ON
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.group import (
-    Claim,
-    GroupTable,
-    Inside,
-    Statement,
-    View,
-    ViewMember,
-)
+from protocol.group import Claim, GroupTable, Inside, Statement, View, ViewMember
 from protocol.handshake import program_of, started_of
 
 DEVICE_SECONDS = 2.0
@@ -280,9 +273,7 @@ def _complete_change(s: Step, view: View) -> None:
     if state.driver.rules.locks_per_boot:
         node_locks.release_for_new_boots(s, {x.life for x in statements} - {p.life for p in state.present.values()})
     old, state.table, state.minor = state.table, outcome.table, outcome.minor
-    state.present = FrozenMap(
-        {m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())},
-    )
+    state.present = FrozenMap({m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())})
     state.last_ring = state.last_ring.merge(dict.fromkeys(state.present, view.ring))
     still = {x.node for g in outcome.table.groups.values() for x in g.away}
     state.away = FrozenMap({n: state.away.get(n, s.now) for n in sorted(still)})

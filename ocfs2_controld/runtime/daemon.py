@@ -69,13 +69,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
         self._transport = Transport(ports.channel, self.post, lambda: len(self.inbox), abandon)
         self._manager = ServiceManager(lambda: headline(Shown(ocfs2=self._queries.report())))
         parts = Components(
-            self._worker,
-            self._clients,
-            self._ordering,
-            self._tasks,
-            self._transport,
-            self._queries,
-            self._manager,
+            self._worker, self._clients, self._ordering, self._tasks, self._transport, self._queries, self._manager
         )
         self._executor = Executor(ports, parts, logger, self._result, self.end)
         self._plugins = PluginHost(plugins, config, logger, self.post, ports.membership.evict)

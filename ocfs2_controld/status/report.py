@@ -267,10 +267,7 @@ def _state(state: State, fs: str, g: TableGroup, local: Local | None) -> GroupSt
 
 def _member(state: State, g: TableGroup, life: Life, local: Local | None) -> Member:
     return Member(
-        name=name_of(state, life),
-        number=life.node,
-        life=life_text(life),
-        phase=_member_phase(state, g, life, local),
+        name=name_of(state, life), number=life.node, life=life_text(life), phase=_member_phase(state, g, life, local)
     )
 
 

@@ -26,16 +26,7 @@ from libo2cb.daemon.machine import Row, Table, to
 from libo2cb.events import Event, log
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.actions import CheckDevice, HoldService, KeepRefs, WatchProcess
-from ocfs2_controld.core.filesystem import (
-    NO_DETAILS,
-    Details,
-    MountEvent,
-    Role,
-    Service,
-    ServiceKind,
-    Session,
-    Usage,
-)
+from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, Role, Service, ServiceKind, Session, Usage
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.holders import count_manual, holders, kind_of, mounts, released_by
 from ocfs2_controld.drivers.links.state import MountState, mount_state, update
