@@ -353,7 +353,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.tools.waiting": {"Waiting": "WaitDisplay"},
     "libo2cb.tools.watch": {"LEAST": "MIN_SECONDS", "MOST": "MAX_SECONDS", "Picture": "Screen"},
     "libo2cb.wording": {"errno_words": "errno_text", "os_words": "os_error_text", "unseen": "describe_invisible"},
-    "protocol.client": {"Worded": "HasKeyword"},
+    "protocol.client": {
+        "Worded": "protocol.lists:HasKeyword",
+        **{name: f"protocol.lists:{name}" for name in ("MAX_ITEM", "ListError", "ListReader", "document", "items")},
+    },
     "protocol.dlm_controld": {"OURS": "UNSUPPORTED_MAJOR"},
     "protocol.dlm_tool": {"MOST_BODY": "MAX_BODY", "MOST_NODES": "MAX_NODES", "MOST_TEXT": "MAX_TEXT"},
     "protocol.framing": {"spell": "join_words"},
@@ -365,7 +368,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "PIECE": "MAX_PIECE",
         "Word": "Message",
     },
-    "protocol.handshake": {"Handshake.judge": "compare_nodes", "LONGEST_PROGRAM": "MAX_PROGRAM"},
+    "protocol.handshake": {
+        "Handshake.judge": "compare_nodes",
+        "LONGEST_PROGRAM": "MAX_PROGRAM",
+        **{name: f"protocol.blocks:{name}" for name in ("MAX_DATA", "Mode", "decode", "encode", "magic_of", "mode_of")},
+    },
     "protocol.plocks": {"EVERYBODY": "ALL_NODES", "LockWord": "LockRecord"},
 }
 """Current module to {old name: new name}.

@@ -8,23 +8,19 @@ REPLACE are our extensions. A message is a keyword followed by its fields:
     LISTFS fstype cluster                         LISTMOUNTS fstype uuid                LISTCLUSTERS
     DUMP        REPORT        REPLACE             FENCED node life                      FENCE node
 
-The reply to a list request is ITEMCOUNT n, n ITEMs and STATUS 0. The reply to any other request, and any error at any
-time, is a STATUS. Codes are positive errnos; 114 (EALREADY) tells the client to go ahead and mount. The client closes
-the connection.
+The reply to a list request is ITEMCOUNT n, n ITEMs and STATUS 0 (lists.py). The reply to any other request, and any
+error at any time, is a STATUS. Codes are positive errnos; 114 (EALREADY) tells the client to go ahead and mount. The
+client closes the connection.
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import astuple
-from errno import EBADMSG
-from typing import ClassVar, Final, Protocol, TypeAlias, assert_never
+from typing import ClassVar, Final, TypeAlias, assert_never
 
 from protocol import framing
-from protocol.framing import MAX_TEXT, BadMessage, command, join_words, read, shown, to_bytes, to_text
+from protocol.framing import BadMessage, command, join_words, read, shown, to_bytes
 from protocol.frozen import frozen
-
-MAX_ITEM: Final = MAX_TEXT - len("ITEM ")
-"""Maximum length of an item, in bytes."""
 
 MOUNT_SERVICE: Final = "ocfs2"
 """The service name that mount.ocfs2, and ocfs2_hb_ctl when the kernel runs it, use for a mount."""
@@ -237,89 +233,6 @@ def status(code: int, text: str) -> bytes:
     return framing.encode_sentence(f"{Status.word} {code}", text or ("OK" if code == 0 else f"Error {code}"))
 
 
-def items(texts: Iterable[str]) -> list[bytes]:
-    """Encode the reply to a list request: ITEMCOUNT, one ITEM per string, and STATUS 0 OK.
-
-    Raises:
-        BadMessage: a string is empty, which readers reject.
-        TextTooLong: a string is longer than 250 bytes or contains a NUL.
-    """
-    records = [_item(text) for text in texts]
-    return [framing.encode(b"ITEMCOUNT %d" % len(records)), *records, _LIST_ENDS]
-
-
-def document(text: str) -> list[bytes]:
-    """Encode the reply to DUMP or REPORT: split the text into pieces and send them as `items` does.
-
-    No piece is empty or ends inside a UTF-8 character. This never fails: characters that a record cannot carry (JSON
-    escapes them anyway) are replaced as in `framing.sendable`.
-    """
-    raw = framing.sendable(text)
-    pieces = []
-    at = 0
-    while at < len(raw):
-        # The byte after the limit shows whether a character straddles it.
-        piece = framing.cut(raw[at : at + MAX_ITEM + 1], MAX_ITEM)
-        pieces.append(to_text(piece))
-        at += len(piece)
-    return items(pieces)
-
-
-class ListError(Exception):
-    """A list reply failed or is incomplete.
-
-    Attributes:
-        code: the daemon's error code, or EBADMSG if its messages were out of order.
-    """
-
-    def __init__(self, sentence: str, code: int = EBADMSG) -> None:
-        super().__init__(sentence)
-        self.code = code
-
-
-class HasKeyword(Protocol):
-    """Any message with a keyword, of this protocol or another."""
-
-    word: ClassVar[str]
-
-
-class ListReader:
-    """Reads the reply to a list request, with the same checks and error messages as upstream's library."""
-
-    def __init__(self) -> None:
-        self._expected: int | None = None
-        self._items: list[str] = []
-        self._done = False
-
-    def feed(self, message: HasKeyword) -> tuple[str, ...] | None:
-        """Consume the next message. Return all items once the list is complete, and None until then.
-
-        Raises:
-            ListError: the daemon reported an error, or the message is out of order. The reader is then unusable.
-        """
-        match message:
-            case Status(code=code, text=text) if code:
-                raise ListError(f"Error {code} from daemon: {text}", code)
-            case Status():
-                if self._done or self._expected != len(self._items):
-                    raise ListError("Unexpected STATUS 0 from daemon")
-                self._done = True
-                return tuple(self._items)
-            case ItemCount(count=count):
-                if self._expected is not None:
-                    raise ListError("Unexpected itemcount")
-                self._expected = count
-            case Item(text=text):
-                if len(self._items) >= (self._expected or 0):
-                    raise ListError("Too many items!")
-                if not text:
-                    raise ListError("Empty item message")
-                self._items.append(text)
-            case _:
-                raise ListError(f"Unexpected message {message.word} from daemon")
-        return None
-
-
 def _text(message: ClientMessage) -> bytes:
     match message:
         case Mount():
@@ -417,10 +330,6 @@ def _item_text(text: str) -> bytes:
     return join_words(Item.word, text)
 
 
-def _item(text: str) -> bytes:
-    return framing.encode(_item_text(text))
-
-
 def _check_code(code: int, word: str, low: int) -> None:
     if not low <= code <= _INT_MAX:
         raise BadMessage(f"{word} cannot carry the code {code}: it must be from {low} to {_INT_MAX}")
@@ -447,5 +356,3 @@ _FORMS: Final[Mapping[bytes, tuple[int, Callable[..., ClientMessage]]]] = {
     b"FENCED": (1, _fenced),
     b"REPLACE": (0, Replace),
 }
-
-_LIST_ENDS: Final = status(0, "OK")

@@ -11,9 +11,9 @@ import struct
 from collections.abc import Mapping
 from typing import Final
 
-from protocol import handshake
+from protocol import blocks
+from protocol.blocks import Mode, magic_of
 from protocol.framing import BadMessage
-from protocol.handshake import Mode, magic_of
 
 CHANNEL: Final = "o2cb_timeouts"
 MAGICS: Final = {
@@ -28,7 +28,7 @@ _VALUE: Final = struct.Struct("<I")
 
 def encode(values: Mapping[str, int]) -> bytes:
     """Encode time-outs, given by name."""
-    return handshake.encode({MAGICS[key]: _VALUE.pack(value) for key, value in values.items()})
+    return blocks.encode({MAGICS[key]: _VALUE.pack(value) for key, value in values.items()})
 
 
 def decode(payload: bytes) -> dict[str, int]:
@@ -37,8 +37,8 @@ def decode(payload: bytes) -> dict[str, int]:
     Raises:
         BadMessage: it is not a sequence of blocks, or a value is not a u32.
     """
-    blocks = handshake.decode(payload)
+    found = blocks.decode(payload)
     try:
-        return {key: _VALUE.unpack(blocks[magic])[0] for key, magic in MAGICS.items() if magic in blocks}
+        return {key: _VALUE.unpack(found[magic])[0] for key, magic in MAGICS.items() if magic in found}
     except struct.error:
         raise BadMessage(f"a time-out has {_VALUE.size} bytes") from None

@@ -16,7 +16,7 @@ from libo2cb.client.connection import Connection
 from libo2cb.config import Config
 from libo2cb.errors import IoError, O2cbError
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, ReportError, parse
-from protocol import client
+from protocol import client, lists
 from protocol.framing import RECORD
 
 TIMEOUT: Final = 10.0
@@ -94,8 +94,8 @@ def _request_connection(daemon: str, name: str, uids: frozenset[int], timeout: f
         raise Unanswered.from_error(daemon, error, begun, timeout) from error
     except _EndlessError as error:
         raise Unanswered(daemon, "its report is too long", "check which process owns that socket") from error
-    except (client.ListError, ReportError) as error:
-        if isinstance(error, client.ListError) and error.code == errno.EPERM:
+    except (lists.ListError, ReportError) as error:
+        if isinstance(error, lists.ListError) and error.code == errno.EPERM:
             raise Unanswered(daemon, str(error), "run this as root") from error
         raise Unanswered(
             daemon, str(error), "make sure that the tools and the daemons have the same version"
@@ -107,7 +107,7 @@ class _EndlessError(Exception):
 
 
 def _document(connection: Connection, question: client.Report | client.Dump, timeout: float, max_bytes: int) -> str:
-    reader = client.ListReader()
+    reader = lists.ListReader()
     deadline = time.monotonic() + timeout
     connection.send(client.encode(question))
     for _ in range(max_bytes // RECORD):

@@ -39,7 +39,6 @@ STREAMS: Final = tuple(f"{daemon}{stream}" for daemon in DAEMONS for stream in (
 MAX_NODES: Final = 244
 """The number of addresses from 10.0.0.11 to 10.0.0.254."""
 
-_HEAD: tuple[str, ...] = ("NODE", "ADDRESS", "POWER", "ENGINE", "RING", "QUORATE", "MEMBERS", "PROCESSES", "FORCED")
 
 Daemons = Sequence[tuple[str, Sequence[str]]]
 

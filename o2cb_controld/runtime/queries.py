@@ -28,7 +28,7 @@ from o2cb_controld.runtime.heartbeat import HeartbeatWatch
 from o2cb_controld.runtime.kernel import KernelExecutor
 from o2cb_controld.state import State
 from o2cb_controld.status.report import Facts, build
-from protocol import client
+from protocol import client, lists
 from protocol.framing import to_text
 
 HUNG_CALL_SECONDS: Final = 5.0
@@ -170,7 +170,7 @@ class QueryHandler:
     def _send(self, connection: Connection, asked: Query) -> bool:
         ring = isinstance(asked, client.Dump)
         text = to_text(self._logger.ring.text()) if ring else schema.dump(self.report())
-        return all(map(connection.send, client.document(text)))
+        return all(map(connection.send, lists.document(text)))
 
     async def _refresh_snapshot(self, cluster: str) -> None:
         overdue = self._reading is not None

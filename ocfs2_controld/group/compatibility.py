@@ -16,10 +16,11 @@ from collections.abc import Iterable
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.kernel.limits import MAX_NODE
 from ocfs2_controld.core.state import State
+from protocol.blocks import decode, encode
 from protocol.framing import BadMessage
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import Statement
-from protocol.handshake import IS_EXTENDED, KNOWS_EXTENDED, decode, encode, standard
+from protocol.handshake import IS_EXTENDED, KNOWS_EXTENDED, standard
 from protocol.identity import NodeIdentity
 
 

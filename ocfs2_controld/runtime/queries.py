@@ -22,11 +22,12 @@ from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.mount.clients import FSTYPE
 from ocfs2_controld.status.report import Facts, build
-from protocol.client import MAX_ITEM, Dump, ListClusters, ListFs, ListMounts, Report, document, items, status
+from protocol.client import Dump, ListClusters, ListFs, ListMounts, Report, status
 from protocol.framing import cut, to_bytes, to_text
 from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group import GroupTable
 from protocol.identity import Life
+from protocol.lists import MAX_ITEM, document, items
 
 Query: TypeAlias = ListFs | ListMounts | ListClusters | Report | Dump
 

@@ -27,11 +27,12 @@ from ocfs2_controld.core.state import State as OcState
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.links.driver import LINKS
 from protocol import ordering
+from protocol.blocks import decode
+from protocol.blocks import encode as blocks_of
 from protocol.client import Fence, Mount, MountResult, Unmount
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Assembler, Envelope, ViewMember
-from protocol.handshake import GROUP, PROTOCOL, Version, decode, standard
-from protocol.handshake import encode as blocks_of
+from protocol.handshake import GROUP, PROTOCOL, Version, standard
 from protocol.identity import Life
 from tests.cluster.kernel import KernelModel
 from tests.invariants.history import Client as Mounts

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from errno import ENOENT
 from typing import Final
 
-from protocol import client
+from protocol import client, lists
 from protocol.framing import RECORD, BadMessage, Decoder
 from tests.fuzz.scripts import DEVICE, UUID, Script, Step, record
 
@@ -153,12 +153,12 @@ class Runner:
 
 def _listed(sock: socket.socket, asked: client.ClientMessage) -> tuple[str, ...]:
     """The items of a list; none for what nobody knows."""
-    reader = client.ListReader()
+    reader = lists.ListReader()
     try:
         for message in _asked(sock, asked):
             if (items := reader.feed(message)) is not None:
                 return items
-    except client.ListError as error:
+    except lists.ListError as error:
         if error.code == ENOENT:
             return ()
         raise Broken(f"{asked} was answered wrongly: {error}") from error

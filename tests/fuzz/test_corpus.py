@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocol import client
+from protocol import lists
 from protocol.framing import encode
 from tests.fuzz.labs import CORPUS, Target
 from tests.fuzz.running import Broken, Runner, kind, shortest
@@ -88,7 +88,7 @@ def test_a_server_that_answers_wrongly_is_found(answer: bytes) -> None:
     good, bad = socket.socketpair(), socket.socketpair()
     ends = [good[0], bad[0]]
     with good[1] as server, bad[1] as other:
-        server.sendall(b"".join(client.items(["demo"])) * 2)
+        server.sendall(b"".join(lists.items(["demo"])) * 2)
         other.sendall(answer)
         other.shutdown(socket.SHUT_WR)
         with pytest.raises(Broken):

@@ -27,7 +27,7 @@ from libo2cb.sandbox.kernel.dlm.model import DlmKernel
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, clear_fault, clear_stop, set_fault, set_stop
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, TreeNode, parse
-from protocol import client, ordering
+from protocol import client, lists, ordering
 
 if TYPE_CHECKING:  # lab.py makes nodes, and a node knows its lab
     from tests.process.lab import Lab
@@ -250,7 +250,7 @@ class Node:
 
         Both go over one connection, so that the report cannot come before the look.
         """
-        reader = client.ListReader()
+        reader = lists.ListReader()
         with closing(Connection(str(self.home.ordering), TRUSTED)) as connection:
             connection.send(ordering.encode(ordering.Unlocked(number)))
             connection.send(client.encode(client.Report()))

@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from protocol import client
+from protocol import client, lists
 from protocol.framing import RECORD
 from tests.process.conftest import Up
 from tests.process.lab import CLUSTER, OCFS2, Lab, Node, Volume, until
@@ -59,7 +59,7 @@ class Peer:
     def items(self, asked: client.ClientMessage) -> tuple[str, ...]:
         """The items of a list, read as upstream's library reads it."""
         self.say(asked)
-        reader = client.ListReader()
+        reader = lists.ListReader()
         while True:
             answer = self.hear()
             assert answer is not None

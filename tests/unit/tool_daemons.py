@@ -20,7 +20,7 @@ from libo2cb.sandbox.kernel.home import boot
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, dump
-from protocol import client
+from protocol import client, lists
 
 if TYPE_CHECKING:
     import subprocess
@@ -182,7 +182,7 @@ class _Handler:
             case client.Report():
                 report = script.ocfs2 if self.ocfs2 else script.o2cb
                 if report is not None:
-                    for record in client.document(report if isinstance(report, str) else dump(report)):
+                    for record in lists.document(report if isinstance(report, str) else dump(report)):
                         connection.send(record)
             case client.Mount() if script.mount is None:
                 self.node._held.append(connection)

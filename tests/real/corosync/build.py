@@ -12,9 +12,10 @@ import sys
 from collections.abc import Callable
 from typing import Any, Final
 
-from protocol import group, handshake
+from protocol import blocks, group, handshake
+from protocol.blocks import Mode
 from protocol.group import codec
-from protocol.handshake import Handshake, Mode, Subsystem, Version
+from protocol.handshake import Handshake, Subsystem, Version
 
 _CONSTANTS: Final = vars(handshake)
 """What a version is made of; nothing of it is meant to be changed, but by another version."""
@@ -40,7 +41,7 @@ def _block() -> None:
     ours = handshake.standard
 
     def with_one_more(*said: Any) -> Handshake:
-        unknown = handshake.magic_of(Mode.MUST_MATCH, 4711)
+        unknown = blocks.magic_of(Mode.MUST_MATCH, 4711)
         one_more = Subsystem(unknown, "what is not invented yet", Mode.MUST_MATCH, generate=lambda: b"yes")
         return Handshake([*ours(*said)._subsystems.values(), one_more])
 

@@ -16,10 +16,8 @@ from protocol.client import (
     Item,
     ItemCount,
     ListClusters,
-    ListError,
     ListFs,
     ListMounts,
-    ListReader,
     Mount,
     MountResult,
     Replace,
@@ -28,7 +26,6 @@ from protocol.client import (
     Unmount,
 )
 from protocol.framing import BadMessage, Decoder, TextTooLong
-from protocol.ordering import Locked
 
 UUID = "A1B2C3D4E5F60718293A4B5C6D7E8F90"
 
@@ -264,90 +261,3 @@ def test_a_long_status_is_cut_between_characters() -> None:
     assert got.decode() == "STATUS 22 " + "\u20ac" * 80 + "..."
     assert client.parse(Decoder().feed(client.status(0, ""))[0]) == Status(0, "OK")
     assert client.parse(Decoder().feed(client.status(5, ""))[0]) == Status(5, "Error 5")
-
-
-def read_list(records: list[bytes]) -> tuple[str, ...] | None:
-    reader = ListReader()
-    got = None
-    for text in Decoder().feed(b"".join(records)):
-        assert got is None
-        got = reader.feed(client.parse(text))
-    return got
-
-
-def test_an_answered_list_is_itemcount_items_and_status() -> None:
-    assert [record.rstrip(b"\0") for record in client.items(["one", "and  two "])] == [
-        b"ITEMCOUNT 2",
-        b"ITEM one",
-        b"ITEM and  two ",
-        b"STATUS 0 OK",
-    ]
-
-
-@settings(deadline=None)
-@given(st.lists(some))
-def test_a_list_is_read_as_it_was_answered(texts: list[str]) -> None:
-    assert read_list(client.items(texts)) == tuple(texts)
-
-
-def test_an_item_that_no_reader_would_accept_is_refused() -> None:
-    assert read_list(client.items(["x" * client.MAX_ITEM])) == ("x" * 250,)
-    with pytest.raises(TextTooLong):
-        client.items(["x" * 251])
-    with pytest.raises(BadMessage):
-        client.items(["a", ""])
-
-
-@settings(deadline=None)
-@given(st.one_of(st.text(min_size=200), st.text("\u20ac\U0001f600a", min_size=200, max_size=900), st.text()))
-def test_the_pieces_of_a_document_join_to_the_document(text: str) -> None:
-    text = text.replace("\0", "")
-    pieces = read_list(client.document(text))
-    assert pieces is not None
-    assert "".join(pieces) == text
-    assert all(0 < len(piece.encode()) <= client.MAX_ITEM for piece in pieces)
-
-
-@settings(deadline=None)
-@given(st.binary(min_size=240, max_size=800))
-def test_a_document_may_hold_bytes_that_are_no_text(raw: bytes) -> None:
-    text = framing.to_text(raw.replace(b"\0", b"\x80"))
-    pieces = read_list(client.document(text))
-    assert pieces is not None
-    assert "".join(pieces) == text
-
-
-def test_a_document_never_fails() -> None:
-    assert read_list(client.document("")) == ()
-    assert read_list(client.document("a\0b\ud83d")) == ("a\u2400b\\ud83d",)
-
-
-@pytest.mark.parametrize(
-    ("texts", "sentence", "code"),
-    [
-        ([b"ITEM x"], "Too many items!", errno.EBADMSG),
-        ([b"ITEMCOUNT 1", b"ITEM x", b"ITEM y"], "Too many items!", errno.EBADMSG),
-        ([b"ITEMCOUNT 0", b"ITEM x"], "Too many items!", errno.EBADMSG),
-        ([b"ITEMCOUNT 1", b"ITEMCOUNT 1"], "Unexpected itemcount", errno.EBADMSG),
-        ([b"STATUS 0 OK"], "Unexpected STATUS 0 from daemon", errno.EBADMSG),
-        ([b"ITEMCOUNT 2", b"ITEM x", b"STATUS 0 OK"], "Unexpected STATUS 0 from daemon", errno.EBADMSG),
-        ([b"ITEMCOUNT 0", b"STATUS 0 OK", b"STATUS 0 OK"], "Unexpected STATUS 0 from daemon", errno.EBADMSG),
-        ([b"ITEMCOUNT 1", b"ITEM "], "Empty item message", errno.EBADMSG),
-        ([b"ITEMCOUNT 1", b"DUMP"], "Unexpected message DUMP from daemon", errno.EBADMSG),
-        ([b"STATUS 22 Invalid cluster name"], "Error 22 from daemon: Invalid cluster name", 22),
-        ([b"ITEMCOUNT 1", b"ITEM x", b"STATUS 5 gone"], "Error 5 from daemon: gone", 5),
-        ([b"STATUS -16 busy"], "Error -16 from daemon: busy", -16),
-    ],
-)
-def test_a_list_reader_is_as_strict_as_upstream(texts: list[bytes], sentence: str, code: int) -> None:
-    reader = ListReader()
-    for text in texts[:-1]:
-        reader.feed(client.parse(text))
-    with pytest.raises(ListError) as caught:
-        reader.feed(client.parse(texts[-1]))
-    assert (str(caught.value), caught.value.code) == (sentence, code)
-
-
-def test_a_list_reader_names_words_of_the_other_vocabulary_too() -> None:
-    with pytest.raises(ListError, match="Unexpected message LOCKED from daemon"):
-        ListReader().feed(Locked(1))

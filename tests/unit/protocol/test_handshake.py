@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from protocol import handshake
+from protocol.blocks import Mode, decode, encode, magic_of, mode_of
 from protocol.framing import BadMessage
 from protocol.handshake import (
     GROUP,
@@ -18,11 +18,9 @@ from protocol.handshake import (
     PROGRAM,
     PROTOCOL,
     Handshake,
-    Mode,
     Refusal,
     Subsystem,
     Version,
-    magic_of,
     program_of,
     standard,
 )
@@ -35,8 +33,8 @@ OPTIONAL = magic_of(Mode.OPTIONAL, 100)
 
 def changed(raw: bytes, changes: dict[int, bytes | None]) -> bytes:
     """The blocks with some of them replaced, added, or (None) taken out."""
-    blocks: dict[int, bytes | None] = {**handshake.decode(raw), **changes}
-    return handshake.encode({magic: data for magic, data in blocks.items() if data is not None})
+    blocks: dict[int, bytes | None] = {**decode(raw), **changes}
+    return encode({magic: data for magic, data in blocks.items() if data is not None})
 
 
 LINKS = standard(7777).blocks()
@@ -107,9 +105,9 @@ def test_the_daemons_of_cd970a4_come_to_the_same_verdict(tmp_path: Path) -> None
 def test_a_mode_is_known_from_a_magic_alone() -> None:
     for mode in Mode:
         for number in (0, 1, 16383):
-            assert handshake.mode_of(magic_of(mode, number)) is mode
+            assert mode_of(magic_of(mode, number)) is mode
     with pytest.raises(BadMessage, match="mode"):
-        handshake.mode_of(0x3FFF)
+        mode_of(0x3FFF)
     with pytest.raises(ValueError, match="16384"):
         magic_of(Mode.OPTIONAL, 16384)
 
@@ -143,31 +141,31 @@ magics = st.builds(magic_of, st.sampled_from(Mode), st.integers(0, 16383))
 @settings(deadline=None)
 @given(st.dictionaries(magics, st.binary(max_size=300), max_size=8))
 def test_blocks_are_read_back(blocks: dict[int, bytes]) -> None:
-    assert handshake.decode(handshake.encode(blocks)) == blocks
+    assert decode(encode(blocks)) == blocks
 
 
 @pytest.mark.parametrize("end", range(1, 22))
 def test_truncated_blocks_are_a_bad_message(end: int) -> None:
     raw = standard(7777).blocks()
     if end in (6, 14):
-        assert len(handshake.decode(raw[:end])) == end // 6
+        assert len(decode(raw[:end])) == end // 6
         return
     with pytest.raises(BadMessage, match="truncated"):
-        handshake.decode(raw[:end])
+        decode(raw[:end])
 
 
 def test_a_block_twice_or_of_the_reserved_mode_is_a_bad_message() -> None:
     with pytest.raises(BadMessage, match="twice"):
-        handshake.decode(struct.pack("<HHHH", OPTIONAL, 0, OPTIONAL, 0))
+        decode(struct.pack("<HHHH", OPTIONAL, 0, OPTIONAL, 0))
     with pytest.raises(BadMessage, match="mode"):
-        handshake.decode(struct.pack("<HH", 1, 0))
+        decode(struct.pack("<HH", 1, 0))
 
 
 @settings(deadline=None)
 @given(st.binary(max_size=80))
 def test_garbage_is_blocks_or_a_bad_message_and_always_a_verdict(raw: bytes) -> None:
     try:
-        handshake.decode(raw)
+        decode(raw)
         readable = True
     except BadMessage:
         readable = False
@@ -278,10 +276,10 @@ def test_a_comparison_of_its_own_sees_only_data_of_the_registered_length() -> No
             )
         ]
     )
-    near, far = (handshake.encode({MUST: struct.pack("<I", idle)}) for idle in (30_009, 30_010))
+    near, far = (encode({MUST: struct.pack("<I", idle)}) for idle in (30_009, 30_010))
     assert ours.compare_nodes(ours.blocks(), near, "A", "B") is None
     assert "node A has 30004 ms, but node B has 30010 ms" in sentence(ours.compare_nodes(ours.blocks(), far, "A", "B"))
-    short = handshake.encode({MUST: b"\x01"})
+    short = encode({MUST: b"\x01"})
     assert "node B has 0x01" in sentence(ours.compare_nodes(ours.blocks(), short, "A", "B"))
 
 
@@ -291,7 +289,7 @@ def test_who_does_not_know_a_block_blames_the_same_nodes_as_who_does() -> None:
         [Subsystem(MUST, "idle", Mode.MUST_MATCH, lambda: b"a", compare=lambda one, other: bool(one and other))]
     )
     ignorant = Handshake([])
-    nodes = [("A", handshake.encode({MUST: b"a"})), ("B", handshake.encode({MUST: b"b"})), ("C", b"")]
+    nodes = [("A", encode({MUST: b"a"})), ("B", encode({MUST: b"b"})), ("C", b"")]
     assert knowing.first_refusal(nodes[:2]) is None
     verdicts = [judge.first_refusal(nodes) for judge in (knowing, knowing, ignorant)]
     assert {(v.node, v.other_node) for v in verdicts if v} == {("A", "C")}
@@ -301,7 +299,7 @@ def test_who_does_not_know_a_block_blames_the_same_nodes_as_who_does() -> None:
 KEYS = [MUST, NEGOTIATED, OPTIONAL, PROTOCOL, O2CB_PORT, LOCK_MANAGER, GROUP]
 few = st.sampled_from([b"", b"\x01\x00", bytes(Version(1, 0)), bytes(Version(1, 3)), bytes(Version(2, 0))])
 some_blocks = st.one_of(
-    st.dictionaries(st.sampled_from(KEYS), few).map(handshake.encode),
+    st.dictionaries(st.sampled_from(KEYS), few).map(encode),
     st.just(b"\x01"),
 )
 
@@ -314,7 +312,7 @@ def test_nobody_is_refused_exactly_when_each_two_fit(raw: Sequence[bytes]) -> No
     pairs = [ours.compare_nodes(a, b, m, n) for (m, a), (n, b) in itertools.combinations(nodes, 2)]
     alone = [ours.first_refusal([node]) for node in nodes]
     assert (ours.first_refusal(nodes) is None) == (not any(pairs) and not any(alone))
-    if nodes and ours.first_refusal(nodes) is None and all(GROUP in handshake.decode(blocks) for blocks in raw):
+    if nodes and ours.first_refusal(nodes) is None and all(GROUP in decode(blocks) for blocks in raw):
         ours.lowest(raw)
 
 
@@ -335,7 +333,5 @@ def test_the_programs_version_is_told_and_refuses_nobody() -> None:
         assert other.compare_nodes(ours.blocks(), other.blocks(), "A", "B") is None
     assert program_of(standard(7777).blocks()) == ""
     assert program_of(standard(7777, "x" * 100).blocks()) == "x" * 32
-    assert program_of(handshake.encode({PROGRAM: b"\x1b[2J\xff"})) == "?[2J\ufffd", (
-        "what a peer says is shown to people"
-    )
+    assert program_of(encode({PROGRAM: b"\x1b[2J\xff"})) == "?[2J\ufffd", "what a peer says is shown to people"
     assert program_of(b"truncated") == ""

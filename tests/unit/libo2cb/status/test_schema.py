@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from libo2cb.status.schema import SCHEMA, O2cbReport, Ocfs2Report, ReportError, dump, parse, utc_text
-from protocol import client, framing
+from protocol import client, framing, lists
 from tests.expected import check
 from tests.unit import samples
 
@@ -46,9 +46,9 @@ def test_golden_documents_are_read_back_as_the_same_reports() -> None:
 @given(st.text(st.characters(codec="utf-8"), max_size=600))
 def test_a_report_travels_through_records_whatever_its_names(name: str) -> None:
     report = samples.o2cb(local_name=name)
-    reader, decoder = client.ListReader(), framing.Decoder()
+    reader, decoder = lists.ListReader(), framing.Decoder()
     items = None
-    for record in client.document(dump(report)):
+    for record in lists.document(dump(report)):
         (text,) = decoder.feed(record)
         items = reader.feed(client.parse(text))
     assert items is not None

@@ -66,7 +66,7 @@ def test_as_people_edit_it(convert, old, new):
         ("number = 1", "number = 255", "not a number from 0 to 254"),
         ("10.99.0.2", "n2", 'line 10: ip_address: "n2" is not an IPv4'),
         ("\nnode:", "\n", "line 9: ip_port is also set in line 2"),
-        ("\tname = n2\n", "", "line 8: name: this node has none"),
+        ("\tname = n2\n", "", "line 8: name: missing in this node"),
         ("name = demo", "name = prod", 'no "cluster:" stanza has the name demo'),
         ("ip_port", "port", "line 2"),
         pytest.param(CONF, "", "is it the right file", id="empty"),

@@ -16,7 +16,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.screens import status
 from o2cb_controld.runtime.heartbeat import HeartbeatWatch, RegionLog, Sample, sample
 from o2cb_controld.state import State
-from protocol import handshake, timeouts
+from protocol import blocks, timeouts
 from tests.unit import samples
 
 DEFAULTS = {"dead_threshold": 31, "idle_timeout_ms": 30000, "keepalive_delay_ms": 2000, "reconnect_delay_ms": 2000}
@@ -118,7 +118,7 @@ def test_differences_last_only_as_long_as_their_peer():
         late = [("dead_threshold", 9)]
         assert after(ChannelMembers((peer,), ((peer, Reason.JOIN),), ())) == late
         assert channel.sent.qsize() == 1
-        newer = timeouts.encode(DEFAULTS | {"idle_timeout_ms": 9000}) + handshake.encode({0x7FFF: b"unknown"})
+        newer = timeouts.encode(DEFAULTS | {"idle_timeout_ms": 9000}) + blocks.encode({0x7FFF: b"unknown"})
         for end in (ChannelMembers((), (), ((peer, Reason.NODEDOWN),)), ChannelDown(""), Delivered(peer, b"\x10@\0\0")):
             assert after(Delivered(peer, newer)) == [*late, ("idle_timeout_ms", 9000)]
             assert after(end) == late

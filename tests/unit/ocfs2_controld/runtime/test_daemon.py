@@ -49,7 +49,7 @@ from ocfs2_controld.runtime.mount_table import (
     resolve_device,
 )
 from ocfs2_controld.runtime.ordering_client import OrderingClient
-from protocol import client, ordering
+from protocol import client, lists, ordering
 from protocol.framing import RECORD, Decoder
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.identity import NodeIdentity
@@ -488,7 +488,7 @@ class Desk:
             trusted=trusted,
             max_per_uid=1000,
             post=self.told.put_nowait,
-            answer=lambda asked: client.items([f"the answer to {asked.word}"]),
+            answer=lambda asked: lists.items([f"the answer to {asked.word}"]),
             write_log=self.notes.append,
             refusal=refusal,
         )

@@ -13,7 +13,8 @@ from libo2cb.sandbox.kernel.tree import boot
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.runtime.ports import settings
-from protocol.handshake import LOCK_MANAGER, decode
+from protocol.blocks import decode
+from protocol.handshake import LOCK_MANAGER
 
 CLUSTER = "kernel/config/dlm/cluster"
 
