@@ -147,7 +147,8 @@ def full_run(c: StockCluster) -> None:
     assert holder("w 0 9") == "ok"
     c.run(1, "mount -o remount,size=$(($(df -k --output=used /run | tail -1) + 64))k /run").worked()
     c.run(1, "cat /dev/zero >/run/filler")
-    assert "No locks available" in c.run(1, f"locker bytes {new_file()} 3000 2>&1").out
+    # The agent collects a command's output in /run, so none comes back from here on.
+    c.run(1, f"locker bytes {new_file()} 3000 2>&1 | grep -q 'No locks available'").worked()
     c.stop(1, OCFS2)
     c.start(1, OCFS2)
     assert [trier("w 4 1"), holder("u 4 1"), trier("w 4 1"), holder("c 0 0"), trier("w 0 9")] == ["EAGAIN", *["ok"] * 4]
