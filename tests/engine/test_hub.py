@@ -141,7 +141,7 @@ def test_a_client_that_does_not_read_is_dropped_and_hurts_nobody() -> None:
         (b"nonsense\n", "invalid request"),
         (b"[1]\n", "invalid request"),
         (b'{"op": "fly"}\n', "unknown request 'fly'"),
-        (b'{"op": "boot"}\n', "no 'node'"),
+        (b'{"op": "boot"}\n', "'node' is missing"),
         (b'{"op": "boot", "node": "n9", "boot": "x"}\n', "the nodes are n1, n2"),
         (b'{"op": "listen", "node": "n1", "listener": ""}\n', "1 to 128"),
         (b'{"op": "listen", "node": "n1", "listener": "a"}\n{"op": "send", "payload": ""}\n', "not a valid request"),

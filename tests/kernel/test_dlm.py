@@ -481,7 +481,7 @@ def test_a_linked_node_stays(dlm: DlmLab) -> None:
     assert dlm.nodes.linked(2) == ["F"]
     with pytest.raises(Pinned) as refusal:
         dlm.nodes.remove_node(2)
-    assert "lockspace F still links it" in str(refusal.value)
+    assert "it is still a member of lockspace F" in str(refusal.value)
     with pytest.raises(Pinned) as refusal:
         dlm.lockspaces.unlink("F", 2)
     assert "it is running; STOP it first" in str(refusal.value)

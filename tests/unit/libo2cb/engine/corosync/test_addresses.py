@@ -37,7 +37,7 @@ def test_where_there_is_no_other_address_the_cause_is_named() -> None:
     assert place.address == LOOP, "who mounts alone goes on doing so"
     assert place.why == "127.0.1.1 is a loopback address, and /etc/hosts assigns it to db1"
     assert place.do == "put the node's address on the cluster network into /etc/hosts"
-    assert "in corosync.conf" in own("127.0.0.1").do
+    assert "into corosync.conf" in own("127.0.0.1").do
 
 
 def test_an_address_that_this_machine_does_not_have_is_named_unless_there_is_one_that_it_has() -> None:
@@ -47,7 +47,7 @@ def test_an_address_that_this_machine_does_not_have_is_named_unless_there_is_one
     # All nodes read the same addresses in corosync.conf, and take the first. So does this one.
     place = own("10.0.0.9", REAL)
     assert (place.address, place.why) == ("10.0.0.9", "no interface of this node has 10.0.0.9")
-    assert "in corosync.conf" in place.do
+    assert "into corosync.conf" in place.do
 
 
 def test_corosyncs_own_address_goes_before_what_the_resolver_says_now() -> None:

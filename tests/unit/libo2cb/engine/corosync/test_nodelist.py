@@ -103,7 +103,7 @@ def test_a_node_without_a_name_is_called_by_its_host_name_or_its_address_and_nev
         "node 2 has no name in corosync.conf and is called 10.0.0.2 after its address, also in other programs" in notes
     )
     _, notes = read(cluster(entry(0, 1, "", "ring_a"), N2), host="db1", ring_a="10.0.0.1")
-    assert "is called ring_a, not db1: write name:" in notes
+    assert "is called ring_a, not db1: set name:" in notes
     nodes, _ = read(cluster(N1, entry(1, 2)))
     assert nodes[1].name == "nodeid 2", "which is the name of no machine"
 
