@@ -57,7 +57,8 @@ def _fault(world, chance, number):
 def _recover(world):
     world.wait(2 * DEAD)
     for number in range(1, OBSERVER):
-        if number not in world.region.beating:
+        # A node whose first write hangs has no timer yet, and never joins.
+        if number not in world.region.beating or world.region.beating[number].write is not None:
             if number in world.nodes:
                 world.power_off(number)
             world.boot(number)
