@@ -5,10 +5,13 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.check.fstab import FstabLine
-from libo2cb.check.line import CheckLine, failed, passed
+from libo2cb.check.line import CheckLine, failed, note, passed
 
 CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.before=o2cb_controld.service")
 """The daemons keep the volume busy, so a shutdown has to stop them before it unmounts it."""
+EXPERIMENTAL: Final = note(
+    "engine", "the engine o2cb is experimental", "read in docs/o2cb.md what has not been tested before you rely on it"
+)
 
 
 def control_line(fstab: Sequence[FstabLine], volume: Path) -> FstabLine | None:

@@ -116,7 +116,9 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         sources = (x.source for x in entries if x.source.startswith("/dev/") or x.fstype in fstab.CLUSTER_TYPES)
         paths += [*(source for source in sources if source.startswith("/")), *volumes.block_devices()]
         groups = volumes.shared_volume_groups()
-        yield from o2cb.check_control_volume(entries, config.engine.volume) if config.engine.volume else ()
+        if config.engine.volume:
+            yield o2cb.EXPERIMENTAL
+            yield from o2cb.check_control_volume(entries, config.engine.volume)
     elif not mounted:
         yield skipped("volumes", "a sandbox has no disks to check, and nothing is mounted")
         return
