@@ -61,20 +61,22 @@ def machines(lab: VmLab) -> Iterator[tuple[System, System]]:
         yield n1, n2
 
 
-def installed(suite: str) -> Path:
-    """What an install of the package adds to a machine. Done here, for it takes an emulated machine minutes."""
+def installed(suite: str, *before: str) -> Path:
+    """What these commands and an install of the package add to a machine. An emulated one would take minutes."""
     package = built(suite)
 
     def make(new: Path) -> None:
         with fresh(suite, PACKAGES[suite]) as chroot:
             shutil.copy(package, chroot.files)
-            chroot.run("dpkg --force-unsafe-io -i *.deb; rm /usr/sbin/policy-rc.d").worked()
+            chroot.run("; ".join((*before, "dpkg --force-unsafe-io -i *.deb", "rm /usr/sbin/policy-rc.d"))).worked()
+            for large in ("var/lib/apt", "var/cache"):
+                shutil.rmtree(chroot.changes / large, ignore_errors=True)
             for name in ("etc", "usr", "var"):
                 shutil.copytree(chroot.changes / name, new / name, symlinks=True)
         for name in ("hosts", "resolv.conf"):
             (new / "etc" / name).unlink()
 
-    return cache.entry(f"programs-installed-{cache.digest([str(package), *PACKAGES[suite]])}", make)
+    return cache.entry(f"programs-installed-{cache.digest([str(package), *PACKAGES[suite], *before])}", make)
 
 
 def debians(suite: str, *names: str) -> dict[str, bytes]:

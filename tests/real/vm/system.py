@@ -17,7 +17,7 @@ import re
 import shutil
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self
@@ -79,16 +79,25 @@ class System:
         number: its place there.
         suite: its release of Debian.
         packages: with these it has no disk with our programs, and waits for the package.
+        disks: images that follow the lab's shared disk.
 
     Raises:
         Unavailable: its disk cannot be made.
     """
 
-    def __init__(self, lab: VmLab, number: int = 1, suite: str = debian.SUITE, packages: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self,
+        lab: VmLab,
+        number: int = 1,
+        suite: str = debian.SUITE,
+        packages: tuple[str, ...] = (),
+        disks: Sequence[Path] = (),
+    ) -> None:
         self.name = f"n{number}"
         self._number = number
         other = "" if suite == debian.SUITE else suite
-        self._hardware = replace(lab.hardware(OTHERS + number), name=self.name, suite=other)
+        hardware = lab.hardware(OTHERS + number)
+        self._hardware = replace(hardware, name=self.name, suite=other, disks=(*hardware.disks, *disks))
         self._guest: Guest | None = None
         self._past = ""
         linux = kernel.fetch(other)
@@ -97,8 +106,8 @@ class System:
         self._home = Path(tempfile.mkdtemp(prefix=f"system{number}-", dir=lab.home))
         self._disks = []
         self._fstab = "" if packages else OWN_FSTAB
-        disks = {"root": installed.disk} | ({} if packages else {"programs": debian.programs(installed)})
-        for name, disk in disks.items():
+        images = {"root": installed.disk} | ({} if packages else {"programs": debian.programs(installed)})
+        for name, disk in images.items():
             # What is written goes into a file of this machine's own.
             own = self._home / name
             cache.run("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", str(disk), str(own))
