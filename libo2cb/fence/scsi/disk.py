@@ -90,7 +90,7 @@ def _words(program: str) -> list[str]:
     try:
         return shlex.split(program)  # as the agents do
     except ValueError as error:
-        raise DeviceError(f"{program} is no command line: {error}", "correct it in controld.toml") from None
+        raise DeviceError(f"{program} is not a valid command line: {error}", "correct it in controld.toml") from None
 
 
 def parse(disk: str, reservation: str, keys: str) -> Reading:
