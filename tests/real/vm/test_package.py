@@ -82,8 +82,8 @@ def test_eight_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pa
 def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: Pair) -> None:
     n1, n2 = pair
     with unharmed(n2):
-        in_order(n1.shut_down(how="reboot"), "writer", MOUNT, OCFS2, O2CB, "corosync")
-    in_order(n2.shut_down(), "writer", MOUNT, OCFS2, O2CB, "corosync")
+        in_order(n1.shut_down(how="reboot"), "writer", MOUNT, OCFS2, O2CB, "corosync.service")
+    in_order(n2.shut_down(), "writer", MOUNT, OCFS2, O2CB, "corosync.service")
     n1.boot()
     n1.until("sleep 2; systemctl is-active multi-user.target")
     n1.until("sleep 2; journalctl -b -u ocfs2-cluster | grep quorum")
@@ -229,7 +229,9 @@ def test_lvm_comes_and_goes_in_order_and_lvmlockd_adopts_its_locks(pair: Pair) -
             node.until(f"vgchange --addtag {node.name} vg", 120)
             assert "LK LV sh" in run(node, "lvmlockctl --info")
     with unharmed(n1):
-        in_order(n2.shut_down(how="reboot"), "writer", MOUNT, "ocfs2-lvm", "lvmlocks", "lvmlockd", OCFS2, "corosync")
+        in_order(
+            n2.shut_down(how="reboot"), "writer", MOUNT, "ocfs2-lvm", "lvmlocks", "lvmlockd", OCFS2, "corosync.service"
+        )
         n2.boot()
         write(n2)
     for node in pair:

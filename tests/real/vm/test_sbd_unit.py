@@ -47,7 +47,7 @@ def test_sbd_runs_from_before_the_first_mount_until_after_the_last(vms):
             run(machine, "ocfs2_ctl replace")
             assert "msgwait 35 s" in machine.until("sleep 2; ocfs2_ctl fence test n1")
             assert machine.run("systemctl stop sbd").code != 0
-        in_order(machine.shut_down(how="reboot"), MOUNT, OCFS2, "corosync", "sbd")
+        in_order(machine.shut_down(how="reboot"), MOUNT, OCFS2, "corosync.service", "sbd")
 
         machine.boot()
         machine.until(f"sleep 2; systemctl is-active {MOUNT}")
