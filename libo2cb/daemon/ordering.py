@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+import struct
 from collections import Counter
 from dataclasses import replace
 from typing import Final, Protocol
@@ -14,6 +15,7 @@ from libo2cb.wording import shortage
 
 _FIRST_PAUSE: Final = 0.01
 _MAX_PAUSE: Final = 1.0
+_BACKLOG_WAIT: Final = struct.pack("@ll", 0, 20_000)  # seconds and microseconds
 
 
 class RecordClientHandler(Protocol):
@@ -145,9 +147,12 @@ class RecordClient:
 
     def _reach(self) -> tuple[socket.socket, int, int]:
         """Connect, and return the socket with the server's pid and uid. Raises OSError."""
-        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
-            connect_to_daemon(sock, self.name)  # a Unix socket connects immediately or not at all
+            # While a user's flood keeps the backlog full, only a blocking connect gets a turn.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, _BACKLOG_WAIT)
+            connect_to_daemon(sock, self.name)
+            sock.setblocking(False)
             pid, uid, _ = peer_credentials(sock)
         except OSError:
             sock.close()

@@ -27,6 +27,7 @@ from protocol.framing import RECORD, encode_sentence
 _BACKLOG: Final = 1024
 _ACCEPTS: Final = 16  # per wake-up
 _ACCEPT_PAUSE: Final = 0.1
+_REFUSAL_PAUSE: Final = 0.005  # root waits 0.3 s behind a full backlog
 _UID_BUDGET: Final = 4  # a uid's output limit, as a multiple of one connection's
 _SPARE_DESCRIPTORS: Final = 256  # for locks, logs, corosync and the mount table
 _OUT_OF_RESOURCES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
@@ -282,20 +283,28 @@ class RecordServer:
             loop.remove_reader(self._listener)
         self._accepting = wanted
 
+    def _pause_accepting(self, seconds: float) -> None:
+        self._accept_or_rest(wanted=False)
+        self._resume = asyncio.get_running_loop().call_later(seconds, lambda: self._accept_or_rest(wanted=True))
+
     def _acceptable(self) -> None:
+        refused = self.violations[Violation.TOO_MANY_CONNECTIONS]
         for _ in range(_ACCEPTS):
             if self._listener is None:
                 return
             try:
                 sock, _address = self._listener.accept()
             except (BlockingIOError, InterruptedError):
-                return
+                break
             except OSError as error:
                 if error.errno in _OUT_OF_RESOURCES:
                     self._refuse_without_room(self._listener)
                     return
                 continue  # that client has already gone
             self._admit(sock)
+        # Refusals bypass the throttle, so a flood of them would take a whole processor away from recovery.
+        if self.violations[Violation.TOO_MANY_CONNECTIONS] > refused:
+            self._pause_accepting(_REFUSAL_PAUSE)
 
     def _admit(self, sock: socket.socket) -> None:
         peer = peer_credentials(sock)
@@ -350,8 +359,7 @@ class RecordServer:
                 )
         with contextlib.suppress(OSError):
             self._reserve = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
-        self._accept_or_rest(wanted=False)
-        self._resume = asyncio.get_running_loop().call_later(_ACCEPT_PAUSE, lambda: self._accept_or_rest(wanted=True))
+        self._pause_accepting(_ACCEPT_PAUSE)
 
 
 def _is_stale_socket(path: str) -> bool:

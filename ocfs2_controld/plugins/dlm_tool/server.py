@@ -37,6 +37,8 @@ TIMEOUT: Final = 10
 """Seconds for a client to send its request and read the answer."""
 CONNECTION_SECONDS: Final = 0.0005
 """Roughly what a connection costs, apart from building the answer."""
+ACCEPT_SECONDS: Final = 0.002
+"""Between two connections, so that a flood of refused ones leaves the processor to recovery."""
 RETRY_SECONDS: Final = 5.0
 _ROOT_ONLY: Final[dict[int, bytes]] = {
     ToolCommand.DUMP: b"only root may read the log\n",  # a fence command may have printed a secret
@@ -92,7 +94,7 @@ class DlmToolServer(Plugin):
                     await asyncio.sleep(0.1)
                 else:
                     self._admit(client)
-                    await asyncio.sleep(0)  # sock_accept does not yield while clients are queued
+                    await asyncio.sleep(ACCEPT_SECONDS)
 
     async def _bind(self, listener: socket.socket, name: str) -> None:
         """Retry until the name is free: any user can have taken it before the first start."""

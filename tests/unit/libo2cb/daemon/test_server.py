@@ -274,6 +274,19 @@ def test_one_uid_has_so_many_connections_and_the_next_is_told(tmp_path: Path) ->
     run(tmp_path, scene, max_per_uid=3)
 
 
+def test_a_flood_of_refused_connections_is_taken_with_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("libo2cb.daemon.server._REFUSAL_PAUSE", 3600)
+
+    async def scene(server: RecordServer, _handler: Echo, name: str) -> None:
+        with ExitStack() as stack:
+            first, *_ = [stack.enter_context(client(name)) for _ in range(100)]
+            for _ in range(10):
+                assert await ask(first, b"x") == b"x"
+            assert server.violations == {Violation.TOO_MANY_CONNECTIONS: 15}
+
+    run(tmp_path, scene, max_per_uid=1)
+
+
 def test_who_is_refused_reads_why_even_if_it_wrote_first(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
         with client(name) as first, client(name) as second:
