@@ -174,7 +174,7 @@ class SearchWorld(Machines):
             yield Option(("deadline", me), not quorate, "deadline" if quorate else "")
         if waiting and b.client:
             yield Option(("client dies", me), False, "client")
-        if b.grace and (state.away or state.channel.change is None or any(x.owed for x in state.locals.values())):
+        if b.grace and (state.away or state.channel.change is None or any(x.awaited for x in state.locals.values())):
             yield Option(("grace", me), False, "grace")
 
     def fusable(self, choice: Choice) -> bool:
