@@ -40,7 +40,7 @@ def test_nobody_stops_for_a_daemon_that_is_killed_and_started_again(up: Up) -> N
     n1.event(OCFS2, "away", fs=vm.uuid)
     mount = n3.begin_mount(vm, "/vm")
     waits = n1.group(vm, queue=["n3"])
-    assert waits.queue[0].why.startswith("ocfs2_controld on n2 silent")
+    assert waits.queue[0].why.startswith("ocfs2_controld on n2 has not responded")
     assert not mount.ended()
     assert not n1.lines(OCFS2, "group_stopped")
     n2.start(OCFS2)

@@ -84,7 +84,7 @@ def test_a_live_members_new_address_asks_for_its_unmount(up: Up) -> None:
     n1.group(vm, members=["n1", "n2"], links=[1, 2])
     lab.hub("readdress", node="n2", address="10.0.0.99")
     n1.queued("n2")
-    until("status names the unmount", lambda: "  do   unmount on n2" in status(n1)[1])
+    until("status names the unmount", lambda: "  do   on n2, unmount" in status(n1)[1])
     code, text = status(n1)
     assert code == 2, text
     assert text.startswith("ACTION")
@@ -102,7 +102,7 @@ def test_status_names_why_a_daemon_has_ended_until_it_is_ready_again(up: Up) -> 
     for daemon in DAEMONS:
         n1.signal(daemon, signal.SIGTERM)
     assert [n1.exit_code(daemon) for daemon in DAEMONS] == [0, 0]
-    assert "it ended" not in status(n1)[1], "it was asked to"
+    assert "exited at" not in status(n1)[1], "it was asked to"
 
     n1.home.config.write_text(right.replace("[cluster]", '[cluster]\nname = "other"'))
     n1.start(O2CB)
@@ -131,7 +131,7 @@ def test_a_daemon_that_hangs_is_silent(up: Up) -> None:
     n1.freeze(OCFS2)
     code, text = status(n1)
     assert code == 3, text
-    assert "silent" in text
+    assert "ocfs2_controld does not answer" in text
     n1.thaw(OCFS2)
     n1.ready()
     n1.signal(OCFS2, signal.SIGTERM)

@@ -86,7 +86,7 @@ def test_a_daemon_that_finds_its_name_taken_says_by_whom(lab: ClientLab, node: C
         assert node.exit_code(OCFS2) == 1
         line = node.event(OCFS2, "name_taken")
         assert (line["socket"], line["pid"]) == (SOCKET, thief.pid)
-        assert f"taken by pid {thief.pid} (python3)" in node.event(OCFS2, "exiting")["cause"]
+        assert f"in use by pid {thief.pid} (python3)" in node.event(OCFS2, "exiting")["cause"]
 
         with node.spaces.entered(), pytest.raises(PermissionDenied, match="does not belong to the daemon"):
             Connection(SOCKET)
