@@ -392,7 +392,7 @@ def test_what_cannot_be_dealt_with_is_reported_and_the_port_connects_again(monke
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reports.put_nowait(context))
         async with running_corosync(2) as engine, membership(engine) as (_, ear):
             with monkeypatch.context() as patch:
-                patch.setattr("libo2cb.engine.corosync.assembler.QuorumTracker.hear", _fails)
+                patch.setattr("libo2cb.engine.corosync.assembler.QuorumTracker.handle", _fails)
                 await engine.do(2, "kill")
                 report = await asyncio.wait_for(reports.get(), PATIENCE)
                 assert isinstance(report["exception"], ZeroDivisionError)

@@ -62,7 +62,7 @@ def meanwhile(monkeypatch: pytest.MonkeyPatch, key: str, do: Callable[[], None])
             do()
         return error
 
-    monkeypatch.setattr(handles, "outcome", asked)
+    monkeypatch.setattr(handles, "retry_for_code", asked)
 
 
 @pytest.mark.parametrize("error", [6, 8])
@@ -75,7 +75,7 @@ def test_a_configuration_that_is_not_told_is_asked_for_again_and_nobody_stops(
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):
             with monkeypatch.context() as patch:
-                patch.setattr(handles, "outcome", lambda *_: error)
+                patch.setattr(handles, "retry_for_code", lambda *_: error)
                 await engine.add(2, "10.99.0.2")
                 (told,) = [e for e in await ear.until(has(Configured)) if isinstance(e, Configured)]
                 assert [n.name for n in told.nodes] == ["n1"], "as before"

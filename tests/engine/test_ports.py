@@ -4,6 +4,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
+from itertools import dropwhile
 
 import pytest
 
@@ -202,6 +203,8 @@ def test_a_crash_is_node_down_and_then_the_ring(make: Make) -> None:
             assert isinstance((await lost.until(bool))[-1], EngineDown)
             await world.engine.do(3, "start")
             back = await lost.until(members(*ALL))
+            if make is o2cb:  # the node may read that it was removed before it sees that its heartbeat has ended
+                back = list(dropwhile(lambda event: isinstance(event, EngineDown), back))
             assert isinstance(back[0], EngineUp), "nothing before it"
             # A fresh engine is alone first, without quorum. Whoever connects too late for that does not see it.
             alone = [e for e in back if isinstance(e, Members) and e.members == (3,)]
