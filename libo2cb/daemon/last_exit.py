@@ -95,8 +95,8 @@ def read(run: Path, daemon: str) -> ExitRecord | None:
     killed = left is not None and not left.alive()
     try:
         with _path(run, daemon).open("rb") as file:
-            said = json.loads(file.read(_MAX_BYTES))
-        end, pid = ExitRecord(str(said["cause"]), str(said["at"])), said["pid"]
+            stored = json.loads(file.read(_MAX_BYTES))
+        end, pid = ExitRecord(str(stored["cause"]), str(stored["at"])), stored["pid"]
     except (OSError, ValueError, KeyError, TypeError, RecursionError):
         return ExitRecord() if killed else None
     return ExitRecord() if killed and left is not None and left.pid != pid else end

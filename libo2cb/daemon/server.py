@@ -201,12 +201,12 @@ class RecordServer:
             fd_store.store_descriptor(park_as, self._listener.fileno())
         self._reserve = os.open("/dev/null", os.O_RDONLY | os.O_CLOEXEC)
         self._listener.listen(_BACKLOG)
-        self._accept_or_rest(wanted=True)
+        self._set_accepting(wanted=True)
 
     def close(self) -> None:
         """Release the name and close all connections. The handler is notified of each later, from the loop."""
         if self._listener is not None:
-            self._accept_or_rest(wanted=False)
+            self._set_accepting(wanted=False)
             if self._resume is not None:
                 self._resume.cancel()
             self._unlink_own()
@@ -273,7 +273,7 @@ class RecordServer:
             if (found.st_dev, found.st_ino) == self._inode:
                 Path(self.name).unlink()
 
-    def _accept_or_rest(self, *, wanted: bool) -> None:
+    def _set_accepting(self, *, wanted: bool) -> None:
         if self._listener is None or wanted == self._accepting:
             return
         loop = asyncio.get_running_loop()
@@ -284,8 +284,8 @@ class RecordServer:
         self._accepting = wanted
 
     def _pause_accepting(self, seconds: float) -> None:
-        self._accept_or_rest(wanted=False)
-        self._resume = asyncio.get_running_loop().call_later(seconds, lambda: self._accept_or_rest(wanted=True))
+        self._set_accepting(wanted=False)
+        self._resume = asyncio.get_running_loop().call_later(seconds, lambda: self._set_accepting(wanted=True))
 
     def _acceptable(self) -> None:
         refused = self.violations[Violation.TOO_MANY_CONNECTIONS]

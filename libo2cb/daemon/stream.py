@@ -349,7 +349,7 @@ class RecordStream:
                 break
             else:
                 break
-        self._write_or_rest(wanted=bool(self._out) and self._retry_timer is None)
+        self._set_writing(wanted=bool(self._out) and self._retry_timer is None)
         if self._flushing and not self._out:
             self.close(StreamEnd.CLOSED)
         else:
@@ -386,7 +386,7 @@ class RecordStream:
             if descriptor is not None:
                 descriptor.close()
 
-    def _write_or_rest(self, *, wanted: bool) -> None:
+    def _set_writing(self, *, wanted: bool) -> None:
         if wanted and not self._writing:
             self._loop.add_writer(self._fd, self._flush)
         elif not wanted and self._writing:

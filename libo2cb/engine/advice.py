@@ -45,28 +45,28 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
         device: whether there is a quorum device, which decides which node continues.
         alone: the one of two nodes that has quorum without the other, through more votes or a tie breaker.
     """
-    said: list[str] = []
+    warnings: list[str] = []
     if kind == "manual":
-        said.append(f"{MANUAL_FENCING}: {_OPERATOR}")
+        warnings.append(f"{MANUAL_FENCING}: {_OPERATOR}")
     elif kind == "none":
-        said.append(f"{UNSAFE}: set fencing.command, or fencing.kind to manual")
+        warnings.append(f"{UNSAFE}: set fencing.command, or fencing.kind to manual")
     if nodes != TWO or not kind or device:
-        return tuple(said)
+        return tuple(warnings)
     if alone:
-        said.append(
+        warnings.append(
             f"of the two nodes only {alone} has quorum without the other: if it fails, all filesystems stop until it"
             " is back"
         )
     elif not two_node:
-        said.append(
+        warnings.append(
             "two nodes without two_node: if one fails, the other has no quorum, and stops all filesystems until it is"
             " back"
         )
     elif kind == "manual":
-        said.append(f"{_PARTITION}: both stop their filesystems, both keep writing, and both wait for an operator")
+        warnings.append(f"{_PARTITION}: both stop their filesystems, both keep writing, and both wait for an operator")
     elif kind == "none":
-        said.append(f"{_PARTITION}: both keep using the same filesystems, and data is lost: set fencing.command")
-    return tuple(said)
+        warnings.append(f"{_PARTITION}: both keep using the same filesystems, and data is lost: set fencing.command")
+    return tuple(warnings)
 
 
 def quorum_advice(

@@ -71,13 +71,13 @@ class FenceResult:
     def text(self) -> str:
         """One line, with the end of the output."""
         lines = [" ".join(line.split()) for line in self.output.splitlines()]
-        said = next((line for line in reversed(lines) if line), "")[:TEXT_CHARACTERS]
+        message = next((line for line in reversed(lines) if line), "")[:TEXT_CHARACTERS]
         if self.problem:
-            return f"{self.problem}: {said}" if said else self.problem
+            return f"{self.problem}: {message}" if message else self.problem
         if self.ok:
-            return said or "the fence command reports that it is off"
+            return message or "the fence command reports that it is off"
         how = f"exit code {self.code}" if self.code is None or self.code > 0 else f"killed by signal {-self.code}"
-        return f"{said} ({how})" if said else how
+        return f"{message} ({how})" if message else how
 
 
 def execute(
@@ -160,12 +160,12 @@ def _read(reading: int) -> bytes:
 
 
 def _give_up(process: subprocess.Popen[bytes], timeout: float, title: str) -> str:
-    said = f"{title} did not finish within {timeout:g} s"
+    message = f"{title} did not finish within {timeout:g} s"
     try:
         os.killpg(process.pid, signal.SIGKILL)
         process.wait(KILL_SECONDS)
     except ProcessLookupError:
         process.wait()
     except subprocess.TimeoutExpired:
-        return f"{said}, and was still running {KILL_SECONDS:g} s after SIGKILL"
-    return said
+        return f"{message}, and was still running {KILL_SECONDS:g} s after SIGKILL"
+    return message

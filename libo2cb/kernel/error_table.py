@@ -101,8 +101,8 @@ def _foreign(error: BaseException, told: str) -> str:
     """Describe a non-o2cb exception, without Python's decoration or any file name that is already in `told`."""
     if isinstance(error, OSError) and error.errno is not None:
         names = [shown(n) for n in map(_name_text, (error.filename, error.filename2)) if n and shown(n) not in told]
-        said = errno_text(error.errno)
-        return f"{' -> '.join(names)}: {said}" if names else said
+        description = errno_text(error.errno)
+        return f"{' -> '.join(names)}: {description}" if names else description
     return str(error) or type(error).__name__
 
 

@@ -124,5 +124,5 @@ def check_written(config: Path) -> None:
     try:
         load(config)
     except ConfigError as error:
-        said = (f"{_OPTIONS.get(problem.key, problem.key)}: {problem.text}" for problem in error.problems)
-        raise SandboxError("; ".join(said)) from None
+        sentences = (f"{_OPTIONS.get(problem.key, problem.key)}: {problem.text}" for problem in error.problems)
+        raise SandboxError("; ".join(sentences)) from None

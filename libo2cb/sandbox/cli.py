@@ -270,8 +270,8 @@ def _row(node: Json) -> tuple[str, ...]:
 
 def _kill(sandbox: Sandbox, options: argparse.Namespace) -> int:
     was_on, remark = power.power_off(sandbox, options.node, options.unreceived)
-    said = f"{options.node} is off{('' if was_on else ' already')}: verified, none of its processes is running"
-    _print(f"{said}; {remark}" if remark else said)
+    sentence = f"{options.node} is off{('' if was_on else ' already')}: verified, none of its processes is running"
+    _print(f"{sentence}; {remark}" if remark else sentence)
     return 0
 
 

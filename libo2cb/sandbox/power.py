@@ -154,8 +154,8 @@ def start_daemon(node: NodeHome, daemon: str, command: Sequence[str], *, parks: 
     parked = _stored_descriptors(node)
     try:
         names = ":".join(name for name, _ in parked)
-        told = (f"NOTIFY_SOCKET={node.store}", f"LISTEN_FDS={len(parked)}", f"LISTEN_FDNAMES={names}")
-        managed = ("env", *told, "/bin/sh", "-c", 'export LISTEN_PID=$$; exec "$@"', "sh", *command)
+        variables = (f"NOTIFY_SOCKET={node.store}", f"LISTEN_FDS={len(parked)}", f"LISTEN_FDNAMES={names}")
+        managed = ("env", *variables, "/bin/sh", "-c", 'export LISTEN_PID=$$; exec "$@"', "sh", *command)
         return spawn(managed, log, record, config=node.config, handed=[descriptor for _, descriptor in parked])
     finally:
         for _, descriptor in parked:

@@ -208,15 +208,15 @@ class _ChannelLink(Connection):
             sent += 1
         return sent
 
-    def _handle_callback(self, said: Message | Confchg | TotemConfchg) -> None:
-        match said:
+    def _handle_callback(self, notice: Message | Confchg | TotemConfchg) -> None:
+        match notice:
             case Message():
-                self._session.emit(Delivered(said.sender, said.payload))
+                self._session.emit(Delivered(notice.sender, notice.payload))
             case TotemConfchg():
-                self._session.emit(ChannelRing(said.ring, tuple(sorted(said.nodes))))
+                self._session.emit(ChannelRing(notice.ring, tuple(sorted(notice.nodes))))
             case Confchg():
-                members = tuple(sorted(said.members))
-                joined, left = _changes(said.joined, Reason.JOIN), _changes(said.left, Reason.PROCDOWN)
+                members = tuple(sorted(notice.members))
+                joined, left = _changes(notice.joined, Reason.JOIN), _changes(notice.left, Reason.PROCDOWN)
                 self._session.emit(ChannelMembers(members, joined, left))
 
 

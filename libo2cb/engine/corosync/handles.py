@@ -339,9 +339,9 @@ class Cfg(Handle[Shutdown]):
         return tuple((n, _text(FFI.string(x.to)), bool(x.connected)) for n, x in enumerate(status.links) if x.enabled)
 
 
-def _address(said: Any) -> str:
+def _address(link_address: Any) -> str:
     """Format a socket address; return "" if it is neither IPv4 nor IPv6."""
-    raw = bytes(FFI.buffer(said.address))
+    raw = bytes(FFI.buffer(link_address.address))
     family = int.from_bytes(raw[:2], sys.byteorder)
     if family == socket.AF_INET:
         return socket.inet_ntop(family, raw[4:8])

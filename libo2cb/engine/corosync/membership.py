@@ -190,12 +190,12 @@ class _MembershipLink(Connection):
         if self._attached:
             self._call_cfg(lambda: self._cfg.kill_node(node, reason))
 
-    def _handle_quorum(self, said: NodeList | Quorate) -> None:
-        if (event := self._assembler.handle(said)) is not None:
+    def _handle_quorum(self, notice: NodeList | Quorate) -> None:
+        if (event := self._assembler.handle(notice)) is not None:
             self._session.emit(event)
 
-    def _handle_shutdown(self, said: Shutdown) -> None:
-        if said.flags == SHUTDOWN_REQUEST:
+    def _handle_shutdown(self, notice: Shutdown) -> None:
+        if notice.flags == SHUTDOWN_REQUEST:
             self._question = next(self._questions)
             self._session.emit(ShutdownAsked(self._question))
         else:

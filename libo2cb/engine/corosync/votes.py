@@ -52,8 +52,8 @@ def _nodes(keys: Mapping[str, Value]) -> dict[int, int]:
 
 def _breaker(keys: Mapping[str, Value], numbers: list[int]) -> int:
     """Return the node whose side wins a tie: the lowest, the highest, or the first one listed."""
-    said = keys.get(f"{PREFIX}auto_tie_breaker_node", "lowest")
-    first = said.split()[:1] if isinstance(said, str) else []
+    setting = keys.get(f"{PREFIX}auto_tie_breaker_node", "lowest")
+    first = setting.split()[:1] if isinstance(setting, str) else []
     if first and first[0].isdecimal():
         return int(first[0])
     ends = numbers[-1:] if first == ["highest"] else numbers[:1]

@@ -92,13 +92,13 @@ class PowerDevice(Device):
             evidence.saw_off_while_running()
             why = f"{agent.name} reports that {node} is off, but it is running: a fence would not stop it"
             raise DeviceError(why, self.off_while_running())
-        said = f"{agent.name} answers: {node} is {status}"
+        answer = f"{agent.name} answers: {node} is {status}"
         if status == "on" and (error := evidence.saw_on(forgive=self.off_at_boot)):
-            return f"{said}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack"
+            return f"{answer}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack"
         if evidence.read() is Trust.OFF_WHILE_RUNNING and not self.off_at_boot:
             doubt = f"it once reported off while {node} was running, so a power failure of {node} needs fence ack"
-            return f"{said}; {doubt} (after a repair, remove {evidence.doubt_file})"
-        return said
+            return f"{answer}; {doubt} (after a repair, remove {evidence.doubt_file})"
+        return answer
 
     def off_while_running(self) -> str:
         """What to do when the device reports a running node as off."""

@@ -38,9 +38,9 @@ def ask_to_register(run_dir: Path, timeout: float) -> bool:
         try:
             daemon.sendall(b"unit\n" if from_unit else OPERATOR)
             with daemon.makefile("rb") as lines:
-                said = json.loads(lines.readline())
+                reply = json.loads(lines.readline())
         except (OSError, ValueError):
             raise DeviceError("ocfs2_controld has not answered", "see ocfs2_ctl status") from None
-    if said["why"]:
-        raise DeviceError(said["why"], said["do"] or "ocfs2_controld tries again by itself")
+    if reply["why"]:
+        raise DeviceError(reply["why"], reply["do"] or "ocfs2_controld tries again by itself")
     return True

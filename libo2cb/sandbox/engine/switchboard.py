@@ -106,13 +106,13 @@ class Switchboard:
     def _multicast(self, key: Key, payload: bytes) -> None:
         """Append a message to the total order of the sender's ring."""
         engine = self.engines[key.node]
-        said = Delivered(ChannelMember(key.node, self.ports[key].pid), payload)
+        delivery = Delivered(ChannelMember(key.node, self.ports[key].pid), payload)
         place = engine.spoken + 1
         for n, other in self.engines.items():
             if other.ring == engine.ring:
                 self.engines[n] = replace(other, spoken=place)
         for k in self._channel(key.listener, engine):
-            self._queue(k, QueuedEvent(said, engine.ring, place))
+            self._queue(k, QueuedEvent(delivery, engine.ring, place))
 
     def _gone(self, key: Key, reason: Reason) -> None:
         """Remove a process and its port from the CPG group, and notify the remaining members."""
