@@ -71,6 +71,10 @@ def corosync(case: Case) -> bool:
     return case.setup.engine == "corosync"
 
 
+def systemd(case: Case) -> bool:
+    return case.setup.engine != "sandbox"
+
+
 def links(case: Case) -> bool:
     """Whether links say who lives; with disk heartbeat the kernels do, and ask no daemon."""
     return case.setup.driver != "classic"
@@ -86,8 +90,8 @@ def dlm(case: Case) -> bool:
 
 RULES: Final = (
     Rule(r"corosync|cmap|nodeid\b|/etc/hosts", corosync),
-    Rule(r"systemctl|systemd", corosync),
-    Rule(r"systemctl \w+ o2cb_controld", lambda c: corosync(c) and real(c)),
+    Rule(r"systemctl|systemd", systemd),
+    Rule(r"systemctl \w+ o2cb_controld", lambda c: systemd(c) and real(c)),
     Rule(r"o2cb_sandbox", lambda c: not corosync(c) or not real(c)),
     Rule(r"off, make sure|start ocfs2_controld on \S+;", lambda c: corosync(c) or real(c)),
     Rule(r"modprobe|configfs|debugfs|dmesg|/sys/|as root", real),
@@ -235,6 +239,8 @@ def said(case: Case) -> tuple[str, ...]:
         lines += [*status(facts), headline(facts)]
     if plain:
         lines += [*logged(case), *of_tools(case.setup)]
+    if case.setup.engine == "o2cb":  # its members always have quorum, but the shared scenes take it away
+        lines = [line for line in lines if "corosync-quorumtool" not in line]
     return tuple(dict.fromkeys(lines))
 
 
@@ -244,6 +250,7 @@ def cases() -> list[Case]:
     found = [
         Case(Setup(driver, engine, *(("n1", "/box") if engine == "sandbox" else ())))
         for driver, engine in product(drivers, engines)
+        if engine != "o2cb" or driver == "dlm"  # the configuration allows no other
     ]
     counted = [case for case in found if corosync(case) and real(case)]
     found += [case._replace(votes=votes) for case in counted for votes in VOTES.values()]
