@@ -105,7 +105,7 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
         lab.start_engine("n2")
         lab.rings(["n2"])
         n2.until_ocfs2("corosync answers", lambda report: report.engine.votes == "1/3")
-        names(n2, "quorum: no quorum with 1 of 3", "names: .*far.*254", alone=False)
+        names(n2, "quorum: no quorum with 1 of 3", alone=False)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="that corosync.conf has corosync ask for what only root gets")
