@@ -151,7 +151,7 @@ def test_beside_dlm_controld_asked_to_end_and_at_a_new_address(up: Up) -> None:
         fcntl.lockf(theirs, fcntl.LOCK_EX)
         for daemon in DAEMONS:
             assert f"pid {os.getpid()} holds" in ends(n1.start_again(daemon), 1)
-        assert "dlm_controld runs" in ends(n1.tool("hb_ctl", "-I"), 3)
+        assert "dlm_controld is running" in ends(n1.tool("hb_ctl", "-I"), 3)
     assert changes(n1) == []
     for daemon in DAEMONS:
         n1.start(daemon)
