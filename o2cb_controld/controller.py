@@ -286,9 +286,11 @@ def _report_readiness(s: Step) -> None:
 def _log_long_waits(s: Step) -> None:
     """Log each wait that exceeds `State.report_after`, once per reason (invariant 17)."""
     waits: dict[str, WaitRecord] = {}
+    # A removal becomes a change of address when its node returns. It has waited since it was first queued.
+    began = {wait.node: wait.since for wait in s.state.waits.values() if wait.node}
     for subject, found in current_waits(s.state).items():
         reason = found.why
-        wait = s.state.waits.get(subject) or WaitRecord(s.now, reason, s.now)
+        wait = s.state.waits.get(subject) or WaitRecord(began.get(found.node, s.now), reason, s.now, node=found.node)
         if wait.reason != reason:
             wait = replace(wait, reason=reason, changed=s.now)
         if wait.logged != reason and s.now >= _log_due_at(wait, s.state.report_after):

@@ -223,12 +223,14 @@ class WaitRecord:
         reason: the current reason.
         changed: when the reason last changed.
         logged: the reason last logged; "" if none.
+        node: the number of the node whose change waits; 0 for none.
     """
 
     since: float
     reason: str
     changed: float
     logged: str = ""
+    node: int = 0
 
 
 @frozen
