@@ -87,6 +87,7 @@ class Hardware:
         saved: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
         devices: further arguments of QEMU.
         environ: NAME=VALUE for QEMU, if those need modules that are not installed.
+        kernel_options: further words for the kernel's command line.
     """
 
     name: str
@@ -98,6 +99,7 @@ class Hardware:
     saved: Path | None = None
     devices: Sequence[str] = ()
     environ: Sequence[str] = ()
+    kernel_options: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +125,7 @@ def host(hardware: Hardware, home: Path) -> Boot:
         *("-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"),
         *("-virtfs", f"local,path={home},mount_tag=out,security_model=none"),
     )
-    return Boot(kernel.initrd(linux), "", shares)
+    return Boot(kernel.initrd(linux), hardware.kernel_options, shares)
 
 
 class Machine:

@@ -63,6 +63,7 @@ class Rig:
         label: of the volumes: "pcmk" or "cman".
         slots: journals of each volume.
         suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
+        kernel_options: further words for that kernel's command line.
         control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
         parks: whether the service manager keeps descriptors.
         traced: whether our daemons run under strace, which slows them.
@@ -84,6 +85,7 @@ class Rig:
     label: str = "pcmk"
     slots: int = 4
     suite: str = ""
+    kernel_options: str = ""
     control: str = "ours"
     parks: bool = True
     traced: bool = False
@@ -192,7 +194,8 @@ class StockCluster(Cluster):
 
     def _hardware(self, number: int) -> Hardware:
         images = [disk.image for disk in self.disks]
-        return replace(self.lab.hardware(number), name=f"n{number}", disks=images, suite=self.rig.suite)
+        hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images)
+        return replace(hardware, suite=self.rig.suite, kernel_options=self.rig.kernel_options)
 
     def _new_life(self, number: int) -> None:
         hardware = self._hardware(number)
