@@ -4,6 +4,7 @@ from libo2cb.config.fencing import Fencing
 from libo2cb.config.model import (
     DEFAULT_PATH,
     ENVIRONMENT,
+    STATE_DIR,
     Cluster,
     Config,
     Engine,
@@ -24,6 +25,7 @@ __all__ = [
     "DEFAULT_PATH",
     "ENVIRONMENT",
     "MAX_FILE_BYTES",
+    "STATE_DIR",
     "SUN_PATH_BYTES",
     "Cluster",
     "Config",

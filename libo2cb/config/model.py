@@ -35,6 +35,7 @@ from libo2cb.config.values import (
 )
 
 DEFAULT_PATH: Final = Path("/etc/ocfs2/controld.toml")
+STATE_DIR: Final = Path("/var/lib/ocfs2-controld")
 ENVIRONMENT: Final = "OCFS2_CONTROLD_CONFIG"
 _ENGINE_DEFAULTS: Final[Mapping[str, Mapping[str, Mapping[str, object]]]] = {
     "sandbox": {"fencing": {"kind": "command"}},

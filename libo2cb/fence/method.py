@@ -8,16 +8,14 @@ Every call may block, so the daemon makes it in a thread. An object lives for on
 
 from collections.abc import Collection, Iterable
 from pathlib import Path
-from typing import Final, Self
+from typing import Self
 
 from libo2cb.choose import in_sandbox
-from libo2cb.config import Config, Fencing
+from libo2cb.config import STATE_DIR, Config, Fencing
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.runner import FenceResult
 from libo2cb.status.schema import FenceTest
 from protocol.frozen import frozen
-
-STATE_DIR: Final = Path("/var/lib/ocfs2-controld")
 
 
 @frozen

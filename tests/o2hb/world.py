@@ -146,6 +146,13 @@ class Process:
         self._call()
         return {REGION: self.witness}
 
+    def last_log(self):
+        return self.world.last_logs.get(self.node.number)
+
+    def remember_log(self, log_id):
+        self._call()
+        self.world.last_logs[self.node.number] = log_id
+
     def pin(self):
         self._call()
         self.node.pinned = True
@@ -196,6 +203,7 @@ class World:
     Attributes:
         mounts: whether a node creates a lockspace as soon as its engine is up.
         blind: by node, the others whose heartbeat it does not see.
+        last_logs: by node, what it keeps on its local disk.
         heard: by channel subscription, the messages delivered to it.
     """
 
@@ -205,6 +213,7 @@ class World:
         self.ids = count(1)
         self.mounts = True
         self.blind: dict[int, set[int]] = {}
+        self.last_logs: dict[int, str] = {}
         self.heard: dict[Subscription, list[bytes]] = {}
         self.interrupt = lambda _process: None
         self._members: set[tuple[int, str]] = set()

@@ -23,7 +23,8 @@ Node numbers are O2CB's plus one, because fs/dlm has no node 0. The code refers 
  5. A node that o2hb reports dead is not fenced. Its slot must still show the generation that it armed.
  6. Only a process that saw that generation beat can prove its silence.
  7. Silence lasts twice the dead time, and is counted again after our own heartbeat has stalled.
- 8. A node that was never in this log is unfenced. One that has disarmed needs no fence.
+ 8. A node that was never in this log is unfenced. One that has disarmed needs no fence, until some node comes from
+    another log: then all disarmed nodes are forgotten.
  9. No heartbeat that the log needs is on a shared logical volume.
 10. timeouts.grace exceeds the log's longest stall.
 11. The kernel's cluster stack stays "o2cb", and OCFS2 mounts are not ours (EngineKind.classic_volumes).

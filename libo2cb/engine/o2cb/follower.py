@@ -13,7 +13,7 @@ from libo2cb.engine.o2cb import events
 from libo2cb.engine.o2cb.log import Directory, Log
 from libo2cb.engine.o2cb.record import Record
 from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable, problems
-from libo2cb.engine.o2cb.roster import Backoff, Client, Facts, Intent, Roster, next_roster
+from libo2cb.engine.o2cb.roster import Backoff, Client, Facts, Intent, Roster, is_disarmed, next_roster
 from libo2cb.engine.o2cb.witness import Witness
 from libo2cb.engine.port import ChannelDown, ChannelEvent, Configured, EngineDown, EngineUp, MembershipEvent
 from libo2cb.engine.votes import Votes
@@ -52,6 +52,12 @@ class Machine(Protocol):
 
     def witnesses(self) -> Mapping[str, Witness]:
         """Return what this process has seen in each of those regions. It never blocks."""
+
+    def last_log(self) -> str | None:
+        """Return the id of the log that this node last joined, in any boot; None if there was none."""
+
+    def remember_log(self, log_id: str) -> None:
+        """Store that id durably."""
 
     def pin(self) -> None:
         """Keep the heartbeat running, even if all processes exit and the control volume is unmounted."""
@@ -309,6 +315,10 @@ class Follower:
         is_member = self.roster.has_member(setup.local, self.machine.boot)
         if not is_member and (self._problems(setup) or self.machine.now() < self._backoff.until):
             return Intent.NONE
+        if not is_member and (last := self.machine.last_log()) != self.roster.log_id:
+            if last is not None and any(is_disarmed(self.roster, node) for node in self.roster.nodes):
+                return Intent.FORGET
+            self.machine.remember_log(self.roster.log_id)
         if not self._pinned:
             self.machine.pin()
             self._pinned = True

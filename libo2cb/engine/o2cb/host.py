@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from libo2cb.config import Config
+from libo2cb.config import STATE_DIR, Config
 from libo2cb.engine.o2cb.directory import VolumeDirectory
 from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS, Slot, Witness, observe
@@ -81,13 +81,14 @@ class Host:
 
     Args:
         config: the configuration.
-        root: the directory that contains sys, proc and dev.
+        root: the directory that contains sys, proc, dev and var.
     """
 
     def __init__(self, config: Config, root: Path = Path("/")) -> None:
         self._root = root
         self._volume = config.engine.volume or Path()
         self._pin = config.sockets.run / "pin"
+        self._last_log = root / STATE_DIR.relative_to("/") / "control-log"
         self._heartbeat = DiskHeartbeat(root / "sys/kernel/debug")
         self._device: int | None = None
         self._regions: dict[str, Region] = {}
@@ -138,6 +139,32 @@ class Host:
             f"no OCFS2 volume of the O2CB cluster is mounted on {self._volume} (engine.volume): mount the control"
             " volume, which must not be on a shared logical volume"
         )
+
+    def last_log(self) -> str | None:
+        """Return the id of the log that this node last joined. A damaged file counts as the id of another log."""
+        try:
+            return _text(self._last_log)
+        except FileNotFoundError:
+            return None
+        except OSError:
+            return ""
+
+    def remember_log(self, log_id: str) -> None:
+        """Store that id, so that it outlasts a power loss."""
+        try:
+            self._last_log.parent.mkdir(parents=True, exist_ok=True)
+            self._last_log.write_text(f"{log_id}\n")
+            for path in (self._last_log, *self._last_log.parents[:2]):
+                descriptor = os.open(path, os.O_RDONLY)
+                try:
+                    os.fsync(descriptor)
+                finally:
+                    os.close(descriptor)
+        except OSError as error:
+            raise Unusable(
+                f"{self._last_log} cannot be written ({error.strerror}), and this node must record its control volume"
+                " there before it joins: make that filesystem writable, or free some space on it"
+            ) from error
 
     # O2CB.
 

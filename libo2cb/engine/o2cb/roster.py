@@ -67,6 +67,7 @@ class Intent(Enum):
     """What a process wants for its own node. Only o2cb_controld ever joins or leaves."""
 
     NONE = auto()
+    FORGET = auto()  # it comes from another log, to which the nodes that have left this one may have moved (rule 8)
     JOIN = auto()  # the heartbeat is pinned
     LEAVE = auto()  # no lockspace exists or can be created
 
@@ -131,6 +132,8 @@ def _judged(number: int, entry: Entry, facts: Facts) -> Entry:
 
 
 def _join_or_leave(roster: Roster, facts: Facts) -> Roster:
+    if facts.intent is Intent.FORGET:
+        return replace(roster, nodes=FrozenMap({n: entry for n, entry in roster.nodes.items() if entry.armed}))
     if facts.intent is Intent.JOIN and (armed := generations(facts.witnesses, facts.local)):
         return _with_nodes(roster, {facts.local: Entry(facts.boot, member=True, armed=armed)})
     if facts.intent is Intent.LEAVE and facts.local in roster.nodes:
@@ -157,7 +160,7 @@ def why_no_fence(roster: Roster, witnesses: Mapping[str, Witness], node: int) ->
     """Return why waiting will not disarm this node; empty if it will, or has."""
     entry = roster.nodes.get(node)
     if entry is None:
-        return "it has never joined through this control volume, and may be using another"
+        return "it has not joined through this control volume, and may be using another"
     if entry.member:
         return "it still has a heartbeat, and heartbeat fencing cannot reset a node"
     return why_unprovable(witnesses, node, entry.armed) if entry.armed else ""

@@ -67,6 +67,18 @@ def test_rule_9_no_needed_heartbeat_is_on_a_shared_logical_volume(kernels, host,
     assert [each.partition(",")[0] for each in found] == [f"/dev/{device[:3]} is on a shared logical volume"] * refused
 
 
+def test_the_last_log_is_known_after_a_reboot_and_a_damaged_file_is_not_taken_for_none(kernels, host):
+    assert host.last_log() is None
+    host.remember_log("abc")
+    assert FileHost(kernels.place, 2).last_log() == "abc"
+    file = kernels.root(2) / "var/lib/ocfs2-controld/control-log"
+    file.unlink()
+    file.mkdir()
+    assert host.last_log() == ""
+    with pytest.raises(Unusable, match="control-log cannot be written"):
+        host.remember_log("abc")
+
+
 def test_rule_10_the_grace_time_follows_the_timeouts_of_o2cb(host):
     assert "raise timeouts.grace above 184" in problems(host.setup(), 21064, 184)[0]
     assert "raise timeouts.grace above 304" in problems(replace(host.setup(), dead_seconds=122), 21064, 240)[0]

@@ -41,7 +41,7 @@ def test_a_member_is_not_fenced(fence):
 
 
 def test_rule_8_a_node_that_was_never_in_the_log_is_unfenced(fence):
-    assert "has never joined through this control volume" in fence(3).problem
+    assert "has not joined through this control volume" in fence(3).problem
 
 
 def test_rule_8_a_node_that_has_left_needs_no_fence(world, fence):
