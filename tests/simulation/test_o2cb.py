@@ -2,7 +2,11 @@
 
 import pytest
 
+from libo2cb.choose import choose_mounts
+from libo2cb.config import parse
 from libo2cb.engine.votes import DEFAULT_VOTES
+from libo2cb.kernel import mounts
+from o2cb_controld.events import Signal
 from tests.cluster import one_log
 from tests.cluster.one_log import OneLog
 from tests.search.explore import search
@@ -48,3 +52,21 @@ def test_rule_10_a_stalled_log_costs_a_healthy_node_unless_the_grace_time_is_lon
     world.held.clear()
     world.wait(1)
     assert world.nodes[2].power is survives
+
+
+@pytest.mark.parametrize(("engine", "exits"), [('"o2cb", volume = "/srv/control"', True), ('"corosync"', False)])
+def test_rule_11_the_daemons_could_never_stop_if_the_control_volume_were_theirs(monkeypatch, engine, exits):
+    """It cannot be unmounted while they run. The configuration decides only which mounts they see."""
+    monkeypatch.setattr(mounts, "_read_table", lambda: b"9 1 8:1 / /srv/control rw - ocfs2 /dev/sda1 rw\n")
+    seen = choose_mounts(parse(f'engine = {{ kind = {engine} }}\nkernel.driver = "dlm"')).mounts()
+    world = O2cbRun(0, size=2).world
+    begin(world)
+    world.join(1, "F")
+    world.settle()
+    world.umount(1, "F", silent=True)
+    world.settle()
+    world.kill_ocfs2(1)
+    world.settle()
+    world.nodes[1].mounts["G"] = [mount.mount_point for mount in seen]
+    world.o2cb(1, Signal("SIGTERM"))
+    assert (world.nodes[1].o2cb is None) is exits
