@@ -50,7 +50,7 @@ def read_secrets(path: Path) -> list[Secret]:
     """The options in the file.
 
     Raises:
-        DeviceError: it cannot be read, others can read or change it, or a line is no option.
+        DeviceError: it cannot be read, others can read or change it, or a line is not an option.
     """
     found = []
     for number, line in enumerate(re.split(r"\r\n?|\n", _text(path)), 1):

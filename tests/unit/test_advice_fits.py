@@ -145,8 +145,8 @@ def counting(case: Case) -> Iterator[node_scenes.Node]:
         for here in range(1, size + 1):
             members = tuple(range(1, here + 1))
             for event in (None, EngineDown("it went away"), EngineUp("other", 1, NODES)):
-                # The sandbox counts one vote a node, and waits for nobody.
-                quorate = setup.engine == "sandbox" and 2 * here > size
+                # The sandbox counts one vote a node, and waits for nobody. On O2CB all members have quorum.
+                quorate = setup.engine == "o2cb" or (setup.engine == "sandbox" and 2 * here > size)
                 node = node_scenes.Node(setup).tell(up, Members(Ring(9, 1), quorate, members, members, ()))
                 node.tell(*filter(None, (event,)))
                 node.after(6.0)
@@ -175,7 +175,11 @@ def worlds(setup: Setup) -> tuple[World, ...]:
         if callable(scene) and getattr(scene, "__annotations__", {}).keys() == {"setup", "return"}
     ]
     assert len(scenes) > 9
-    return tuple(scene(setup) for scene in scenes)
+    return tuple(world for scene in scenes if has_quorum(world := scene(setup)) or setup.engine != "o2cb")
+
+
+def has_quorum(world: World) -> bool:
+    return all(node.ocfs2.engine.quorate for node in world.nodes.values() if node.power and node.ocfs2 is not None)
 
 
 def of_groups(case: Case) -> Iterator[Facts]:
@@ -239,8 +243,6 @@ def said(case: Case) -> tuple[str, ...]:
         lines += [*status(facts), headline(facts)]
     if plain:
         lines += [*logged(case), *of_tools(case.setup)]
-    if case.setup.engine == "o2cb":  # its members always have quorum, but the shared scenes take it away
-        lines = [line for line in lines if "corosync-quorumtool" not in line]
     return tuple(dict.fromkeys(lines))
 
 

@@ -100,12 +100,12 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
 
         lab.power_off("n1")
         lab.stop_engine("n2")
-        far = Member(300, "far", ("10.99.0.30",))
+        far = Member(300, "far/away", ("10.99.0.30",))
         file.write_text(configuration((one, two, far), replace(lab.cluster.settings, two_node=False)))
         lab.start_engine("n2")
         lab.rings(["n2"])
         n2.until_ocfs2("corosync answers", lambda report: report.engine.votes == "1/3")
-        names(n2, "quorum: no quorum with 1 of 3", alone=False)
+        names(n2, "quorum: no quorum with 1 of 3", "names: .*far/away.*slash", alone=False)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="that corosync.conf has corosync ask for what only root gets")
