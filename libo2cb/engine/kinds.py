@@ -74,7 +74,7 @@ ENGINES: Final = {
         remedies=Remedies(
             cluster_key="the cluster's name in /etc/ocfs2/cluster.conf",
             cluster="give the cluster a name of 1 to 16 letters and digits in /etc/ocfs2/cluster.conf on all nodes",
-            number="give it a number from 0 to 253 in /etc/ocfs2/cluster.conf on all nodes: the DLM adds one to it",
+            number="give it a number from 0 to 254 in /etc/ocfs2/cluster.conf on all nodes",
             name="give it a name of 1 to 64 bytes without a slash in /etc/ocfs2/cluster.conf on all nodes",
             address="set its ip_address in /etc/ocfs2/cluster.conf on all nodes",
         ),

@@ -36,6 +36,7 @@ class Fencing(Part):
         agents: whether fence agents are used; kind is then "command".
         tests: the last test of each fence device.
         pacemaker: whether Pacemaker fences; kind is then "command".
+        heartbeat: whether O2CB's disk heartbeat proves that a node has reset itself; kind is then "command".
     """
 
     kind: Literal["none", "manual", "command"]
@@ -44,6 +45,7 @@ class Fencing(Part):
     agents: bool = False
     tests: tuple[FenceTest, ...] = ()
     pacemaker: bool = False
+    heartbeat: bool = False
 
 
 class Member(Part):

@@ -219,6 +219,8 @@ def _fencing(report: Ocfs2Report) -> str:
         return "agents"
     if report.fencing.pacemaker:
         return "Pacemaker"
+    if report.fencing.heartbeat:
+        return "heartbeat"
     if report.fencing.kind == "none":
         return "none (UNSAFE: a failed node may still write)"
     return (

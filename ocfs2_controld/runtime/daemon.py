@@ -52,7 +52,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
         self._results: list[ev.Event] = []
         self._worker = Worker("kernel")
         self._mounts = MountMonitor(ports.volumes, self._worker.do, logger.write, sources=ports.driver.needs_sources)
-        self._queries = QueryHandler(config.kernel.driver, logger, lambda: self._state, self.now)
+        self._queries = QueryHandler(config.kernel.driver, logger, lambda: self._state, self.now, config.fencing.kind)
         self._clients = ClientServer(
             config.sockets.clients,
             trusted=ports.trusted,

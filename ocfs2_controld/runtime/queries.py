@@ -120,6 +120,7 @@ class QueryHandler:
         logger: the log.
         state: returns the current state.
         now: the state machine's clock.
+        fence_method: fencing.kind.
 
     Attributes:
         unserved: errno and reason while this kernel cannot serve any MOUNT.
@@ -127,11 +128,14 @@ class QueryHandler:
         extend_report: adds the plugins' facts to a report.
     """
 
-    def __init__(self, driver: str, logger: Logger, state: Callable[[], State], now: Callable[[], float]) -> None:
+    def __init__(
+        self, driver: str, logger: Logger, state: Callable[[], State], now: Callable[[], float], fence_method: str = ""
+    ) -> None:
         self.unserved: tuple[int, str] | None = None
         self.sockets: tuple[_Counts, ...] = ()
         self.extend_report: Callable[[schema.Ocfs2Report], schema.Ocfs2Report] = lambda report: report
         self._driver = driver
+        self._fence_method = fence_method
         self._logger = logger
         self._state = state
         self._now = now
@@ -168,6 +172,7 @@ class QueryHandler:
         facts = Facts(
             process=self._process,
             driver=self._driver,
+            fence_method=self._fence_method,
             made=time.time(),
             signals=self._signals,
             violations={v.value: n for v, n in broken.items()},

@@ -89,10 +89,12 @@ def undelivered_for(state: State, now: float) -> float | None:
 
 
 def detection_wait(state: State, silent: float) -> str:
-    """Return why a healthy corosync may deliver nothing for this long; empty once it is too long."""
+    """Return why a healthy membership layer may deliver nothing for this long; empty once it is too long."""
     limit = state.engine.detection
     if silent >= limit:
         return ""
+    if state.engine.votes.single_partition:
+        return f"a node may have failed, which O2CB takes up to {limit:.0f} s to detect and recover"
     return f"a node may have failed, which corosync takes up to {limit:.0f} s to detect (token and consensus)"
 
 

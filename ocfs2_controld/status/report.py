@@ -58,6 +58,9 @@ _FENCING: Final = {
     ),
     FencingKind.COMMAND: Fencing(kind="command", alone=True, sentence="a failed node is powered off by a command"),
 }
+_BY_HEARTBEAT: Final = Fencing(
+    kind="command", alone=True, heartbeat=True, sentence="a failed node is trusted to reset itself once it is silent"
+)
 _CONDITIONS: Final[dict[str, Literal["ring", "quorum", "fencing", "stopped", "locks"]]] = {
     "ring": "ring",
     "quorum": "quorum",
@@ -85,6 +88,7 @@ class Facts:
         failures: by boot, how often its fence has failed, as announced to all nodes.
         notes: warnings about this kernel, for the operator.
         blocked_since: since when joins are blocked, on the same clock; None while they are not.
+        fence_method: fencing.kind. The state machine knows all automatic methods as a command.
     """
 
     process: DaemonRun
@@ -97,6 +101,7 @@ class Facts:
     failures: Mapping[Life, int] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     blocked_since: float | None = None
+    fence_method: str = ""
 
 
 def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
@@ -122,7 +127,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         notes=(*facts.notes, *state.driver.warnings(state)),
         driver=facts.driver,
         freezes=traits(facts.driver).stop_freezes,
-        fencing=_FENCING[state.settings.fencing],
+        fencing=_BY_HEARTBEAT if facts.fence_method == "heartbeat" else _FENCING[state.settings.fencing],
         o2cb=state.locks.connected,
         survives_corosync_restart=_survives_restart(state),
         groups=_groups(state, now, facts),

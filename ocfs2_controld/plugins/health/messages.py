@@ -54,7 +54,7 @@ def about_network(problem: Problem, node: int, engine: Engine) -> tuple[str, str
     here, peer, target = engine.name(node), engine.name(problem.peer), f"{problem.place} port {problem.port}"
     if problem.kind is Kind.NODE_SILENT:
         limit = f", which takes up to {engine.detection:.0f} s" if engine.detection else ""
-        why = f"it may have failed; locks that need it wait until corosync has removed it{limit}"
+        why = f"it may have failed; locks that need it wait until the cluster has removed it{limit}"
         return f"{peer} does not answer {here}", why, ""
     if problem.kind is Kind.CONNECTION_DEAD:
         do = f"check firewalls, connection tracking and the MTU between {here} and {peer}; or fence one of them"
@@ -65,7 +65,7 @@ def about_network(problem: Problem, node: int, engine: Engine) -> tuple[str, str
     if problem.detail:
         return what, f"{here} cannot send to it: {problem.detail}", f"restore the DLM's address and route on {here}"
     if configured and configured.address != problem.place:
-        why = f"the kernel still uses {problem.place}, while corosync now has {configured.address} for {peer}"
+        why = f"the kernel still uses {problem.place}, while the cluster now has {configured.address} for {peer}"
         return what, why, f"give {peer} its old address back until it has unmounted; or: ocfs2_ctl fence now {peer}"
     do = f"allow TCP port {problem.port} in both directions in the firewalls of {here} and {peer}, and between them"
-    return what, f"corosync reaches {peer}, but a TCP SYN to that port is dropped or rejected", do
+    return what, f"{peer} is a cluster member, but a TCP SYN to that port is dropped or rejected", do

@@ -4,6 +4,7 @@ from dataclasses import replace
 from errno import EPERM
 
 from libo2cb.engine.port import ChannelRing
+from libo2cb.engine.votes import Votes
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import _daemon, status
 from libo2cb.status.verdict import START_ENGINE, Verdict, findings
@@ -37,6 +38,14 @@ def test_corosync_is_not_blamed_within_its_own_timeouts() -> None:
     assert all(finding.tells("corosync takes up to 66 s") for finding in found)
     world.wait(42)
     assert findings(Facts(ocfs2=report(world, 3)))[0].tells("KILL corosync")
+
+
+def test_on_o2cb_the_wait_is_not_put_down_to_corosync() -> None:
+    world = hung()
+    state = world.nodes[3].ocfs2
+    state.engine = replace(state.engine, detection=66.0, votes=Votes(single_partition=True))
+    world.wait(25)
+    assert findings(Facts(ocfs2=report(world, 3)))[0].tells("O2CB takes up to 66 s")
 
 
 def test_an_engine_that_hangs_is_named_once_it_owes_a_word_for_too_long() -> None:

@@ -140,7 +140,7 @@ def test_both_nodes_report_a_blocked_port_at_the_kernels_address_until_it_is_ope
             for node in (it.one, it.two):
                 [problem] = await until(node.problems)
                 assert (problem.kind, problem.node, problem.peer) == ("port_blocked", "n1", "n2")
-                assert problem.why == "the kernel still uses 127.0.0.2, while corosync now has 127.0.1.2 for n2"
+                assert problem.why == "the kernel still uses 127.0.0.2, while the cluster now has 127.0.1.2 for n2"
             it.two.dlm.listen()
             await until(lambda: not it.one.problems() and not it.two.problems())
 
