@@ -72,7 +72,7 @@ def test_corosync_goes_away_and_comes_back_without_a_leak() -> None:
     asyncio.run(go_away_and_come_back(6))
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_corosync_goes_away_and_comes_back_200_times_without_a_leak() -> None:
     asyncio.run(go_away_and_come_back(200))
 

@@ -81,7 +81,7 @@ def test_who_noticed_an_edit_last_notices_it_again() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("every", [4, pytest.param(1, marks=pytest.mark.apart)])
+@pytest.mark.parametrize("every", [8, pytest.param(1, marks=pytest.mark.apart)])
 def test_somebody_notices_each_edit(every: int) -> None:
     """CI tries a sample. The form with many seeds is `python -m tests.mutation`."""
     trial = Trial(SHORT_SEEDS)

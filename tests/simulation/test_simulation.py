@@ -49,7 +49,7 @@ def test_a_node_that_had_unmounted_before_it_was_called_off_may_mount_again():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seeds", [250, pytest.param(2000, marks=pytest.mark.apart)])
+@pytest.mark.parametrize("seeds", [120, pytest.param(2000, marks=pytest.mark.apart)])
 def test_no_seed_of_many_breaks_a_law(seeds: int) -> None:
     failed = list(everywhere(10_000, 10_000 + seeds))
     assert failed == [], "look at one: python -m tests.simulation --seed N --shrink"

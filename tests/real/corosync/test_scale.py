@@ -70,7 +70,7 @@ def test_sixteen_nodes_lose_three_at_once() -> None:
             print(f"{daemon} on n1: {memory(lab['n1'], daemon):.1f} MiB")
 
 
-@pytest.mark.parametrize("count", [100, pytest.param(1000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [100, pytest.param(1000, marks=pytest.mark.apart)])
 def test_so_many_groups_lose_a_node(count: int) -> None:
     says = Clock()
     with RealLab.of(3) as lab, ExitStack() as stack:

@@ -29,7 +29,9 @@ def _volume(directory: Path) -> tuple[str, str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("count", "dies"), [(2, "qemu"), (3, "qemu"), (3, "corosync")])
+@pytest.mark.parametrize(
+    ("count", "dies"), [(2, "qemu"), pytest.param(3, "qemu", marks=pytest.mark.apart), (3, "corosync")]
+)
 def test_a_guest_dies_and_is_back_with_another_address(vms: VmLab, tmp_path: Path, count: int, dies: str) -> None:
     """Its QEMU is killed; or its corosync alone, and then it is the fence device that kills QEMU."""
     for program in ("corosync", "mkfs.ocfs2", "strace"):

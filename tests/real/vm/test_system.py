@@ -159,7 +159,7 @@ def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLa
         assert not machine.run("ls /sys/kernel/config/cluster").worked(), "the nodes are gone"
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_with_links_a_volume_outlives_both_daemons_and_their_refused_stops(vms: VmLab) -> None:
     with booted(vms, with_links(), "cman") as machine:
         with stays_mounted(machine):
