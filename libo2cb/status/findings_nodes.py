@@ -84,7 +84,7 @@ def node_findings(facts: Facts) -> Iterator[Finding]:
                 f"{node.name} cannot be added to the kernel",
                 node.queue_seconds,
                 (
-                    ("why", node.queue or "it is not valid for o2cb"),
+                    ("why", node.queue or "its id, name or address is not valid for the kernel"),
                     ("do", node.do or f"change {node.name} in the cluster's nodelist"),
                 ),
                 node=node.number,

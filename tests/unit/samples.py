@@ -209,6 +209,6 @@ def queued() -> Facts:
 
 def joining() -> Facts:
     """This node's mount of vm-images waits for another node."""
-    why = "n2: there n4's old address is still linked in backup, whose START waits for fencing of n4's last life"
+    why = "n2, which joins first: fence command for n4: attempt 1 is running"
     joiner = Joiner(name="n1", number=1, life=f"1/{BOOT}", seconds=7.2, why=why, gives_up=292.8)
     return Facts(o2cb(), ocfs2(groups=(vm(state="joining", mount_points=(), queue=(joiner,)),)))

@@ -265,7 +265,7 @@ def test_a_waiting_mount_tells_what_for_and_then_how_it_ended(node: Node) -> Non
     assert code == 32
     lines = said.splitlines()
     assert lines[0] == "mount.ocfs2: joining demo in cluster demo"
-    assert "for n2: there n4's old address" in lines[1]
+    assert "for n2, which joins first" in lines[1]
     assert "gives up in 293 s; Ctrl-C leaves nothing behind" in lines[1]
     assert lines[-1].endswith("n2 still links n4's old address (ETIMEDOUT (Connection timed out))")
 
