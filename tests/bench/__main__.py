@@ -72,7 +72,9 @@ def main() -> int:
     result["posix_locks"] = plocks.measure(plocks.SIZES[:2] if options.quick else plocks.SIZES)
     result["recovery_under_flood"] = floods.measure(1 if options.quick else 5)
     result["corosync"] = corosync.measure(quick=options.quick)
-    result["beside_dlm_controld"] = stock.measure(1 if options.quick else 10)
+    runs = 1 if options.quick else 10
+    result["beside_dlm_controld"] = stock.measure(stock.Plan(runs=runs))
+    result["beside_dlm_controld_counted"] = stock.measure(stock.Plan(runs=runs, counted=True))
     print(json.dumps(result, indent=2))
     return 0
 

@@ -1,11 +1,14 @@
-"""`python -m tests.bench.stock`: our daemons beside Debian's dlm_controld, in turns, in the same two guests.
+"""`python -m tests.bench.stock [ROW...]`: our daemons beside Debian's dlm_controld, in turns, in the same guests.
 
-n1 has 20 volumes mounted, and n2 comes to 1, 5 or all of them. No daemon's log is believed:
+The last node comes and goes; the others keep their volumes mounted. No daemon's log is believed. The rows:
 
-    mount, umount   mount(2) and umount(2) of these on n2, a volume
-    pause           of n1 for such a join: from its kernel's STOP to the end of its recovery, by kprobes
-    freeze          n2 is killed with a lock on each volume: from corosync's new membership on n1 until a write has
-                    come back there on all of them. The fence command returns at once.
+    mount           mount(2) and umount(2) of one volume, and the pause of the other nodes for that join: from a
+                    kernel's STOP to the end of its recovery, by kprobes
+    freeze-N        the last node is killed with a lock on each of N volumes: from corosync's new membership on n1 until
+                    a write has returned there on all of them. The fence command returns at once.
+    ping_pong...    locks per second, as CTDB's ping_pong reports them, with these options: on two nodes, or alone
+
+Each sample goes to stderr as it is taken. The result has means, since a mount is either quick or takes twice as long.
 """
 
 import argparse
@@ -15,22 +18,61 @@ import shlex
 import sys
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 from statistics import mean, median
 from typing import Any
 
+from tests.bench.counted import CountedCluster, library
+from tests.real.vm import cache
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.stock import Rig, StockCluster, stock
 
 OURS, THEIRS = "ours", "dlm_controld"
-SIZES = (1, 5, 20)
+FREEZES = {"freeze-1": 1, "freeze-5": 5, "freeze-20": 20}
+PING_PONGS = {
+    "ping_pong-rw-alone": ("-rw", 1),
+    "ping_pong-rw": ("-rw", 2),
+    "ping_pong-rwm": ("-rwm", 2),
+    "ping_pong": ("", 2),
+}
+"""By row: options and nodes."""
+ROWS = ("mount", *PING_PONGS, *FREEZES)
+REPORTS_PER_COUNTED_SECOND = 20
+
 _TRACE = "/sys/kernel/tracing"
 _PROBES = f"""
     set -e; mountpoint -q {_TRACE} || mount -t tracefs none {_TRACE}; cd {_TRACE}
-    echo 'p:stop dlm_ls_stop ls=$arg1' >kprobe_events; echo 'p:done dlm_lsop_recover_done ls=$arg1' >>kprobe_events
+    printf 'p:%s\\n' 'stop dlm_ls_stop' 'join dlm_midcomms_add_member' 'done dlm_lsop_recover_done' >kprobe_events
     echo mono >trace_clock; echo 1 >events/kprobes/enable
 """
 _FORMED = "date +%s.%N -d \"$(grep 'A new membership' /out/log/corosync.log | tail -n 1 | cut -d '[' -f 1)\""
+_FILE_NUMBERS = count()
+
+Samples = dict[str, list[float]]
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What to measure. `main` describes the fields."""
+
+    rows: Sequence[str] = ROWS
+    runs: int = 10
+    counted: bool = False
+    nodes: int = 2
+    files: int = 0
+    suite: str = ""
+
+    @property
+    def volumes(self) -> int:
+        return max(FREEZES.get(row, 1) for row in self.rows)
+
+    @property
+    def turns(self) -> list[tuple[str, int]]:
+        """Whose turn it is, and for how many runs. Ours come first and last, so that a drift of the host cancels."""
+        turns = [(OURS, self.runs - self.runs // 2), (THEIRS, self.runs), (OURS, self.runs // 2)]
+        return [(control, runs) for control, runs in turns if runs]
 
 
 def _timed(cluster: StockCluster, number: int, what: str, count: int) -> list[float]:
@@ -39,73 +81,127 @@ def _timed(cluster: StockCluster, number: int, what: str, count: int) -> list[fl
     return [float(each) for each in said.split()]
 
 
-def _pauses(trace: str) -> Iterator[float]:
-    stopped: dict[str, float] = {}
-    for at, what, lockspace in re.findall(r" ([\d.]+): (stop|done): .* ls=(\w+)", trace):
+def join_pauses(trace: str) -> Iterator[float]:
+    """Seconds from STOP to the end of recovery, for those changes of a lockspace that added a member."""
+    stopped, joined = None, False
+    for at, what in re.findall(r" ([\d.]+): (stop|join|done): ", trace):
         if what == "stop":
-            stopped.setdefault(lockspace, float(at))
-        elif lockspace in stopped:
-            yield float(at) - stopped.pop(lockspace)
+            stopped = stopped or float(at)
+        elif what == "join":
+            joined = True
+        else:
+            if stopped and joined:
+                yield float(at) - stopped
+            stopped, joined = None, False
 
 
-def visit(cluster: StockCluster, count: int) -> dict[str, float]:
-    """n2 comes and goes."""
-    cluster.run(1, f": >{_TRACE}/trace").worked()
-    mount = mean(_timed(cluster, 2, "mount", count))
-    pause = mean(_pauses(cluster.run(1, f"cat {_TRACE}/trace").worked()))
-    return {"mount": mount, "pause": pause, "umount": mean(_timed(cluster, 2, "umount", count))}
+def visits(cluster: StockCluster, runs: int) -> Samples:
+    """The last node mounts and unmounts. Its first visit does not count: an emulator runs new code slowly."""
+    *members, visitor = cluster.on
+    cluster.each(lambda number: cluster.run(number, f": >{_TRACE}/trace").worked(), members)
+    seconds = _timed(cluster, visitor, "visit", runs + 1)[2:]
+    pauses = [list(join_pauses(cluster.run(number, f"cat {_TRACE}/trace").worked()))[1:] for number in members]
+    found = {"mount": seconds[::2], "pause": map(mean, zip(*pauses, strict=True)), "umount": seconds[1::2]}
+    return {f"{what}, ms": [1000 * it for it in each] for what, each in found.items()}
 
 
-def death(cluster: StockCluster, count: int) -> float:
-    """n2 comes, dies, and is switched on again."""
-    _timed(cluster, 2, "mount", count)
-    cluster.run(2, f"set -e; for it in $(seq 0 {count - 1}); do echo >/mnt/$it/baton; done; sync").worked()
-    cluster.power_off(2)
-    freeze = max(_timed(cluster, 1, "write", count)) - float(cluster.run(1, _FORMED).worked())
-    assert freeze > 0, "the writer has not waited for the recovery"
-    cluster.power_on(2)
-    return freeze
+def freeze(cluster: StockCluster, volumes: int) -> float:
+    """The last node mounts, dies, and is switched on again. Returns milliseconds."""
+    victim = cluster.on[-1]
+    _timed(cluster, victim, "mount", volumes)
+    cluster.run(victim, f"set -e; for it in {{0..{volumes - 1}}}; do echo >/mnt/$it/baton; done; sync").worked()
+    cluster.power_off(victim)
+    seconds = max(_timed(cluster, 1, "write", volumes)) - float(cluster.run(1, _FORMED).worked())
+    assert seconds > 0, "the writer has not waited for the recovery"
+    cluster.power_on(victim)
+    return 1000 * seconds
 
 
-def _round(cluster: StockCluster, sizes: Sequence[int], *, kills: bool) -> dict[str, float]:
-    visit(cluster, 1)  # an emulated processor runs code slowly the first time
-    found = {f"{what}_{count}": it for count in sizes for what, it in visit(cluster, count).items()}
-    return found | {f"freeze_{count}": death(cluster, count) for count in sizes if kills}
+def ping_pong(cluster: StockCluster, options: str, nodes: int, runs: int) -> list[float]:
+    """Successive reports on the last node, without its first. With two nodes, n1 runs from before until after them."""
+    program, factor = str(cache.unpacked("ctdb") / "usr/bin/ping_pong"), 1
+    if isinstance(cluster, CountedCluster):
+        factor = REPORTS_PER_COUNTED_SECOND
+        program = f"env LD_PRELOAD={library('fast_clock', f'-DFACTOR={factor}')} {program}"
+    command = f"{program} {options} /mnt/0/ping_pong{next(_FILE_NUMBERS)} {nodes + 1}"
+    partner = cluster.run(1, f"{command} >/run/partner 2>&1 & echo $!").worked().strip() if nodes == 2 else ""
+    script = f"""
+        exec 3< <(exec {command})
+        for _ in {{0..{runs}}}; do read -r -d $'\\r' -u 3 report; echo "$report"; done
+        kill $!; wait $!; true
+    """
+    said = cluster.run(cluster.on[-1], script).worked()
+    if partner:
+        cluster.run(1, f"kill {partner} && while [ -e /proc/{partner}/fd/3 ]; do sleep 0.01; done").worked()
+    rates = [factor * float(rate) for rate in re.findall(r"(\d+) locks/sec", said)[1:]]
+    assert len(rates) == runs, said
+    assert "failed" not in said, said
+    return rates
 
 
-def measure(rounds: int = 10, sizes: Sequence[int] = SIZES, *, kills: bool = True) -> dict[str, Any]:
-    """Medians in milliseconds, and ours as a ratio to theirs; or why this machine cannot tell."""
-    seconds: dict[str, dict[str, list[float]]] = defaultdict(lambda: {OURS: [], THEIRS: []})
+def _samples(cluster: StockCluster, plan: Plan, runs: int) -> Iterator[Samples]:
+    if "mount" in plan.rows:
+        yield visits(cluster, runs)
+    if rows := [row for row in plan.rows if row in PING_PONGS]:
+        _timed(cluster, plan.nodes, "mount", 1)
+        for row in rows:
+            yield {f"{row}, locks/s": ping_pong(cluster, *PING_PONGS[row], runs)}
+        _timed(cluster, plan.nodes, "umount", 1)
+    for row in [row for row in plan.rows if row in FREEZES] * runs:
+        yield {f"{row}, ms": [freeze(cluster, FREEZES[row])]}
+
+
+def _turn(cluster: StockCluster, plan: Plan, control: str, runs: int) -> Iterator[Samples]:
+    if control != cluster.rig.control:
+        cluster.umount_all()
+        cluster.hand_over(control)
+    for number in range(1, plan.nodes):
+        _timed(cluster, number, "mount", plan.volumes)
+        # A node keeps the DLM locks of the files in its cache.
+        files = f"mkdir -p /mnt/0/n{number} && cd /mnt/0/n{number} && seq {plan.files} | xargs -r touch"
+        cluster.run(number, files).worked()
+    yield from _samples(cluster, plan, runs)
+
+
+def summary(samples: Samples) -> dict[str, Any]:
+    """Statistics of one row for each daemon, and our mean divided by dlm_controld's."""
+    statistics = {"runs": len, "mean": mean, "median": median, "min": min, "max": max}
+    each = {who: {name: round(of(values), 1) for name, of in statistics.items()} for who, values in samples.items()}
+    return each | {"ratio": round(mean(samples[OURS]) / mean(samples[THEIRS]), 2)}
+
+
+def measure(plan: Plan) -> dict[str, Any]:
+    """The summary of each row, or why this machine cannot tell."""
+    rows: dict[str, Samples] = defaultdict(lambda: {OURS: [], THEIRS: []})
+    # A counted guest never misses the token for want of a processor.
+    token = 1000 if plan.counted else 3000
+    rig = Rig(nodes=plan.nodes, volumes=plan.volumes, megabytes=128, slots=plan.nodes, suite=plan.suite, token=token)
     try:
-        with stock(Rig(volumes=max(sizes), megabytes=128, slots=2, token=3000)) as cluster:
-            cluster.run(1, f"echo true >/out/fence.sh\n{_PROBES}").worked()
-            _timed(cluster, 1, "mount", max(sizes))
-            for turn in range(2 * rounds):
-                control = (OURS, THEIRS, THEIRS, OURS)[turn % 4]
-                if control != cluster.rig.control:
-                    _timed(cluster, 1, "umount", max(sizes))
-                    cluster.hand_over(control)
-                    _timed(cluster, 1, "mount", max(sizes))
-                found = _round(cluster, sizes, kills=kills)
-                print(control, *(f"{what} {it:.3f}" for what, it in found.items()), file=sys.stderr)
-                for what, it in found.items():
-                    seconds[what][control].append(it)
+        with stock(rig, CountedCluster if plan.counted else StockCluster) as cluster:
+            for number in range(1, plan.nodes):
+                cluster.run(number, f"echo true >/out/fence.sh\n{_PROBES}").worked()
+            for control, runs in plan.turns:
+                for samples in _turn(cluster, plan, control, runs):
+                    for row, values in samples.items():
+                        print(f"{control}: {row}:", *(f"{it:.1f}" for it in values), file=sys.stderr, flush=True)
+                        rows[row][control] += values
     except Unavailable as why:
         return {"skipped": str(why)}
-    return {"rounds": rounds} | {
-        what: {f"{control}_ms": round(1000 * median(each), 1) for control, each in of.items()}
-        | {"ratio": round(median(of[OURS]) / median(of[THEIRS]), 2)}
-        for what, of in seconds.items()
-    }
+    return {row: summary(samples) for row, samples in rows.items()}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, choices=range(1, 21), metavar="VOLUMES")
-    parser.add_argument("--no-kills", action="store_true", help="leave out the freeze, which takes a boot each time")
-    options = parser.parse_args()
-    print(json.dumps(measure(options.rounds, options.sizes, kills=not options.no_kills), indent=2))
+    parser.add_argument("rows", nargs="*", default=ROWS, metavar="ROW", help=f"{', '.join(ROWS)}; default: all")
+    parser.add_argument("--runs", type=int, default=10, help="of each row for each daemon; a freeze takes a boot")
+    parser.add_argument("--counted", action="store_true", help="an instruction takes 1 ns: see counted.py")
+    parser.add_argument("--nodes", type=int, default=2, choices=range(2, 9))
+    parser.add_argument("--files", type=int, default=0, help="whose locks each node but the last holds meanwhile")
+    parser.add_argument("--suite", default="", help="the release of Debian whose kernel the guests boot")
+    plan = Plan(**vars(parser.parse_args()))
+    if unknown := set(plan.rows) - set(ROWS):
+        parser.error(f"there is no row {min(unknown)}: choose from {', '.join(ROWS)}")
+    print(json.dumps(measure(plan), indent=2))
 
 
 if __name__ == "__main__":

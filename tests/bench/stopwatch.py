@@ -1,7 +1,8 @@
-"""In a guest: times system calls on the first COUNT volumes, and prints a number for each.
+"""In a guest: times system calls, and prints a number for each.
 
-mount COUNT, umount COUNT     one after the other; seconds that each took
-write COUNT                   all at once, to the file "baton"; the time of day at which each came back
+mount COUNT, umount COUNT     the first COUNT volumes, one after the other; seconds that each took
+write COUNT                   to the file "baton" on each of them, all at once; the time of day at which each returned
+visit COUNT                   mounts and unmounts the first volume COUNT times; seconds that each call took
 """
 
 import ctypes
@@ -11,6 +12,8 @@ import threading
 import time
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
+_REST = 0.5
+"""Seconds after each call of a visit, in which the other nodes finish their recovery."""
 
 
 def _timed(call, *arguments) -> float:
@@ -29,6 +32,12 @@ def _write(volume: int, ends: list[float]) -> None:
 
 def main(what: str, count: int) -> list[float]:
     volumes = range(count)
+    if what == "visit":
+        seconds = []
+        for call in ("mount", "umount") * count:
+            seconds += main(call, 1)
+            time.sleep(_REST + os.urandom(1)[0] / 25_600)  # up to 10 ms more, to meet the kernels' ticks at any phase
+        return seconds
     if what == "mount":
         how = (b"ocfs2", ctypes.c_ulong(0), b"cluster_stack=pcmk")
         return [_timed(_LIBC.mount, b"/dev/vd%c" % (ord("a") + it), b"/mnt/%d" % it, *how) for it in volumes]

@@ -1,0 +1,52 @@
+"""Guests whose time is counted in instructions, so that neither emulation nor the host's load shows in a measurement.
+
+Emulation takes some 25 ns for an instruction, but does not stretch the kernel's sleeps, which makes a Python daemon
+look far slower than it is. Here an instruction takes 1 ns, and the network and the disks take no time. counted.c keeps
+the clocks of all guests together. This is a model of a slow processor, and no substitute for hardware.
+"""
+
+import mmap
+from dataclasses import replace
+from pathlib import Path
+
+from tests.real.vm import cache
+from tests.real.vm.cache import Unavailable
+from tests.real.vm.lab import VmLab
+from tests.real.vm.machine import Hardware, accelerator
+from tests.real.vm.stock import Rig, StockCluster
+
+_GUEST_BYTES = 64
+"""The size of `struct guest` in counted.c."""
+
+
+def library(name: str, *options: str) -> Path:
+    """Build a C file of this directory for LD_PRELOAD. Guests see it under the same path."""
+    source = Path(__file__).with_name(f"{name}.c")
+
+    def build(directory: Path) -> None:
+        cache.run("gcc", "-O2", "-Wall", "-shared", "-fPIC", *options, "-o", str(directory / "lib.so"), str(source))
+
+    return cache.entry(f"{name}-{cache.digest((source.read_bytes(), *options))}", build) / "lib.so"
+
+
+class CountedCluster(StockCluster):
+    """For `stock(rig, CountedCluster)`."""
+
+    def __init__(self, lab: VmLab, rig: Rig) -> None:
+        if accelerator() == "kvm":
+            raise Unavailable("QEMU counts instructions only without KVM")
+        self._library = library("counted")
+        self._clock = lab.home / "clock"
+        self._clock.write_bytes(bytes(mmap.PAGESIZE))
+        super().__init__(lab, rig)
+
+    def _hardware(self, number: int) -> Hardware:
+        environ = (f"LD_PRELOAD={self._library}", f"COUNTED_CLOCK={self._clock}", f"COUNTED_GUEST={number - 1}")
+        return replace(super()._hardware(number), devices=("-icount", "shift=0,sleep=on"), environ=environ)
+
+    def power_off(self, number: int) -> None:
+        """Kill a guest, and let the clock go on without it."""
+        super().power_off(number)
+        with self._clock.open("r+b") as clock:
+            clock.seek((number - 1) * _GUEST_BYTES)
+            clock.write(bytes(_GUEST_BYTES))
