@@ -39,6 +39,7 @@ class Settings:
         survivor: which of two nodes survives a partition, by name; empty for the lower nodeid.
         fence_delay_seconds: how long the other one waits before it fences it.
         restart_seconds: how long a fence waits for a corosync that may only be restarting.
+        stagger_seconds: how long a lockspace's lowest node delays its START: half of the kernel's shortest poll.
     """
 
     boot: str
@@ -60,3 +61,4 @@ class Settings:
     survivor: str = ""
     fence_delay_seconds: float = 0.0
     restart_seconds: float = 0.0
+    stagger_seconds: float = 0.01

@@ -179,6 +179,7 @@ class Machines:
         self.fence_delay = 0.0
         self.mount_seconds = 300.0
         self.join_seconds = 10.0
+        self.stagger = 0.0  # as in earlier releases; most scenarios let no time pass
         self.ports: dict[int, int] = {}
         self.versions: dict[int, Version] = {}
         self.lock_protocols: dict[int, str] = {}
@@ -265,6 +266,7 @@ class Machines:
             setup=self.setup,
             driver=DLM if self.driver == "dlm" else LINKS,
             join_seconds=self.join_seconds,
+            stagger_seconds=self.stagger,
         )
         node.ocfs2 = ocmind.begin(settings)
         names = {"daemon": OCFS2, "incarnation": settings.incarnation, "boot": node.boot}

@@ -11,6 +11,7 @@ LOCKSPACES = "ocfs2_controld/drivers/dlm/lockspaces.py"
 PRESENCE = "ocfs2_controld/drivers/dlm/monitor.py"
 RECONCILE_GROUP = "ocfs2_controld/group/reconcile_group.py"
 GROUPWORK = "ocfs2_controld/group/phases.py"
+STAGGER = "ocfs2_controld/drivers/dlm/stagger.py"
 LOCKS = "ocfs2_controld/group/node_locks.py"
 LIVES = "o2cb_controld/drivers/dlm.py"
 NODES = "o2cb_controld/changes.py"
@@ -403,5 +404,19 @@ OF_DLM = (
         RECONCILE_GROUP,
         "if holds and unseen else",
         "if False else",
+    ),
+    Mutation(
+        "a-delayed-start-has-no-timer",
+        "law 3",
+        DRIVER,
+        "        yield from stagger.deadlines(state)\n",
+        "",
+    ),
+    Mutation(
+        "a-start-inherits-the-last-delay",
+        "the stagger",
+        STAGGER,
+        "delayed is None or delayed.start != g.start",
+        "delayed is None",
     ),
 )

@@ -190,4 +190,6 @@ NOTICED: dict[str, str] = {
     "alone-whoever-is-linked": "transcript dlm/rule_sole_linked",
     "run-on-whoever-is-missing": "transcript dlm/03_without_quorum",
     "a-withdraw-passes-for-an-unmount": "unit ocfs2_controld/drivers/dlm/test_withdraw",
+    "a-delayed-start-has-no-timer": "transcript dlm/13_the_lowest_starts_last",
+    "a-start-inherits-the-last-delay": "transcript dlm/13_the_lowest_starts_last",
 }

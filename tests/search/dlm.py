@@ -11,7 +11,8 @@ from typing import Any
 from libo2cb.kernel.dlm.port import Waits
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.events import Call, SignalReceived, Tick
-from ocfs2_controld.drivers.dlm.state import dlm_state
+from ocfs2_controld.drivers.dlm import stagger
+from ocfs2_controld.drivers.dlm.state import dlm_state, since_start
 from protocol import ordering
 from protocol.identity import NodeIdentity
 from tests.cluster.dlm.invariants import DlmInvariantWorld
@@ -19,6 +20,13 @@ from tests.cluster.world import Choice, SimNode
 from tests.search.judge import FS, Broken
 from tests.search.scene import Option, Scene
 from tests.search.world import SearchWorld
+
+
+def _end_delay(local):
+    known = since_start(local)
+    if known.delayed is None:
+        return local
+    return replace(local, driver_state=replace(known, delayed=replace(known.delayed, until=0.0)))
 
 
 class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
@@ -46,6 +54,12 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
 
     # what can happen
 
+    def _looks(self) -> Iterator[Choice]:
+        yield from super()._looks()
+        for n, node in self.nodes.items():
+            if node.ocfs2 is not None and not node.ocfs2_todo and any(stagger.deadlines(node.ocfs2)):
+                yield ("delay ends", str(n))
+
     def _clients(self, node: SimNode) -> Iterator[Option]:
         b, me, state, programs = self.budget, str(node.number), node.ocfs2, node.kernel.programs
         joins = [p for p in programs if p.wants is Waits.JOIN]
@@ -70,7 +84,7 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
         return [(fs, self.nodes[number].kernel.runs(fs), started) for fs, _, started in super().shown(number)]
 
     def fusable(self, choice: Choice) -> bool:
-        return super().fusable(("mount", choice[1]) if choice[0] == "deadline" else choice)
+        return super().fusable(("mount", choice[1]) if choice[0] in ("deadline", "delay ends") else choice)
 
     def _take(self, choice: Choice) -> None:
         n = int(choice[1])
@@ -84,6 +98,8 @@ class DlmSearchWorld(SearchWorld, DlmInvariantWorld):
                 self.power_off(n)
             case "client dies":
                 self.kill_mount(n, self.scene.wanted)
+            case "delay ends":
+                self._expire(n, _end_delay)
             case "deadline":
                 state = self.nodes[n].ocfs2
                 due = replace(dlm_state(state), join=replace(dlm_state(state).join, deadline=0.0))

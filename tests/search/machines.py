@@ -76,6 +76,7 @@ class Machines(JudgedWorld):
         self.scene = scene
         self.manual_fences = True
         self.restart = self.grace if scene.budget.stop else 0.0
+        self.stagger = 0.01  # time stands still, so a delay ends only by a choice (dlm.py)
         self.runs: dict[int, int] = {}
         self.fuse: int | None = None
         self.doomed = 0

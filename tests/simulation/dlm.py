@@ -53,6 +53,7 @@ class DlmRun(Run):
         w.versions.clear()  # no release of group protocol 1.0 has this driver
         w.unparked = frozenset(self.some(r.choice((0.0, 0.0, 0.5, 1.0))))
         w.withdrawing = frozenset(n for n in w.nodes if (seed + n) % 3 == 0)
+        w.stagger = 0.0 if seed % 4 == 2 else 0.01
         w.join_seconds = r.choice((10.0, 10.0, 2.0, 60.0))
         self.unadmitted = r.choice((0.0, 0.5, 1.0))
         self.busy = r.choice((0.0, 0.3, 0.9))

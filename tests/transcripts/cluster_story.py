@@ -67,6 +67,8 @@ class Story:
                 self.settings["grace"] = float(seconds)
             case ["join", "delay", seconds]:
                 self.settings["join_delay"] = float(seconds)
+            case ["stagger", seconds]:
+                self.settings["stagger"] = float(seconds)
             case ["restart", seconds]:
                 self.settings["restart"] = float(seconds)
             case ["fence", "delay", seconds]:

@@ -5,7 +5,7 @@ the byte. Lines beginning with "#" are for the reader. The laws are judged at ea
 once more.
 
     set fencing none | manual          how lost nodes are fenced (a command, unless said)
-    set grace | join delay | mount seconds | restart | fence delay SECONDS
+    set grace | join delay | mount seconds | restart | fence delay | stagger SECONDS
     set two nodes | set locks          two_node quorum; locks are told of, too
     set careful | set hasty            actions one by one; or a whole step at once, as unless said
     set port n3 7778                   n3 uses another port from its next start on

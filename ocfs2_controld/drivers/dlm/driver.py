@@ -7,6 +7,7 @@ How it differs from "links":
 - STOP and START are calls to the kernel, and a stopped lockspace grants no locks.
 - A failed node's entry is removed before the START, which makes the kernel replay its journal (recovery.py).
 - A leave can need a journal replay too (withdraw.py).
+- The lowest node starts a little later than the others (stagger.py).
 """
 
 from collections.abc import Iterable, Iterator
@@ -27,7 +28,7 @@ from ocfs2_controld.core.events import (
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, withdraw
+from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, stagger, withdraw
 from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
 from ocfs2_controld.status.reasons import name_of, previous_boot_wait, title
@@ -113,11 +114,12 @@ class DlmDriver(Driver):
         admission.settle(s)
 
     def deadlines(self, state: State) -> Iterator[float]:
-        """The timeouts of the kernel's join and of waiting MOUNTs."""
+        """The timeouts of the kernel's join and of waiting MOUNTs, and the delays of STARTs."""
         own = dlm_state(state)
         if own.join is not None:
             yield own.join.deadline
         yield from (mounter.deadline for mounter in own.mounters.values())
+        yield from stagger.deadlines(state)
 
     def stop(self, s: Step, fs: str) -> None:
         """Request the STOP. Actions run in order, so it has returned before any message of this step is sent."""

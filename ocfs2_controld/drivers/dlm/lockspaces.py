@@ -23,7 +23,7 @@ from ocfs2_controld.core.filesystem import RefusedJoin, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.drivers.dlm import recovery
+from ocfs2_controld.drivers.dlm import recovery, stagger
 from ocfs2_controld.drivers.dlm.state import SinceStart, WaitingJoin, dlm_state, update
 from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
@@ -139,8 +139,8 @@ def takes_part(state: State, fs: str) -> bool:
 
 
 def start(s: Step, fs: str) -> None:
-    """Request the START, now that all members are linked and stopped, unless an entry still awaits removal."""
-    if not recovery.unforgotten(s.state, fs):
+    """Request the START, now that all members are linked and stopped, unless it awaits a FORGOTTEN or its delay."""
+    if not recovery.unforgotten(s.state, fs) and not stagger.must_wait(s, fs, s.state.group(fs)):
         kernel_calls.ask_kernel(s, fs, Call.START)
 
 

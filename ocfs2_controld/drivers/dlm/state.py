@@ -5,7 +5,16 @@ from typing import Final
 from ocfs2_controld.core.filesystem import Local, RefusedJoin
 from ocfs2_controld.core.state import State
 from protocol.frozen import EMPTY, FrozenMap, frozen, replace
+from protocol.group import StartName
 from protocol.identity import Life
+
+
+@frozen
+class DelayedStart:
+    """A START that this node makes no earlier than `until` (stagger.py)."""
+
+    start: StartName
+    until: float
 
 
 @frozen
@@ -16,11 +25,13 @@ class SinceStart:
         inherited: the nodes that it linked when this daemon found it, kept while its lost members are unknown.
         forgotten: boots whose entry o2cb_controld has removed for it.
         left_cleanly: the nodes, possibly including this one, whose leave is known not to be a GFS2 withdraw.
+        delayed: the last START that was delayed.
     """
 
     inherited: frozenset[int] = frozenset()
     forgotten: frozenset[Life] = frozenset()
     left_cleanly: frozenset[int] = frozenset()
+    delayed: DelayedStart | None = None
 
 
 NEW: Final = SinceStart()
