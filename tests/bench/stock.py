@@ -98,6 +98,10 @@ def join_pauses(trace: str) -> Iterator[float]:
 def visits(cluster: StockCluster, runs: int) -> Samples:
     """The last node mounts and unmounts. Its first visit does not count: an emulator runs new code slowly."""
     *members, visitor = cluster.on
+    # How long the kernels' recovery sleeps depends on the phase between their timer ticks, which each boot draws anew.
+    # Clocks that differ by some hundred ppm take it through all values within a few visits.
+    for number in cluster.on:
+        cluster.run(number, f"busybox adjtimex -q -f {(number * 370 % 1000 - 500) << 16}").worked()
     cluster.each(lambda number: cluster.run(number, f": >{_TRACE}/trace").worked(), members)
     seconds = _timed(cluster, visitor, "visit", runs + 1)[2:]
     pauses = [list(join_pauses(cluster.run(number, f"cat {_TRACE}/trace").worked()))[1:] for number in members]
