@@ -23,6 +23,7 @@ SHORT = {
 }
 SCENARIOS = SHORT | {
     "turns": partial(LockCluster, ["W0 u0 W0 u0"], ["W0 u0 W0 c"]),
+    "hand over hand": partial(LockCluster, ["W0 W1 u0 W2 c"], ["W1 W2 u1 c"]),
     "two kills and a signal, one node": partial(LockCluster, ["w0 u0", "W0 c"], kill=2, signal=1),
     "a kill": partial(LockCluster, ["W0 c"], ["W0"], kill=1),
     "a kill, two answers": partial(LockCluster, ["w0", "u1"], [], kill=1),

@@ -39,12 +39,13 @@ class LockedFile:
         last_range: the range that was last requested here.
         released_at: when something was last unlocked here.
         relocking: the last request followed an unlock within GAP.
+        asked: another node had to give a range since the last request.
         turn_end: when our turn ends; 0 while none has begun.
     """
 
     __slots__ = (
-        "_out", "_peers", "_table", "last_range", "locks", "number", "queue", "released_at", "relocking", "rights",
-        "turn_end",
+        "_out", "_peers", "_table", "asked", "last_range", "locks", "number", "queue", "released_at", "relocking",
+        "rights", "turn_end",
     )  # fmt: skip
 
     def __init__(self, number: int, peers: Peers, table: LockTable, out: Outbox) -> None:
@@ -55,7 +56,7 @@ class LockedFile:
         self.rights: dict[int, tuple[Spans, Spans]] = {}
         self.last_range = (0, LAST_BYTE)
         self.released_at = -inf
-        self.relocking = False
+        self.relocking = self.asked = False
         self.turn_end = 0.0
 
     @property
@@ -65,7 +66,7 @@ class LockedFile:
 
     def record_request(self, start: int, end: int, now: float) -> None:
         """Remember what a local process asks for, and how soon after the last unlock."""
-        self.last_range, self.relocking = (start, end), now - self.released_at < GAP
+        self.last_range, self.relocking, self.asked = (start, end), now - self.released_at < GAP, False
 
     def missing_rights(self, start: int, end: int, exclusive: bool) -> list[int] | None:
         """Return the nodes that have yet to allow this lock, or None while the members are not known."""
@@ -206,6 +207,10 @@ class LockedFile:
     def _in_turn(self, now: float) -> bool:
         if not self.relocking or now - self.released_at >= GAP or self.queue.asking:
             return False
+        # A process that locks the next range before it unlocks the last, and had to ask for it, follows another node
+        # through the file. It cannot get ahead, so a turn would only keep the other node waiting.
+        if self.asked and self.locks.conflict(REMOTE, *self.last_range, True):
+            return False
         self.turn_end = self.turn_end or now + TURN
         return now < self.turn_end
 
@@ -232,6 +237,7 @@ class LockedFile:
         elif self.last_range[0] > r.end:
             end = min(end, self.last_range[0] - 1)
         self._lose(r.node, start, end, reading=r.exclusive)
+        self._out.retract_busy(r.node, r.serial)
         self._out.add(LockRecord(Verb.GIVE, r.node, self._peers.fsid, r.serial, self.number, start, end, r.exclusive))
         for ours in rivals:
             self.withdraw(ours, r.node)
@@ -260,6 +266,7 @@ class LockedFile:
 
     def _receive_right(self, request: LocalRequest, node: int, record: LockRecord) -> None:
         self._gain(node, record.start, record.end, exclusive=record.exclusive)
+        self.asked = True
         if request.blocked_by == (node,):
             # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other again, so A is first.
             for other in self.rights.keys() - {node}:

@@ -87,21 +87,26 @@ class LockManager:
     # Requests from the kernel.
 
     def try_fast_path(self, raw: bytes, now: float) -> bool:
-        """Carry out a lock or unlock that succeeds and affects no waiter. Its reply is the request itself.
+        """Carry out a lock or unlock that succeeds and decides no other request. Its reply is the request itself.
 
-        For any other request, return False; the caller then passes it to `handle_request`.
+        An unlock may give a range to the one remote request that waits, so `out` and `turns` may change. For any other
+        request, return False; the caller then passes it to `handle_request`.
         """
         operation, exclusive, _, _, pid, fsid, number, start, end, owner = REQUEST.unpack(raw)
         volume = self.volumes.get(fsid)
-        file = volume.files.get(number) if volume else None
-        if file is None or fsid in self.table.batches:
+        if volume is None or (file := volume.files.get(number)) is None or fsid in self.table.batches:
             return False
         queue, locks, quota = file.queue, file.locks, self.table.quota
-        if queue.local or (queue.remote and (queue.parked or now >= file.turn_end)):
+        affects_remote = queue.remote and (queue.parked or now >= file.turn_end)
+        if queue.local or (affects_remote and (operation != UNLOCK or len(queue.remote) > 1)):
             return False
         if operation == UNLOCK and quota.may_split(pid):
             locks.unlock(owner, start, end)
             file.released_at = now
+            if affects_remote:
+                queue.schedule(*queue.remote.values())
+                for _ in self._run_queue(volume, file, now):
+                    pass
             return True
         if operation != LOCK or self._refusing or not quota.may_lock(pid):
             return False

@@ -2,14 +2,14 @@
 
 from typing import Final
 
-from protocol.plocks import LockRecord
+from protocol.plocks import LockRecord, Verb
 
 MAX_DELAYED: Final = 64
-"""Words that may wait for a message to travel with."""
+"""Records that may wait for a message to travel with."""
 
 
 class Outbox:
-    """Words in the order in which they are to be sent.
+    """Records in the order in which they are to be sent.
 
     Args:
         serial: where this daemon's serials begin: far from those of any predecessor, whose answers may still arrive.
@@ -32,6 +32,11 @@ class Outbox:
         """Queue a record. One that is not urgent is sent with the next that is."""
         self._records.append(record)
         self.due = self.due or urgent or len(self._records) > MAX_DELAYED
+
+    def retract_busy(self, node: int, serial: int) -> None:
+        """Remove the BUSY for a request that is about to get its GIVE, if that is the last record."""
+        if self._records and (last := self._records[-1]).serial == serial and last[:2] == (Verb.BUSY, node):
+            self._records.pop()
 
     def take(self) -> list[LockRecord]:
         """Remove and return all records."""

@@ -202,7 +202,7 @@ class LockService:
             return
         if raw:
             self._jobs.submit(self._job(manager, lambda *_: manager.handle_request(raw, now), now=now))
-        elif self.device.needs_maintenance():
+        elif manager.out.due or (manager.turns and not self._turn_timer) or self.device.needs_maintenance():
             self.poll()
 
     def _read(self, manager: LockManager, now: float) -> Steps:

@@ -13,6 +13,7 @@ from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.quota import Quota
 from ocfs2_controld.plugins.plocks.records import CANCEL, RESULT
 from ocfs2_controld.plugins.plocks.table import LockTable
+from protocol.plocks import Verb
 from tests.plocks.kernel import FSID, drain, record
 from tests.plocks.workloads import WORKLOADS, count_lines
 from tests.plocks.world import LockCluster
@@ -77,6 +78,30 @@ def test_a_busy_node_keeps_a_file_for_one_turn_and_no_longer():
     cluster.do(("tick", 1))
     run(cluster, 1, "u0 W0", but=("tick",))
     assert holders(cluster) == [2]
+
+
+def test_a_lock_that_is_kept_for_good_does_not_cost_the_turn():
+    cluster = LockCluster([], [])
+    run(cluster, 2, "W0")
+    run(cluster, 1, "W9 W5 u5 W0")
+    run(cluster, 2, "u0 W0", but=("tick",))
+    assert run(cluster, 1, "u0 W0 u0 W0", but=("tick",)) == 0
+    assert holders(cluster) == [1]
+
+
+def test_nodes_that_follow_each_other_through_a_file_hand_over_at_each_unlock():
+    """CTDB's ping_pong: each locks the next of three bytes, and then unlocks the last."""
+    cluster = LockCluster([], [])
+    run(cluster, 1, "W0")
+    run(cluster, 2, "W1")
+    run(cluster, 1, "W1")
+    run(cluster, 2, "W2")
+    for byte in range(6):
+        for node, at in ((2, byte + 1), (1, byte)):
+            assert run(cluster, node, f"u{at % 3}", but=("tick", "hear")) == 0
+            ((record,),) = cluster.queues[node, 3 - node]
+            assert record[0] == Verb.GIVE
+            run(cluster, node, f"W{(at + 2) % 3}", but=("tick",))
 
 
 @pytest.mark.parametrize(("again", "longest"), [("u0 W0", TURN), ("u0", GAP)])

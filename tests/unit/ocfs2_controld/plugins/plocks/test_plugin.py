@@ -16,7 +16,7 @@ from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.status.schema import Ocfs2Report
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.plugins import registry
-from ocfs2_controld.plugins.plocks import device, jobs, plugin, service
+from ocfs2_controld.plugins.plocks import device, file, jobs, plugin, service
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol.frozen import FrozenMap
@@ -138,6 +138,23 @@ def test_locks_are_listed_outlive_their_daemon_and_end_with_the_fence():
             a.update(Group((A,), lost=(B,)), fenced=(B,))
             assert await a.answer() == (11, 0, 0)
             assert not a.report().waits
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("gap", [0, 600], ids=["at once", "after a turn"])
+def test_an_unlock_on_the_fast_path_reaches_a_waiter_on_another_node(gap, monkeypatch):
+    monkeypatch.setattr(plugin, "POLL_SECONDS", 600)
+    monkeypatch.setattr(device, "CHECK_SECONDS", 600)
+    monkeypatch.setattr(file, "GAP", gap)
+
+    async def story():
+        async with pair() as (a, b):
+            assert [await b.call(kind, 20) for kind in "WuW"] == [0, 0, 0]
+            a.ask("W", 10)
+            await until(lambda: any(volume.contended for volume in b.plugin._service.manager.volumes.values()))
+            assert await b.call("u", 20) == 0
+            assert await a.answer() == (10, 0, 0)
 
     asyncio.run(story())
 
