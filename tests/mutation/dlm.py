@@ -148,8 +148,8 @@ OF_DLM = (
         "start-on-the-old-entry",
         "law 19, rule forget",
         LOCKSPACES,
-        "if not recovery.unforgotten(s.state, fs):",
-        "if True:",
+        "if not recovery.unforgotten(s.state, fs) and",
+        "if",
     ),
     Mutation(
         "forget-only-who-was-found-linked",
