@@ -27,6 +27,8 @@ RECORDS_PER_MESSAGE: Final = 512
 """Fewer than fit, so that encoding or decoding one message is a short step."""
 MAX_BATCHES: Final = 16
 """Batches of requests that one job reads."""
+MAX_DIRECT_READS: Final = 8
+"""Requests that are served without a job in one pass of the event loop, which itself costs as much as a request."""
 
 Groups = Mapping[int, tuple[int, ...] | None]
 """See `LockManager.set_groups`."""
@@ -184,17 +186,25 @@ class LockService:
         self._watching = wanted
 
     def _on_readable(self) -> None:
-        device, now = self.device, monotonic()
-        if self.manager and self._jobs.idle and now < device.next_check and device.reads_allowed > 1:
+        device = self.device
+        for _ in range(MAX_DIRECT_READS):
+            now = monotonic()
+            if not (self.manager and self._jobs.idle and now < device.next_check and device.reads_allowed > 1):
+                self._read_in_job()
+                return
             self._read_one(self.manager, now)
-        elif self._read_queued or self._failure.done():
+            if device.drained or not self._watching:
+                return
+
+    def _read_in_job(self) -> None:
+        if self._read_queued or self._failure.done():
             self._watch_device(wanted=False)  # or the loop would spin until the job has run
         else:
             self._read_queued = True
             self._submit(self._read_queue)
 
     def _read_one(self, manager: LockManager, now: float) -> None:
-        """Serve the usual case, a single request, without a job if possible: that would cost more than the lock."""
+        """Serve a request, without a job if possible: that would cost more than the lock."""
         try:
             raw = self.device.read_one(manager, now)
         except Exception as error:  # noqa: BLE001 (handed on)
