@@ -39,6 +39,8 @@ PING_PONGS = {
 }
 """By row: options and nodes."""
 ROWS = ("mount", *PING_PONGS, *FREEZES)
+MOUNTS_PER_RUN = 3
+"""A mean needs more samples where a few slow ones decide it."""
 REPORTS_PER_COUNTED_SECOND = 20
 
 _TRACE = "/sys/kernel/tracing"
@@ -145,7 +147,7 @@ def ping_pong(cluster: StockCluster, options: str, nodes: int, runs: int) -> lis
 
 def _samples(cluster: StockCluster, plan: Plan, runs: int) -> Iterator[Samples]:
     if "mount" in plan.rows:
-        yield visits(cluster, runs)
+        yield visits(cluster, MOUNTS_PER_RUN * runs)
     if rows := [row for row in plan.rows if row in PING_PONGS]:
         _timed(cluster, plan.nodes, "mount", 1)
         for row in rows:
