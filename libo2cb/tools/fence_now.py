@@ -6,7 +6,7 @@ from typing import Final
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
-from libo2cb.status.facts import NoAnswer
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools import common
@@ -62,7 +62,8 @@ def _confirm(report: Ocfs2Report, node: str) -> None:
         raise Failure("cannot ask for confirmation: stdin is not a terminal. Use --yes-i-am-sure")
     running = any(peer.name == node and peer.number in report.engine.members for peer in report.nodes)
     if running:
-        mounted = [g.label or g.fs[:8] for g in report.groups if any(member.name == node for member in g.members)]
+        title = Facts(ocfs2=report).fs_name
+        mounted = [title(g.fs) for g in report.groups if any(member.name == node for member in g.members)]
         state = f"is running{f' and uses {names(mounted)}' if mounted else ''}. Without its vote quorum may be lost"
     else:
         state = "cannot be reached from here, and may still be running"

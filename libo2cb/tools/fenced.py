@@ -6,7 +6,7 @@ from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
 from libo2cb.ctl.parser import COMMAND
 from libo2cb.drivers import traits
-from libo2cb.status.facts import NoAnswer
+from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
 from libo2cb.status.schema import Lost, Ocfs2Report
 from libo2cb.tools import common
@@ -38,7 +38,8 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
     if not boots:
         waiting = names(sorted({lost.name for lost in _unfenced(report)}))
         raise Failure(f"{node} does not await fencing, so there is nothing to acknowledge; awaiting it: {waiting}")
-    groups = names([g.label or g.fs[:8] for g in report.groups if any(lost.name == node for lost in g.lost)], "")
+    title = Facts(ocfs2=report).fs_name
+    groups = names([title(g.fs) for g in report.groups if any(lost.name == node for lost in g.lost)], "")
     if not sure:
         _confirm(node, groups)
     for boot in boots:

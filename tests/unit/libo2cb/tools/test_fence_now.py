@@ -5,11 +5,12 @@ import io
 import pytest
 
 from libo2cb.config import parse
-from libo2cb.tools import common, fence_now
+from libo2cb.tools import common, fence_now, fenced
 from libo2cb.tools.common import Failure
 from ocfs2_controld.core.settings import FencingKind
 from protocol import client
 from protocol.framing import BadMessage
+from tests.unit import samples
 from tests.unit.group_scenes import mounted
 from tests.unit.ocfs2_controld.status.test_report import report
 
@@ -64,3 +65,17 @@ def test_an_older_daemon_is_named(run):
         client.parse(b"FENCE_OF_TOMORROW n2")
     with pytest.raises(Failure, match="too old"):
         run("n2\n", client.Status(unknown.value.code, str(unknown.value)))
+
+
+def test_lockspaces_are_named_in_full_by_both_questions(monkeypatch, capsys):
+    dead = samples.dead().ocfs2
+    group = dead.groups[0].model_copy(update={"fs": "lvm_global", "label": None})
+    status = dead.model_copy(update={"driver": "dlm", "groups": (group,)})
+    monkeypatch.setattr(common, "ask_for", lambda *_: status)
+    monkeypatch.setattr("sys.stdin", Terminal(""))
+    with pytest.raises(Failure):
+        fence_now.fence_now(CONFIG, "n2", sure=False)
+    assert "uses lvm_global" in capsys.readouterr().err
+    with pytest.raises(Failure):
+        fenced.acknowledge("", CONFIG, "n3", sure=False)
+    assert "lvm_global" in capsys.readouterr().err
