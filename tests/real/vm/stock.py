@@ -43,6 +43,8 @@ THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
 NEWEST: Final = "trixie-backports"
 """The suite with the newest kernel."""
 _CLOCK: Final = "/sys/devices/system/clocksource/clocksource0/current_clocksource"
+USE_TSC: Final = f"if dmesg | grep -q 'Refined TSC'; then echo tsc >{_CLOCK}; fi"
+"""The TSC is read without a system call. It can be trusted where a second measurement has agreed."""
 _NOWHERE: Final = "02:00:00:00:00:00"
 _THEIR_FENCE: Final = """#!/bin/sh
 # dlm_controld names the node on the agent's input.
@@ -218,8 +220,7 @@ class StockCluster(Cluster):
             set -e
             modprobe -a {" ".join(DLM.modules)}
             echo 0 >/proc/sys/kernel/hung_task_timeout_secs
-            # The TSC is read without a system call. It can be trusted where a second measurement has agreed.
-            if dmesg | grep -q 'Refined TSC'; then echo tsc >{_CLOCK}; fi
+            {USE_TSC}
             date -s @{time.time()}
             ip link set eth0 address 52:54:00:09:00:{number:02x} up
             {"; ".join(f"ip address add dev eth0 {address}" for address in addresses)}
@@ -234,7 +235,7 @@ class StockCluster(Cluster):
         self._lives[number] = self.run(number, script).worked().split()[-1]
         if rig.packages:
             self.install(number, *rig.packages)
-        if rig.control == "ours":
+        if rig.control == "ours" or self._saved is not None:  # a copy polls until its manager is started
             self._manager(number)
 
     def install(self, number: int, *packages: str) -> None:

@@ -26,7 +26,7 @@ from tests.real.vm import cache, debian, kernel
 from tests.real.vm.guest import COMPLAINTS, SECONDS, Done, Guest, KernelComplained
 from tests.real.vm.kernel import Start
 from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import AGENT, Boot
+from tests.real.vm.machine import AGENT, Boot, Hardware
 
 START: Final = Start(
     Path(__file__).with_name("system.sh"), ("virtio_pci", "virtio_blk", "crc32c_generic", "ext4", "virtio_console")
@@ -139,6 +139,13 @@ class System:
             GuestDied: it does not get so far.
         """
         assert self._guest is None, "it is on"
+        self._guest = self.switch_on(self._hardware, files, tree)
+        self._guest.ready()
+
+    def switch_on(
+        self, hardware: Hardware, files: Mapping[str, str | bytes] | None = None, tree: Path | None = None
+    ) -> Guest:
+        """Begin a boot from its disk on this hardware. The caller waits for the guest, and closes it."""
         given = {**(self._first() if self._new else {}), **(files or {})}
         if "/etc/fstab" in given:
             given["/etc/fstab"] = self._fstab + given["/etc/fstab"]
@@ -147,8 +154,7 @@ class System:
         for disk in self._disks:
             drive = f"file={disk},format=qcow2,if=none,id={disk.name},cache=unsafe"
             devices += ["-drive", drive, "-device", f"virtio-blk-pci,drive={disk.name}"]
-        self._guest = Guest(self._hardware, self._home, Boot(self._with(given, tree), WORDS, devices))
-        self._guest.ready()
+        return Guest(hardware, self._home, Boot(self._with(given, tree), WORDS, devices))
 
     def _first(self) -> dict[str, str]:
         """What a new machine is given."""

@@ -1,18 +1,14 @@
-"""The five commands of docs/o2cb.md on a running classic cluster of two Debians with systemd; then a reboot.
-
-The first command is typed in a chroot, and its result laid over the machines: it takes an emulated one minutes.
-"""
+"""The five commands of docs/o2cb.md on a running classic cluster of two Debians with systemd; then a reboot."""
 
 import os
 import re
-import shutil
 import struct
 import time
 
 import pytest
 
-from tests.package.chroot import built, fresh
 from tests.real.vm import cache, debian, pair
+from tests.real.vm.o2cb.systemd import ON_LVM, installed
 from tests.real.vm.pair import both, run
 from tests.real.vm.system import System
 from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, stays_mounted
@@ -21,6 +17,7 @@ from tests.unit.test_real_cluster import typed
 pytestmark = pytest.mark.apart
 PACKAGES = pair.PACKAGES[debian.SUITE]
 OLD, CONTROL, GROUP = "/dev/vdb1", "/dev/vdb2", "/dev/vdb3"
+STEP_SECONDS = 200
 SECTORS = 256 << 11
 SMALL = "-q -b 4096 -C 4096 -N 2 -J size=4M --cluster-stack=o2cb --cluster-name=prod"
 NODES = "".join(
@@ -34,32 +31,13 @@ CLASSIC = {
     f"{POINT}/.keep": "",
     **{f"/etc/systemd/system/corosync{part}.service": "" for part in ("", "-qdevice", "-qnetd")},
 }
-ON_LVM = (
-    "/dev/vg/db /srv/db ocfs2 _netdev,nofail,x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@vg.service 0 0"
-)
+DB = f"/dev/vg/db /srv/db ocfs2 {ON_LVM} 0 0"
 
 
 def commands():
     """The manual's commands, each with whether it is for every node."""
     lines = [line.replace("/dev/sdb", CONTROL).replace("/dev/sdc", GROUP).partition("#") for line in typed("o2cb")]
     return [(command.strip(), "every" in where) for command, _, where in lines]
-
-
-def installed():
-    """What the first command adds to a machine. Beside a running O2CB it enables nothing."""
-    package, (command, _) = built(debian.SUITE), commands()[0]
-
-    def make(new):
-        with fresh(debian.SUITE, PACKAGES) as chroot:
-            shutil.copy(package, chroot.files)
-            chroot.run(f"{command} -y; rm /usr/sbin/policy-rc.d").worked()
-            for name in ("etc", "usr", "var"):
-                shutil.copytree(chroot.changes / name, new / name, symlinks=True)
-        for file in (new / "etc/hosts", new / "etc/resolv.conf", *new.glob("etc/systemd/system/*.wants/*_controld.*")):
-            file.unlink()
-        shutil.rmtree(new / "var/cache", ignore_errors=True)
-
-    return cache.entry(f"programs-o2cb-{cache.digest([str(package), command, *PACKAGES])}", make)
 
 
 def partition(disk, scratch):
@@ -76,12 +54,13 @@ def partition(disk, scratch):
 
 def test_five_commands_give_a_classic_cluster_a_shared_volume_group(vms, tmp_path):
     def step(node, command):
-        output = run(node, command)
-        print(f"{time.monotonic() - begin:4.0f} s  {node.name}# {command}\n{output}", flush=True)
-        return output
+        done = node.run(f"set -e; {command}", STEP_SECONDS)
+        print(f"{time.monotonic() - begin:4.0f} s  {node.name}# {command}\n{done.out}", flush=True)
+        assert done.code == 0, run(node, "journalctl -b -n 100 -o short-monotonic; systemctl list-jobs")
+        return done.out
 
     _, mkfs, setup, vgcreate, start = commands()
-    tree, begin = installed(), time.monotonic()
+    tree, begin = installed(PACKAGES), time.monotonic()
     vms.empty_disk()
     partition(vms.disk, tmp_path / "volume")
     with System(vms, 1, packages=PACKAGES) as n1, System(vms, 2, packages=PACKAGES) as n2:
@@ -95,7 +74,7 @@ def test_five_commands_give_a_classic_cluster_a_shared_volume_group(vms, tmp_pat
         assert "vg" in step(n2, "vgs --noheadings -o vg_name --select vg_shared=1")
 
         step(n1, f"lvcreate -an -L 64M -n db vg; lvchange -asy vg/db; mkfs.ocfs2 {SMALL} /dev/vg/db")
-        step(n2, f"echo {ON_LVM} >>/etc/fstab; lvchange -asy vg/db; systemctl daemon-reload; systemctl start /srv/db")
+        step(n2, f"echo {DB} >>/etc/fstab; lvchange -asy vg/db; systemctl daemon-reload; systemctl start /srv/db")
         step(n2, "echo kept >/srv/db/file")
         checked = n2.run("ocfs2_ctl check; ocfs2_ctl status").out
         print(checked, flush=True)

@@ -1,6 +1,6 @@
 """Failures on the O2CB engine, under writers on GFS2 and on classic OCFS2, both on shared logical volumes.
 
-    python -m tests.real.vm.o2cb.series [--nodes 3] [--heartbeat global] [--minutes 10] EVENT...
+    python -m tests.real.vm.o2cb.series [--nodes 3] [--heartbeat global] [--systemd] [--minutes 10] EVENT...
 
 An EVENT is one of:
 
@@ -9,26 +9,35 @@ An EVENT is one of:
     hang     a node's heartbeat disk hangs, while its data disk works
     quick    a node loses power, and boots before its reset can be proved
     cold     all nodes lose power
+    alone    all nodes lose power, one boots, and the operator acknowledges the others
     reboot   a node is shut down cleanly
     kill     a node's daemons are killed, and started again
-    pin      they are killed, and root tries to stop the heartbeat under GFS2
+    pin      they are killed, and root tries to stop the heartbeat under GFS2; not with systemd
     damage   a record of the log is damaged, and the operator does what status says
+    switch   a node's daemons are restarted with corosync as their engine, and must refuse; not with systemd
     grow     both logical volumes grow, with their filesystems
+    agents   from here on fence_dummy fences, in place of the heartbeat; not with systemd
+    pause    a node's virtual machine is paused, so that it cannot reset itself; only after `agents`
 
 No node may run when it is reported fenced. Each event prints a line that starts with RESULT. In the end every fsynced
 file must be intact, and fsck clean.
 """
 
 import argparse
+import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import takewhile
 from typing import Final
 
-from tests.real.vm.corosync import NAME, OCFS2
+import pytest
+
+from tests.real.vm.corosync import NAME
 from tests.real.vm.o2cb.lab import CONTROL, GFS2_VOLUME, OCFS2_VOLUME, O2cbCluster, o2cb_cluster
+from tests.real.vm.o2cb.systemd import SystemdCluster
 from tests.real.vm.writers import Writers
 
-EVENTS: Final = ("power", "cut", "hang", "quick", "cold", "reboot", "kill", "pin", "damage", "grow")
+EVENTS: Final = re.findall(r"(?m)^    (\w+)  ", __doc__)
 
 
 class Series:
@@ -113,11 +122,29 @@ class Series:
         return "booted at once"
 
     def _cold(self, _target: int) -> str:
+        self._power_off_all()
+        self._restore()
+        return "all booted, without an operator"
+
+    def _alone(self, target: int) -> str:
+        cluster = self._cluster
+        self._power_off_all()
+        cluster.power_on(target)
+        with ThreadPoolExecutor() as pool:
+            mounted = pool.submit(cluster.restore_volumes, target)
+            cluster.until("status says why it waits", lambda: "does not prove" in cluster.status(target))
+            cluster.say(cluster.status(target))
+            for name in (f"n{node}" for node in cluster.members if node != target):
+                assert not mounted.done()
+                cluster.do(target, f"{cluster.tools}ocfs2_ctl fence ack --yes-i-am-sure {name}")
+            mounted.result()
+        self._begin_writers(target)
+        return "mounted only after the acknowledgement"
+
+    def _power_off_all(self) -> None:
         for node in self._cluster.on:
             self._cluster.power_off(node)
             self._forget_writers(node)
-        self._restore()
-        return "all booted, without an operator"
 
     def _reboot(self, target: int) -> str:
         cluster, life = self._cluster, self._cluster.life(target)
@@ -125,7 +152,7 @@ class Series:
         self._forget_writers(target)
         cluster.shut_down(target)
         self.go_on()
-        assert not any(cluster.lines(node, OCFS2, "fence_begun", life=life) for node in cluster.on)
+        assert not any(cluster.has_logged(node, "fence_begun", life) for node in cluster.on)
         return "shut down, and not fenced"
 
     def _kill(self, target: int) -> str:
@@ -133,7 +160,7 @@ class Series:
         self.go_on()
         self._cluster.start_daemons(target)
         self._await_status_ok()
-        return "writers went on without the daemons"
+        return "the writers went on"
 
     def _pin(self, target: int) -> str:
         cluster = self._cluster
@@ -152,15 +179,25 @@ class Series:
             cluster.until("status names the record", lambda node=node: "is damaged" in cluster.status(node), 60)
         cluster.say(cluster.status(target))
         cluster.do(target, f"mv {log} {log}.damaged{self._count}")
-        cluster.each(lambda node: cluster.stop_daemons(node, "USR1"), cluster.on)
-        cluster.each(cluster.start_daemons, cluster.on)
+        cluster.replace_daemons()
         self._await_status_ok()
         return "reported, and repaired under the mounts"
+
+    def _switch(self, target: int) -> str:
+        cluster = self._cluster
+        cluster.stop_daemons(target, "USR1")
+        cluster.do(target, "sed -i '1c engine.kind = \"corosync\"' /etc/ocfs2/controld.toml")
+        with pytest.raises(AssertionError, match="differs from what runs in the kernel") as refusal:
+            cluster.start_daemons(target)
+        cluster.configure(target)
+        cluster.start_daemons(target)
+        self._await_status_ok()
+        return str(refusal.value).strip().splitlines()[-1]
 
     def _grow(self, target: int) -> str:
         cluster, sizes = self._cluster, "df --output=size -B1M /mnt/1 /mnt/2 | tail -2"
         before = [int(word) for word in cluster.do(target, sizes).split()]
-        cluster.do(target, "ours ocfs2_grow -L +64M /mnt/1; ours ocfs2_grow -L +64M /mnt/2")
+        cluster.do(target, f"for point in /mnt/1 /mnt/2; do {cluster.tools}ocfs2_grow -L +64M $point; done")
         for node in cluster.on:
 
             def has_grown(node: int = node) -> bool:
@@ -171,11 +208,22 @@ class Series:
             cluster.until(f"n{node} sees the new sizes", has_grown)
         return f"from {before} MiB"
 
+    def _agents(self, _target: int) -> str:
+        self._cluster.use_agents()
+        self._await_status_ok()
+        return "the daemons were replaced under the mounts"
+
+    def _pause(self, target: int) -> str:
+        self._cluster.guests[target].machine.ask("stop", {})
+        return self._await_fence(target)
+
     def _await_status_ok(self) -> None:
-        for node in self._cluster.on:
-            self._cluster.until(
-                f"status is OK on n{node}", lambda n=node: self._cluster.run(n, "ours ocfs2_ctl status").code == 0, 45
-            )
+        cluster = self._cluster
+
+        def wait(node: int) -> None:
+            cluster.until(f"status is OK on n{node}", lambda: cluster.status(node).startswith("OK"), 90)
+
+        cluster.each(wait, cluster.on)
 
 
 def main() -> None:
@@ -184,10 +232,15 @@ def main() -> None:
     parser.add_argument("events", metavar="EVENT", nargs="+", choices=EVENTS)
     parser.add_argument("--nodes", type=int, choices=(2, 3), default=2)
     parser.add_argument("--heartbeat", choices=("local", "global"), default="local")
+    parser.add_argument(
+        "--systemd", action="store_true", help="whole Debians with our package, set up as in the manual"
+    )
+    parser.add_argument("--first", type=int, default=0, help="O2CB's number for n1; the others follow")
     parser.add_argument("--minutes", type=float, default=float("inf"), help="begin no event after this time")
     options = parser.parse_args()
     deadline = time.monotonic() + 60 * options.minutes
-    with o2cb_cluster(options.nodes, options.heartbeat) as cluster:
+    kind = SystemdCluster if options.systemd else O2cbCluster
+    with o2cb_cluster(options.nodes, options.heartbeat, kind, options.first) as cluster:
         series = Series(cluster)
         cluster.say(cluster.status(1))
         failed = []
