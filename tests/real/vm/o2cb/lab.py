@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import permutations
+from itertools import permutations, product
 from pathlib import Path
 from typing import Final
 
@@ -177,12 +177,16 @@ class O2cbCluster(StockCluster):
     def _plug(self, node: int, target: int) -> Path:
         return self.guests[node].out / f"plug{target}"
 
+    def boot(self, *numbers: int) -> None:
+        for node, target in product(self.on, numbers):
+            self._plug(node, target).write_text("on")
+        super().boot(*numbers)
+
     def _wire_plugs(self, node: int) -> str:
-        """Show a node as on in all plugs, and return its [fencing] table."""
+        """Give a node its agent and plugs, and return its [fencing] table."""
         agent("fence_dummy", self.guests[node].out)
-        for other in self.on:
-            self._plug(other, node).write_text("on")
-            self._plug(node, other).write_text("on")
+        for target in self.on:
+            self._plug(node, target).write_text("on")
         # The host needs a moment to see that a plug is off.
         devices = (device(f"n{n}", "/out/fence_dummy", status_file=f"/out/plug{n}", power_wait=1) for n in self.members)
         return '[fencing]\nkind = "agents"\n' + "".join(devices)
