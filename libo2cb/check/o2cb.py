@@ -9,8 +9,10 @@ from libo2cb.check.line import CheckLine, failed, note, passed
 
 CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.before=o2cb_controld.service")
 """The daemons keep the volume busy, so a shutdown has to stop them before it unmounts it."""
-EXPERIMENTAL: Final = note(
-    "engine", "the engine o2cb is experimental", "read in docs/o2cb.md what has not been tested before you rely on it"
+TESTED: Final = note(
+    "engine",
+    "the engine o2cb has been tested in virtual machines with Linux 6.1, and not on real hardware",
+    "try a power loss before you rely on it; docs/o2cb.md lists what was tested",
 )
 
 

@@ -117,7 +117,7 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         paths += [*(source for source in sources if source.startswith("/")), *volumes.block_devices()]
         groups = volumes.shared_volume_groups()
         if config.engine.volume:
-            yield o2cb.EXPERIMENTAL
+            yield o2cb.TESTED
             yield from o2cb.check_control_volume(entries, config.engine.volume)
     elif not mounted:
         yield skipped("volumes", "a sandbox has no disks to check, and nothing is mounted")
