@@ -2,7 +2,8 @@
 
 Run it on one node that has the filesystem mounted. It extends the logical
 volume, has every node refresh it, and then grows the filesystem. Without -L or
--l it grows the filesystem to the logical volume's current size.
+-l it grows the filesystem to the logical volume's current size. For any other
+device, enlarge it, rescan it on every node, and then give --rescanned.
 """
 
 from typing import Final
@@ -13,4 +14,5 @@ __all__ = ["EXAMPLES", "INTERRUPTED", "add_arguments", "run"]
 
 EXAMPLES: Final = """\
 ocfs2_ctl grow -L +10G /srv/vm
-ocfs2_ctl grow -l +100%FREE shared/vm"""
+ocfs2_ctl grow -l +100%FREE shared/vm
+ocfs2_ctl grow --rescanned /srv/vm"""

@@ -11,7 +11,7 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -24,6 +24,7 @@ from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
+from libo2cb.kernel.resize import grow_mounted
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status.human import clean
 from libo2cb.tools import common, helper
@@ -32,15 +33,20 @@ from protocol import client, framing, grow
 
 COMMAND: Final = "ocfs2_grow"
 USAGE: Final = f"""\
-usage: ocfs2_grow [-L SIZE | -l EXTENTS] [--config FILE] (MOUNTPOINT | DEVICE)
+usage: ocfs2_grow [-L SIZE | -l EXTENTS | --rescanned] [--config FILE] (MOUNTPOINT | DEVICE)
        grows an OCFS2 or GFS2 filesystem on a shared logical volume; run it on one node that has it mounted
        -L, --size, -l, --extents: as for lvextend, such as -L +10G or -l +100%FREE
        without them: grow the filesystem to the size that the logical volume has already
+       --rescanned: for any other device, which you have enlarged and rescanned on every node
 {helper.VERBOSE}"""
-_GROWERS: Final = {"ocfs2": ("tunefs.ocfs2", "ocfs2-tools"), "gfs2": ("gfs2_grow", "gfs2-utils")}
+_FILESYSTEMS: Final = ("ocfs2", "gfs2")
 _LOCKSPACE_BYTES: Final = 64
+_SECTOR_BYTES: Final = 512
 _FINISH: Final = "to finish, run the command again without a size"
 INTERRUPTED: Final = f"interrupted; {_FINISH}"
+
+_Grower = Callable[[str, int], object]
+"""Grows a filesystem, given its device and the new size in bytes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,6 +54,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     size = parser.add_mutually_exclusive_group()
     size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
     size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
+    size.add_argument(
+        "--rescanned", action="store_true", help="it is no logical volume, and all nodes see its new size"
+    )
     parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, a device or VG/LV")
 
 
@@ -70,12 +79,37 @@ def run(options: argparse.Namespace) -> int:
     if in_sandbox(config):
         raise Failure("the sandbox has no logical volumes")
     if not traits(config.kernel.driver).lockspaces:
-        raise Failure(f'kernel.driver is "{config.kernel.driver}", and shared logical volumes need "dlm"')
+        raise Failure(
+            f'kernel.driver is "{config.kernel.driver}", and shared logical volumes and --rescanned need "dlm"'
+        )
     if os.geteuid():
         raise Failure("only root may grow a volume")
     mount = _mount_of(options.target)
-    volume, device = _logical_volume(mount)
-    lvm, grower = _program("lvm", "lvm2"), _program(*_GROWERS[mount.fstype])
+    grow_filesystem = _grower(mount)
+    if volume := _logical_volume(mount):
+        _grow_logical_volume(config, options, mount, volume, grow_filesystem)
+    elif options.rescanned:
+        grow_filesystem(mount.source, int((_sysfs(mount) / "size").read_text()) * _SECTOR_BYTES)
+    else:
+        again = shlex.join(("ocfs2_ctl", "grow", "--rescanned", mount.mount_point))
+        raise Failure(f"{mount.source} is not a logical volume: enlarge it, rescan it on every node, then `{again}`")
+    now = os.statvfs(mount.mount_point)
+    common.print_result(f"{clean(mount.mount_point)}: the filesystem has {_mib(now.f_blocks * now.f_frsize)}")
+    return 0
+
+
+def _grower(mount: Mount) -> _Grower:
+    if mount.fstype == "ocfs2":
+        return lambda device, size: grow_mounted(device, mount.mount_point, size)
+    gfs2_grow = _program("gfs2_grow", "gfs2-utils")
+    return lambda _device, _size: _call(gfs2_grow, mount.mount_point)
+
+
+def _grow_logical_volume(
+    config: Config, options: argparse.Namespace, mount: Mount, volume: str, grow_filesystem: _Grower
+) -> None:
+    device = f"/dev/mapper/{(_sysfs(mount) / 'dm/name').read_text().strip()}"
+    lvm = _program("lvm", "lvm2")
     group, name, size = _describe(lvm, device)
     request = grow.Refresh(volume, size, _lockspace(mount, device), f"lvm_{group}"[:_LOCKSPACE_BYTES])
     state = "nothing was grown"
@@ -90,16 +124,10 @@ def run(options: argparse.Namespace) -> int:
             nodes = _refresh(config, replace(request, size=size))
         common.print_result(f"{name}: up to date on {clean(nodes)}")
         state = f"every node has the logical volume at {_mib(size)}; {_FINISH}"
-        if mount.fstype == "ocfs2":
-            # Use the size that all nodes have confirmed: somebody may have extended the volume again.
-            _call(grower, "-S", device, str(size // read_superblock(device).block_size))
-        else:
-            _call(grower, mount.mount_point)
+        # Use the size that all nodes have confirmed: somebody may have extended the volume again.
+        grow_filesystem(device, size)
     except (Failure, O2cbError) as error:
         raise Failure(f"{name}: {error}\n{state}") from error
-    now = os.statvfs(mount.mount_point)
-    common.print_result(f"{clean(mount.mount_point)}: the filesystem has {_mib(now.f_blocks * now.f_frsize)}")
-    return 0
 
 
 def _mib(size: int) -> str:
@@ -115,7 +143,7 @@ def _mount_of(target: str) -> Mount:
     path = next((each for each in (Path(target), Path("/dev", target)) if each.exists()), Path(target))
     found = path.stat()
     device = found.st_rdev if stat.S_ISBLK(found.st_mode) else found.st_dev
-    mounts = [mount for mount in KernelMounts(_GROWERS).mounts() if mount.device.device == device]
+    mounts = [mount for mount in KernelMounts(_FILESYSTEMS).mounts() if mount.device.device == device]
     if not mounts:
         raise Failure(
             f"{target} is not a mounted OCFS2 or GFS2 filesystem: mount it, or use a node that has it mounted"
@@ -125,15 +153,15 @@ def _mount_of(target: str) -> Mount:
     return mounts[0]
 
 
-def _logical_volume(mount: Mount) -> tuple[str, str]:
-    """The device-mapper UUID and the device of a mount's logical volume."""
-    mapped = Path("/sys/dev/block", _numbers(mount), "dm")
-    volume = (mapped / "uuid").read_text().strip() if mapped.is_dir() else ""
-    if not grow.VOLUME.fullmatch(volume):
-        ocfs2 = mount.fstype == "ocfs2"
-        by_hand = shlex.join(("tunefs.ocfs2", "-S", mount.source) if ocfs2 else ("gfs2_grow", mount.mount_point))
-        raise Failure(f"{mount.source} is not a logical volume: enlarge it, rescan it on every node, then `{by_hand}`")
-    return volume, f"/dev/mapper/{(mapped / 'name').read_text().strip()}"
+def _sysfs(mount: Mount) -> Path:
+    return Path("/sys/dev/block", _numbers(mount))
+
+
+def _logical_volume(mount: Mount) -> str:
+    """The device-mapper UUID of a mount's logical volume; "" for any other device."""
+    uuid = _sysfs(mount) / "dm/uuid"
+    volume = uuid.read_text().strip() if uuid.exists() else ""
+    return volume if grow.VOLUME.fullmatch(volume) else ""
 
 
 def _lockspace(mount: Mount, device: str) -> str:

@@ -12,6 +12,7 @@ from uuid import uuid4
 
 import pytest
 
+from tests.real.vm import heap
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME, O2CB, OCFS2
 from tests.real.vm.stock import THEIRS, Rig, StockCluster, stock
@@ -45,8 +46,9 @@ WRITER = """
 def cluster() -> Iterator[StockCluster]:
     rig = Rig(blank=2, megabytes=600, packages=PACKAGES, timeouts="grace = 600\njoin_delay = 0\njoin = 120")
     try:
-        with stock(rig) as cluster:
+        with stock(replace(rig, kernel_options=heap.SLUB_DEBUG)) as cluster:
             yield cluster
+            heap.validate(cluster)
     except Unavailable as why:
         pytest.skip(str(why))
 
@@ -189,11 +191,17 @@ def test_the_tools_beside_a_live_mount(cluster, label):
     assert "WR 5-14 nodeid 2 pid" in listed
     assert "is not a logical volume" in typed(cluster, 2, f"{GROW} /mnt/0", fails=True)
     cluster.umount(2).worked()
+    # On n1, which has it mounted, tunefs.ocfs2 would damage the kernel's heap: see test_heap.py.
+    for node, command in (
+        (2, "fsck.ocfs2 -fy"),
+        (2, "tunefs.ocfs2 -N 5"),
+        (2, "tunefs.ocfs2 -L x"),
+        (1, "fsck.ocfs2 -fy"),
+    ):
+        typed(cluster, node, f"{command} /dev/vda", fails=True)
+        writer.goes_on()
     for node in (2, 1):
         typed(cluster, node, "tunefs.ocfs2 -Q '%V\\n' /dev/vda")
-        for command in ("fsck.ocfs2 -fy", "tunefs.ocfs2 -N 5", "tunefs.ocfs2 -L other"):
-            typed(cluster, node, f"{command} /dev/vda", fails=True)
-            writer.goes_on()
         assert "Pass 1" in typed(cluster, node, "echo y | fsck.ocfs2 -fn /dev/vda || true")
     cluster.mount(2).worked()
     writer.end()

@@ -1,12 +1,10 @@
 """What ocfs2_grow refuses before it asks anybody."""
 
-import re
 from types import SimpleNamespace
 
 import pytest
 
 from libo2cb.tools import grow
-from libo2cb.tools.common import Failure
 
 
 @pytest.mark.parametrize(
@@ -15,6 +13,7 @@ from libo2cb.tools.common import Failure
         ("dlm", [], "MOUNTPOINT"),
         ("dlm", ["-L", "", "."], "--size: must not be empty"),
         ("dlm", ["-L", "+1G", "-l", "+1", "."], "not allowed with"),
+        ("dlm", ["-L", "+1G", "--rescanned", "."], "not allowed with"),
         ("dlm", ["."], "is not a mounted OCFS2 or GFS2 filesystem"),
         ("dlm", ["no-vg/no-lv"], "no-vg/no-lv: ENOENT"),
         ("classic", ["."], 'need "dlm"'),
@@ -28,8 +27,11 @@ def test_a_refusal_names_its_cause(driver, arguments, said, tmp_path, monkeypatc
     assert said in capsys.readouterr().err.splitlines()[0]
 
 
-@pytest.mark.parametrize(("fstype", "advice"), [("ocfs2", "tunefs.ocfs2 -S '/a  $(b)'"), ("gfs2", "gfs2_grow '/c; d'")])
-def test_advice_can_be_pasted_into_a_shell(fstype, advice):
-    mount = SimpleNamespace(device=SimpleNamespace(device=0), fstype=fstype, source="/a  $(b)", mount_point="/c; d")
-    with pytest.raises(Failure, match=re.escape(f"`{advice}`")):
-        grow._logical_volume(mount)
+@pytest.mark.parametrize("arguments", [[], ["-L", "+1G"]])
+def test_advice_for_a_plain_disk_can_be_pasted_into_a_shell(arguments, tmp_path, monkeypatch, capsys):
+    mount = SimpleNamespace(device=SimpleNamespace(device=0), fstype="ocfs2", source="/dev/sdb", mount_point="/c; $(d)")
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr(grow, "_mount_of", lambda _: mount)
+    (tmp_path / "toml").write_text('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
+    assert grow.main(["--config", str(tmp_path / "toml"), *arguments, "."]) == 1
+    assert "`ocfs2_ctl grow --rescanned '/c; $(d)'`" in capsys.readouterr().err

@@ -1,0 +1,23 @@
+"""Finds writes beyond or after the life of the kernel's 32-byte objects, such as the value blocks of the DLM."""
+
+from tests.real.vm.guest import complaints
+from tests.real.vm.stock import StockCluster
+
+SLUB_DEBUG = "slub_debug=FZPU,kmalloc-32"
+"""For `Rig.kernel_options`. The kernel then checks each object when it is freed or reused, and logs a call trace."""
+
+
+def validate(cluster: StockCluster) -> None:
+    """Have the kernels check all objects now. Without SLUB_DEBUG the write fails."""
+    cluster.each(lambda node: cluster.run(node, "echo 1 >/sys/kernel/slab/kmalloc-32/validate").worked(), cluster.on)
+
+
+def take_reports(cluster: StockCluster, node: int) -> str:
+    """Return a kernel's messages if it has complained, and forget them so that they do not fail later tests."""
+    validate(cluster)
+    guest = cluster.guests[node]
+    messages = guest.messages()
+    if not complaints(messages):
+        return ""
+    guest.kernel.clear()
+    return "\n".join(messages)
