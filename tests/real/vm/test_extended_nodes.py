@@ -1,4 +1,4 @@
-"""IPv6, the largest node ids, dlm_addr and GFS2's withdraw, on the newest kernel. The tests share two guests."""
+"""IPv6, the largest node ids, dlm_addr and GFS2's withdraw, on the oldest and the newest kernel, in two guests."""
 
 import json
 import re
@@ -18,10 +18,10 @@ pytestmark = pytest.mark.apart
 IDS = (MAX_DLM_NODE - 1, MAX_DLM_NODE)
 
 
-@pytest.fixture(scope="module")
-def cluster():
+@pytest.fixture(scope="module", params=["", NEWEST], ids=["6.1", "newest"])
+def cluster(request):
     rig = Rig(
-        suite=NEWEST,
+        suite=request.param,
         networks=("fd00::",),
         dlm_network="fd01::",
         first_id=IDS[0],
@@ -72,11 +72,13 @@ def test_a_posix_lock_is_seen_and_handed_over(cluster):
 
 def test_after_a_withdraw_of_gfs2_the_other_node_replays_its_journal(cluster):
     """From Linux 7.0 on, that depends on release_recover."""
+    if cluster.rig.suite != NEWEST:
+        pytest.skip("before Linux 7.0, GFS2 stays in its lockspace when it withdraws")
     mkfs = program("mkfs.gfs2", "gfs2-utils")
     cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdb").worked()
     for node in cluster.on:
         cluster.run(node, "modprobe gfs2 && mount -t gfs2 /dev/vdb /mnt/1").worked()
-    cluster.compare_nodes()
+    cluster.judge()
     # After fsync the file's inode and directory entry are in n2's journal alone.
     write = "echo kept | dd of=/mnt/1/file conv=fsync status=none"
     cluster.run(2, f"{write} && echo 1 >/sys/fs/gfs2/{NAME}:web/withdraw", 60).worked()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.vm import health_scenes
+from tests.real.vm import health_scenes, ping_pong
 from tests.real.vm import plock_scenes as scenes
 from tests.real.vm.stock import Rig, stock
 
@@ -15,6 +15,7 @@ def test_locks_hold_across_nodes_restarts_and_a_death():
         scenes.rules(cluster)
         scenes.restarts(cluster)
         scenes.sqlite(cluster, rows=40)
+        ping_pong.check_coherence(cluster, "-rw")
         health_scenes.start_syslog(cluster, 1)
         scenes.death(cluster)
         # This saves test_health.py a cluster of its own in CI.
