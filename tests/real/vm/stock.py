@@ -178,6 +178,7 @@ class StockCluster(Cluster):
                 # Booting is not what is tested; under emulation on a busy host it has failed before.
                 self.lives.remove(self.guests[number])
                 self.guests[number].close()
+                self._saved = None  # a saved guest has been damaged before, and then every copy of it panics
                 self._new_life(number)
                 self.guests[number].ready()
         self.each(self._prepare, numbers)
@@ -256,7 +257,7 @@ class StockCluster(Cluster):
     def _manager(self, number: int) -> None:
         ready = self.guests[number].out / "manager.ready"
         if not ready.exists():
-            if self._saved is None:
+            if self.guests[number].machine.hardware.saved is None:
                 self.begin(number, f"{shlex.quote(sys.executable)} -m tests.real.vm.manager", "manager")
             ready.with_suffix(".said").touch()  # that of a saved guest waits for this
             self.until(f"n{number} has a service manager", ready.exists)
