@@ -27,7 +27,8 @@ from o2cb_controld.topology import invalid_nodes
 from tests.unit import samples
 from tests.unit.test_docs import DOCS, ROOT, blocks, rows, section
 
-PAGES = [DOCS / f"{name}.md" for name in ("install", "operations", "migration", "dlm-users", "other-drivers", "o2cb")]
+NAMES = ("install", "operations", "migration", "dlm-users", "other-drivers", "o2cb", "fencing")
+PAGES = [DOCS / f"{name}.md" for name in NAMES]
 BLOCKS = [block for page in PAGES for block in blocks(page)]
 TEXT = "".join(page.read_text() for page in PAGES)
 COROSYNC = shutil.which("corosync")
@@ -103,7 +104,12 @@ def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_an
 
 def test_each_block_of_commands_is_typed_by_a_test() -> None:
     tests = ("real/vm/test_package.py", "real/vm/pair.py", "real/vm/test_system.py", "package/chroot.py")
-    tests += ("real/vm/test_setup_o2cb.py",)
+    tests += (
+        "real/vm/test_setup_o2cb.py",
+        "real/vm/test_sbd_unit.py",
+        "real/vm/scsi/test_manual.py",
+        "real/vm/scsi/lab.py",
+    )
     code = "".join((ROOT / "tests" / test).read_text() for test in tests)
     names = [info.removeprefix("sh ") for info, _ in BLOCKS if info.startswith("sh") and "pacemaker" not in info]
     names.remove("key")  # by corosync_key

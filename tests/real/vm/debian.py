@@ -26,7 +26,7 @@ PACKAGES: Final = (
 )
 """As a server has them that an operator logs in to, with what docs/install.md installs, and a user stack's DLM."""
 NO_SUCH_HARDWARE: Final = frozenset(
-    {"gpu", "media", "infiniband", "iio", "staging", "scsi", "usb", "hwmon", "platform", "hid", "ethernet", "wireless"}
+    {"gpu", "media", "infiniband", "iio", "staging", "usb", "hwmon", "platform", "hid", "ethernet", "wireless"}
 )
 """Directories of drivers that are left out, and with them half of the disk."""
 PROGRAMS: Final = "/opt/ocfs2-controld"

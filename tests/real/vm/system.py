@@ -17,7 +17,7 @@ import re
 import shutil
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self
@@ -80,6 +80,7 @@ class System:
         suite: its release of Debian.
         packages: with these it has no disk with our programs, and waits for the package.
         disks: images that follow the lab's shared disk.
+        attach: changes its hardware.
 
     Raises:
         Unavailable: its disk cannot be made.
@@ -92,12 +93,14 @@ class System:
         suite: str = debian.SUITE,
         packages: tuple[str, ...] = (),
         disks: Sequence[Path] = (),
+        *,
+        attach: Callable[[Hardware], Hardware] = lambda same: same,
     ) -> None:
         self.name = f"n{number}"
         self._number = number
         other = "" if suite == debian.SUITE else suite
         hardware = lab.hardware(OTHERS + number)
-        self._hardware = replace(hardware, name=self.name, suite=other, disks=(*hardware.disks, *disks))
+        self._hardware = attach(replace(hardware, name=self.name, suite=other, disks=(*hardware.disks, *disks)))
         self._guest: Guest | None = None
         self._past = ""
         linux = kernel.fetch(other)
@@ -228,6 +231,10 @@ class System:
         """All that was written to its console, in all its lives."""
         said = self._guest.machine.serial.read_text(errors="replace") if self._guest is not None else ""
         return self._past + _NOISE.sub("", said.replace("\r", ""))
+
+    def forget_console(self) -> None:
+        """Do not judge its earlier boots."""
+        self._past = ""
 
     def run(self, command: str, seconds: float = SECONDS) -> Done:
         """Run a command to its end, as root."""

@@ -12,8 +12,7 @@ from tests.real.vm.system import PATIENCE, System
 from tests.real.vm.test_package import in_order
 from tests.real.vm.test_routine import MKFS
 from tests.real.vm.test_system import MOUNT, OCFS2, POINT, stays_mounted
-from tests.unit.test_docs import DOCS, blocks
-from tests.unit.test_real_cluster import corosync_key, snippets
+from tests.unit.test_real_cluster import corosync_key, snippets, typed
 
 pytestmark = pytest.mark.apart
 
@@ -43,7 +42,7 @@ def test_sbd_runs_from_before_the_first_mount_until_after_the_last(vms):
         machine.until(f"sleep 2; systemctl is-active {MOUNT}")
         run(machine, "systemctl enable sbd")
         with stays_mounted(machine):
-            print(run(machine, dict(blocks(DOCS / "fencing.md"))["sh sbd"].strip() + " --yes"))
+            print(run(machine, typed("sbd")[0] + " --yes"))
             run(machine, "ocfs2_ctl replace")
             assert "msgwait 35 s" in machine.until("sleep 2; ocfs2_ctl fence test n1")
             assert machine.run("systemctl stop sbd").code != 0

@@ -1,13 +1,7 @@
-"""A cluster whose volumes are LUNs of an iSCSI target: tgt on 127.0.0.1, with each QEMU as an initiator.
-
-One part is not real. tgt lacks PREEMPT AND ABORT, so in the guests sg_persist and mpathpersist are scripts that turn it
-into PREEMPT. The abort of commands in flight is therefore not tested.
-"""
+"""A cluster whose volumes are LUNs of an iSCSI target."""
 
 import os
 import shlex
-import socket
-import subprocess
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -16,20 +10,14 @@ from tests.real.vm import cache
 from tests.real.vm.guest import Guest
 from tests.real.vm.lab import VmLab
 from tests.real.vm.machine import Hardware
+from tests.real.vm.scsi.target import MPATHPERSIST_SHIM, SG_PERSIST_SHIM, Target
 from tests.real.vm.stock import Rig, StockCluster
+from tests.unit.test_real_cluster import typed
 
-IQN: Final = "iqn.2007-09.invalid.lab"
 SECTOR: Final = 512
-QEMU_PACKAGES: Final = ("qemu-block-extra", "libiscsi7")
 PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES)
 MULTIPATH_PACKAGES: Final = ("multipath-tools", "liburcu8", "udev", "libsystemd-shared", "sg3-utils-udev")
 
-_SHIM: Final = """
-mv {program} {program}.real
-printf '%s\\n' '#!/bin/sh' 'for a; do shift; [ "$a" = {abort} ] && a={preempt}; set -- "$@" "$a"; done' \\
-  'exec {program}.real "$@"' >{program}
-chmod +x {program}
-"""
 _PROBE: Final = f"""
 import mmap, os, sys, time
 sector, disks = mmap.mmap(-1, {SECTOR}), [os.open(path, os.O_WRONLY | os.O_DIRECT) for path in sys.argv[2:]]
@@ -87,58 +75,31 @@ class ScsiCluster(StockCluster):
         # Here and not in the threads of the nodes: two apt at once fail.
         cache.unpacked(*rig.packages)
         self._agents = cache.compiled(storage_agents(storage.release))
-        self._qemu = cache.unpacked(*QEMU_PACKAGES) / "usr/lib/x86_64-linux-gnu"
-        self._tgt = cache.unpacked("tgt") / "usr/sbin"
         super().__init__(lab, rig)
         self.storage = storage
         self._dismissed: list[Guest] = []
         self.disks = [replace(disk, device=storage.device(volume)) for volume, disk in enumerate(self.disks)]
         for disk in self.disks:
             os.truncate(disk.image, (rig.megabytes + 1) << 20)
-        self._start_target()
-
-    def _start_target(self) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self._port = free.getsockname()[1]
-        environ = {**os.environ, "TGT_IPC_SOCKET": str(self.lab.home / "tgt")}
-        portal = f"portal=127.0.0.1:{self._port}"
-        with (self.lab.home / "tgt.log").open("w") as log:
-            command = ("setpriv", "--pdeathsig", "KILL", self._tgt / "tgtd", "-f", "--iscsi", portal)
-            self._target = subprocess.Popen(command, env=environ, stdout=log, stderr=log)
-
-        def admin(*words: object) -> bool:
-            command = (self._tgt / "tgtadm", "--lld", "iscsi", "--tid", "1", *map(str, words))
-            return subprocess.run(command, env=environ, check=False, capture_output=True).returncode == 0
-
-        self.until("tgtd answers", lambda: admin("--op", "new", "--mode", "target", "-T", f"{IQN}:disks"), 60)
-        for lun, disk in enumerate(self.disks, 1):
-            assert admin("--op", "new", "--mode", "logicalunit", "--lun", lun, "-b", disk.image)
-        assert admin("--op", "bind", "--mode", "target", "-I", "127.0.0.1")
+        self._target = Target(lab.home, [disk.image for disk in self.disks])
 
     def _hardware(self, number: int) -> Hardware:
-        devices = ["-device", "virtio-scsi-pci,id=hba"]
-        for lun in range(1, len(self.disks) + 1):
-            for path in range(self.storage.paths):
-                name = f"lun{lun}path{path}"
-                where = (
-                    f"portal=127.0.0.1:{self._port},target={IQN}:disks,lun={lun},initiator-name={IQN}:n{number}.{name}"
-                )
-                devices += ["-blockdev", f"driver=iscsi,node-name={name},transport=tcp,{where}"]
-                devices += ["-device", f"scsi-block,bus=hba.0,drive={name}"]
-        environ = (f"QEMU_MODULE_DIR={self._qemu}/qemu", f"LD_LIBRARY_PATH={self._qemu}")
-        return replace(super()._hardware(number), disks=(), devices=devices, environ=environ)
+        return self._target.attach(super()._hardware(number), self.storage.paths)
 
     def _prepare(self, number: int) -> None:
         super()._prepare(number)
         agents = "usr/share/fence usr/sbin/fence_scsi usr/sbin/fence_mpath"
-        script = f"""
+        script = (
+            f"""
             set -e
             tar -C {shlex.quote(str(self._agents))} -c {agents} | tar -C / -xm --keep-directory-symlink
             modprobe -a virtio_scsi sd_mod
             until [ $(ls /dev/sd? 2>/dev/null | wc -l) = {len(self.disks) * self.storage.paths} ]; do sleep 0.2; done
-        """ + _SHIM.format(program="/usr/bin/sg_persist", abort="-A", preempt="-P")
+        """
+            + SG_PERSIST_SHIM
+        )
         if self.storage.paths > 1:
-            script += _SHIM.format(program="/usr/sbin/mpathpersist", abort="--preempt-abort", preempt="--preempt")
+            script += MPATHPERSIST_SHIM
             script += _MULTIPATH + "".join(f"until [ -b {it.device} ]; do sleep 0.5; done\n" for it in self.disks)
         else:  # in place of udev
             script += """
@@ -153,7 +114,8 @@ class ScsiCluster(StockCluster):
         """Set a node up as its operator would. On a busy host a command can take the agent's 20 s, so it gets more."""
         super().configure(number)
         disks = " ".join(disk.device for disk in self.disks[: self.covered])
-        self.run(number, f"ours ocfs2_ctl fence setup scsi --yes {disks}").worked()
+        _install, setup, _restart = typed("scsi")
+        self.run(number, f"ours {setup.replace('/dev/sdb /dev/sdc', disks)} --yes").worked()
         self.run(number, "sed -i 's/^options = {/& power_timeout = 200,/' /etc/ocfs2/controld.toml").worked()
 
     def begin_probe(self, number: int) -> None:
@@ -182,5 +144,4 @@ class ScsiCluster(StockCluster):
         """End the guests, and then the target."""
         self.lives += self._dismissed
         super().close()
-        self._target.kill()
-        self._target.wait()
+        self._target.close()
