@@ -39,9 +39,9 @@ def _refusal(state: State, name: str, node: int | None) -> tuple[int, str] | Non
     if state.settings.fencing is not FencingKind.COMMAND:
         return EOPNOTSUPP, f"No fence method is configured. Power {name} off, then run ocfs2_ctl fence ack"
     if not state.complete:
-        return EBUSY, "The cluster membership is changing, or corosync is down; try again in a moment"
+        return EBUSY, "The cluster membership is changing or unavailable; try again in a moment"
     if node is None:
-        return ENOENT, f"corosync's nodelist has no node named {name}"
+        return ENOENT, f"The cluster has no node named {name}"
     if node == state.engine.local:
         return EINVAL, f"{name} is this node; run the command on another node"
     if not state.has_quorum:
