@@ -16,7 +16,7 @@ import re
 import shlex
 import sys
 import time
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from tests.real.vm.cache import Unavailable
@@ -107,20 +107,11 @@ def one_round(cluster):
     return order, bool(failed or hung)
 
 
-def series(controls, rounds, suite):
-    """The rounds of each control daemon, which begins on kernels that the other has not touched."""
-    results = {}
-    with stock(Rig(slots=2, token=TOKEN_MS, suite=suite, control=controls[0]), RaceCluster) as cluster:
-        for control in controls:
-            if control != cluster.rig.control:
-                for number in cluster.on:
-                    cluster.power_off(number)
-                cluster.rig = replace(cluster.rig, control=control)
-                cluster.power_on(1, 2)
-            versions = "uname -r" + ("; dlm_controld -V 2>&1 | head -n 1" if control == THEIRS else "")
-            print(*cluster.run(1, versions).out.splitlines(), sep=", ", flush=True)
-            results[control] = [one_round(cluster) for _ in range(rounds)]
-    return results
+def series(control, rounds, suite):
+    with stock(Rig(slots=2, token=TOKEN_MS, suite=suite, control=control), RaceCluster) as cluster:
+        versions = "uname -r" + ("; dlm_controld -V 2>&1 | head -n 1" if control == THEIRS else "")
+        print(*cluster.run(1, versions).out.splitlines(), sep=", ", flush=True)
+        return [one_round(cluster) for _ in range(rounds)]
 
 
 def main():
@@ -133,10 +124,9 @@ def main():
     options = parser.parse_args()
     if options.rounds < 1:
         parser.error("--rounds must be at least 1")
-    # A cluster that begins with ours saves a guest, from which all later boots are copied.
-    controls = [options.only] if options.only else [OURS, THEIRS]
+    controls = [options.only] if options.only else [THEIRS, OURS]
     try:
-        results = series(controls, options.rounds, options.suite)
+        results = {control: series(control, options.rounds, options.suite) for control in controls}
     except Unavailable as why:
         print(f"This machine cannot run the guests: {why}", file=sys.stderr)
         return 2
