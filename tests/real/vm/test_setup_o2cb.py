@@ -82,7 +82,7 @@ def test_five_commands_give_a_classic_cluster_a_shared_volume_group(vms, tmp_pat
         console = n2.shut_down(how="reboot")
         print(*re.findall(r"(?:Unmounted|Stopped|Failed) .*", console), sep="\n", flush=True)
         n2.boot()
-        assert n2.until("sleep 2; cat /srv/db/file") == "kept"
+        assert n2.until("sleep 2; cat /srv/db/file 2>/dev/null") == "kept"
         step(n2, f"systemctl is-active o2cb; systemctl is-active ocfs2; systemctl is-active {MOUNT}")
         assert "life_lost" not in run(n1, f"journalctl -u {OCFS2}")
         order = (
