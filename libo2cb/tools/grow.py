@@ -55,7 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
     size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
     size.add_argument(
-        "--rescanned", action="store_true", help="it is no logical volume, and all nodes see its new size"
+        "--rescanned", action="store_true", help="it is not a logical volume, and all nodes see its new size"
     )
     parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, a device or VG/LV")
 
