@@ -1,4 +1,4 @@
-"""IPv6, the largest node ids, dlm_addr and GFS2's withdraw, on the oldest and the newest kernel, in two guests."""
+"""IPv6, the largest node ids, dlm_addr and GFS2's withdraw, on each kernel of the lab, in two guests."""
 
 import json
 import re
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.apart
 IDS = (MAX_DLM_NODE - 1, MAX_DLM_NODE)
 
 
-@pytest.fixture(scope="module", params=["", NEWEST], ids=["6.1", "newest"])
+@pytest.fixture(scope="module", params=["", "trixie", NEWEST], ids=["6.1", "6.12", "newest"])
 def cluster(request):
     rig = Rig(
         suite=request.param,
