@@ -35,6 +35,7 @@ def cluster(booted):
 
 def test_mounts_and_refused_joins_do_no_damage(cluster):
     cluster.mount_all()
+    cluster.run(1, "touch /mnt/0/lock").worked()  # if two nodes create it at once, OCFS2 can fail one with EEXIST
     cluster.each(lambda node: cluster.run(node, f"flock /mnt/0/lock cp /bin/sh /mnt/0/{node}").worked(), cluster.on)
     cluster.umount(2).worked()
     for tool in LOCKING_TOOLS:

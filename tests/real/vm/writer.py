@@ -10,9 +10,12 @@ import os
 import signal
 import sys
 import time
+from contextlib import suppress
 
 if __name__ == "__main__":
     flags = os.O_WRONLY | os.O_CREAT
+    with suppress(FileExistsError):  # OCFS2's answer if the other node creates it at the same moment
+        os.close(os.open(sys.argv[1], flags))
     shared, record = os.open(sys.argv[1], flags), os.open("/run/writes", flags | os.O_APPEND)
     line = f"{os.uname().nodename}\n".encode()
     at = (int(line[1:]) - 1) * len(line)
