@@ -74,7 +74,7 @@ def _kernel_files(text: str) -> object:
         zip(("recover_status", "recover_nodeid", "addr_list", "tcp_port", "tcp"), text.split("|"), strict=False)
     )
     reader = KernelReader(Path("/nonexistent"))
-    reader._text = lambda *parts: {"protocol": "0", **files}.get(parts[-1], "")
+    reader._text = lambda path: {"protocol": "0", **files}.get(path.rpartition("/")[2], "")
     with patch.object(Path, "iterdir", lambda _: map(Path, "12")):
         return reader.read(["F"], {})
 

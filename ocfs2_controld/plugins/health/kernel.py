@@ -4,6 +4,7 @@ import os
 import subprocess
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
+from io import FileIO
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import Final
@@ -100,23 +101,26 @@ class KernelReader:
         if endpoints.port and len(endpoints.addresses) > 1:
             with suppress(*_UNREADABLE):
                 table = "tcp6" if any(":" in address for address in endpoints.addresses.values()) else "tcp"
-                retransmits = sample.parse_retransmits(self._text("proc/net", table), endpoints.port)
+                retransmits = sample.parse_retransmits(self._text(f"proc/net/{table}"), endpoints.port)
         aborted, waiting = self.ocfs2_log.aborted(disks), frozenset(self._waiting(reads))
         return Sample(recoveries, filesystems, disks, endpoints, retransmits, aborted, replayed, waiting)
 
     def endpoints(self) -> Endpoints:
         """The port and the addresses that the DLM uses."""
-        cluster, addresses = self._root / "sys/kernel/config/dlm/cluster", {}
+        cluster, addresses = "sys/kernel/config/dlm/cluster", {}
         with suppress(*_UNREADABLE):
-            for node in (cluster / "comms").iterdir():
+            for node in (self._root / cluster / "comms").iterdir():
                 with suppress(*_UNREADABLE):
-                    addresses[int(node.name)] = sample.parse_addr_list(self._text(node, "addr_list"))
-            if int(self._text(cluster, "protocol")) == 0:
-                return Endpoints(int(self._text(cluster, "tcp_port")), addresses)
+                    text = self._text(f"{cluster}/comms/{node.name}/addr_list")
+                    addresses[int(node.name)] = sample.parse_addr_list(text)
+            if int(self._text(f"{cluster}/protocol")) == 0:
+                return Endpoints(int(self._text(f"{cluster}/tcp_port")), addresses)
         return Endpoints()
 
-    def _text(self, *parts: str | Path) -> str:
-        return os.fsdecode(self._root.joinpath(*parts).read_bytes())
+    def _text(self, path: str) -> str:
+        """Read a file below the root. This runs several times for each volume, and pathlib would dominate a sample."""
+        with FileIO(f"{self._root}/{path}") as file:
+            return os.fsdecode(file.readall())
 
     def _replays(self, ocfs2_devices: Mapping[str, str]) -> Iterator[tuple[str, int]]:
         # If uevents were lost, only a journal's number is missing.
@@ -129,13 +133,13 @@ class KernelReader:
     def _waiting(self, reads: Iterable[DiskRead]) -> Iterator[int]:
         for pid in (read.pid for read in reads):
             with suppress(*_UNREADABLE):
-                if self._text("proc", str(pid), "stat").rpartition(")")[2].split()[0] == "D":
+                if self._text(f"proc/{pid}/stat").rpartition(")")[2].split()[0] == "D":
                     yield pid
 
     def _recoveries(self, lockspaces: Collection[str]) -> Iterator[tuple[str, LockRecovery]]:
         for name in lockspaces:
             with suppress(*_UNREADABLE):
-                files = (self._text("sys/kernel/dlm", name, file) for file in ("recover_status", "recover_nodeid"))
+                files = (self._text(f"sys/kernel/dlm/{name}/{file}") for file in ("recover_status", "recover_nodeid"))
                 yield name, sample.parse_recovery(*files)
 
     def _ocfs2_devices(self, mounted: Mapping[str, tuple[str, ...]]) -> dict[str, str]:
@@ -149,19 +153,21 @@ class KernelReader:
     def _gfs2(self) -> Iterator[tuple[str, Filesystem]]:
         for table in (self._root / "sys/fs/gfs2").glob("*:*"):
             with suppress(*_UNREADABLE):
-                device, blocked, withdrawn = (self._text(table, x) for x in ("id", "lock_module/block", "withdraw"))
+                files = ("id", "lock_module/block", "withdraw")
+                device, blocked, withdrawn = (self._text(f"sys/fs/gfs2/{table.name}/{file}") for file in files)
                 state = Filesystem(device.strip(), gfs2=True, blocked=int(blocked) != 0, withdrawn=int(withdrawn) != 0)
                 yield table.name.partition(":")[2], state
 
     def _disks(self, devices: Collection[str]) -> Iterator[tuple[str, Disk]]:
         for device in devices:
             with suppress(*_UNREADABLE):
-                entry = (self._root / "sys/dev/block" / device).resolve(strict=True)
-                mapped = self._text(entry, "dm/name").strip() if (entry / "dm").exists() else ""
-                title = f"/dev/mapper/{mapped}" if mapped else device_node(entry.name)
-                done = self._text(entry, "stat").split()[_WRITES_FIELD]
-                pending = self._text(entry, "inflight").split()[1]
-                yield device, Disk(entry.name, title, int(done), int(pending))
+                entry = f"sys/dev/block/{device}"
+                name = os.readlink(f"{self._root}/{entry}").rpartition("/")[2]  # noqa: PTH115 (see _text)
+                mapped = self._text(f"{entry}/dm/name").strip() if name.startswith("dm-") else ""
+                title = f"/dev/mapper/{mapped}" if mapped else device_node(name)
+                done = self._text(f"{entry}/stat").split()[_WRITES_FIELD]
+                pending = self._text(f"{entry}/inflight").split()[1]
+                yield device, Disk(name, title, int(done), int(pending))
 
 
 def device_node(name: str) -> str:

@@ -22,6 +22,8 @@ from protocol.health import Problem
 INTERVAL: Final = 2.0
 REPLAY_INTERVAL: Final = 0.25
 """Seconds between two samples: normally, and while a journal replay is timed."""
+MAX_DELAY: Final = 1.0
+"""For how long a sample waits for a change of the lockspaces. With INTERVAL, this must not exceed problems.MAX_STEP."""
 PROBE_INTERVAL: Final = 3.0
 MAX_NEW_READS: Final = 32
 """Test reads that are started after one sample. With more disks than that, they take turns."""
@@ -62,6 +64,7 @@ class Monitor:
         self._mounts: dict[str, tuple[str, ...]] = {}
         self._sample = Sample()
         self._changed = asyncio.Event()
+        self._busy_until = 0.0
         self._disks: dict[str, _Disk] = {}
         self._probing: dict[int, asyncio.Task[None]] = {}
         self._port_probes: dict[int, PortProbe] = {}
@@ -83,12 +86,15 @@ class Monitor:
         if lockspaces != self._lockspaces:
             self._lockspaces = lockspaces
             self.replays.note_failures(lockspaces)
+            stopped = any(space.start is None for space in lockspaces.values())
+            self._busy_until = time.monotonic() + (MAX_DELAY if stopped else REPLAY_INTERVAL)
             self._changed.set()
 
     async def run(self) -> None:
         """Sample for ever; but not at all while there is nothing to watch."""
         replayed: tuple[tuple[str, int], ...] = ()
         while True:
+            await self._give_way()
             self._changed.clear()
             lockspaces, readers = self._lockspaces, [disk.read for disk in self._disks.values() if disk.read]
             with suppress(OSError):  # no thread or descriptor to spare: try again next time
@@ -103,6 +109,12 @@ class Monitor:
                 idle = not (self._lockspaces or self._sample.filesystems)
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._changed.wait(), None if idle else INTERVAL - REPLAY_INTERVAL)
+
+    async def _give_way(self) -> None:
+        """Let a mount or a recovery finish first: a sample would compete with it for the interpreter lock."""
+        limit = time.monotonic() + MAX_DELAY
+        while (left := min(self._busy_until, limit) - time.monotonic()) > 0:  # noqa: ASYNC110 (the deadline moves)
+            await asyncio.sleep(min(left, REPLAY_INTERVAL))
 
     def _judge(self) -> None:
         now = time.monotonic()

@@ -96,7 +96,7 @@ async def two_nodes():
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch):
     monkeypatch.setattr(syn_probe, "PAUSE", 0.02)
-    for name in ("INTERVAL", "REPLAY_INTERVAL", "PROBE_INTERVAL"):
+    for name in ("INTERVAL", "REPLAY_INTERVAL", "MAX_DELAY", "PROBE_INTERVAL"):
         monkeypatch.setattr(monitor, name, 0.05)
     monkeypatch.setattr("ocfs2_controld.plugins.health.plugin.TEST_SHARE", 100)
 
