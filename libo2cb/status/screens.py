@@ -310,7 +310,7 @@ def _daemon(facts: Facts, number: int) -> str:
     if peer.up is not None:
         return f"{peer.version or '?'} up {short(peer.up)}{'+' if peer.up_at_least else ''}"
     if peer.away is not None:
-        return f"away {short(peer.away)}"
+        return f"seen {short(peer.away)} ago"
     # Without corosync, the state of a daemon that was seen before is not known.
     return "never seen" if peer.life is None else "unknown"
 
