@@ -46,7 +46,7 @@ def _fences_by_pacemaker(config: Config) -> bool:
 PLUGINS: Final = (
     PluginSpec("plocks", "plugins.plocks.plugin:PlockPlugin", _real_dlm, "new POSIX locks fail with ENOLCK"),
     PluginSpec("dlm_tool", "plugins.dlm_tool.server:DlmToolServer", _serves_dlm_tool, "dlm_tool gets no answer"),
-    PluginSpec("grow", "plugins.grow.plugin:VolumeRefresh", _real_dlm, "ocfs2_grow cannot refresh logical volumes"),
+    PluginSpec("grow", "plugins.grow.plugin:VolumeRefresh", _real_dlm, "ocfs2_ctl grow cannot refresh logical volumes"),
     PluginSpec(
         "dlm_guard",
         "plugins.dlm_guard.plugin:DlmGuard",

@@ -20,7 +20,7 @@ class RefreshRound:
 
 @frozen
 class RefreshResult:
-    """The STATUS for ocfs2_grow: 0 and the nodes that have handle_answer, or an errno and the reason."""
+    """The STATUS for ocfs2_grow: 0 and the nodes that have answered, or an errno and the reason."""
 
     code: int
     text: str

@@ -67,7 +67,7 @@ class LockDevice:
         drained: the last read found no request.
         next_check: when `check` is due.
         paused: `serve` reads nothing while this count is above zero.
-        check_limits: why the journal cannot grow; empty while it can.
+        no_room: why the journal cannot grow; empty while it can.
     """
 
     def __init__(self, file: FileIO, journal: Journal) -> None:
