@@ -55,7 +55,9 @@ def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
         assert "+next" in debian.run("ocfs2_controld -V").worked()
         assert debian.run(ENABLED).out.split() == ["enabled", "disabled"], "the operator's choice stays"
 
+        debian.run("systemctl enable ocfs2-metrics.timer").worked()
         debian.run(f"{APT} remove ocfs2-controld; test ! -e /usr/lib/ocfs2-controld").worked()
+        assert not debian.run("find /etc/systemd -name 'ocfs2-metrics*'").worked()
         debian.run(f"{APT} install ./next.deb; grep mine /etc/ocfs2/controld.toml").worked()
         assert debian.run(ENABLED).out.split() == ["enabled"] * 2
         debian.run(f"{APT} purge ocfs2-controld").worked()
