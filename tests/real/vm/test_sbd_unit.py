@@ -50,7 +50,7 @@ def test_sbd_runs_from_before_the_first_mount_until_after_the_last(vms):
 
         machine.boot()
         machine.until(f"sleep 2; systemctl is-active {MOUNT}")
-        watcher = run(machine, "systemctl is-active -q sbd; cat /run/sbd.pid")
+        watcher = run(machine, "systemctl is-active -q sbd; cat /run/sbd.pid").lstrip()
         run(machine, "systemctl restart corosync")
         machine.until("sleep 2; ocfs2_ctl status")
         assert run(machine, "systemctl show -P MainPID sbd") == watcher
