@@ -99,10 +99,11 @@ def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: 
 
 def test_corosync_is_stopped_and_restarted_under_mounts(pair: Pair) -> None:
     for node, other in (pair, pair[::-1]):
+        # The other node misses this one during a restart, but needs no fence to go on.
+        with stays_mounted(node), stays_mounted(other):
+            run(node, "systemctl restart corosync")
+            write(*pair)
         with unharmed(other):
-            with stays_mounted(node):
-                run(node, "systemctl restart corosync")
-                write(node)
             run(node, f"mount --mkdir {DISK} '/srv/by hand'; systemctl stop corosync")
             assert not node.run("findmnt -t ocfs2; ls /sys/kernel/dlm; pidof corosync").out
             write(other)
