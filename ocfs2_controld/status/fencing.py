@@ -32,6 +32,11 @@ def fence_delay(state: State, life: Life, now: float) -> FenceDelay | None:
     join_delay = hold is not None and hold.cause is HoldCause.QUORUM_REGAINED and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
         return FenceDelay(_hold_reason(state, life, hold, now))
+    if _has_returned(state, life.node):
+        until = state.engine.appeared.get(life.node, now) + state.settings.grace_seconds
+        if until > now:
+            deadline = _deadline(state, life, until, now)
+            return FenceDelay(f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
     if manual:
         return None
     if votes.votes_lowered(state):
@@ -51,13 +56,23 @@ def _under_way(state: State, life: Life) -> bool:
     return here or (state.table is not None and any(x.node == life.node for x in state.table.begun))
 
 
+def _has_returned(state: State, node: int) -> bool:
+    """Whether corosync has a known node back, but its daemon has not answered yet."""
+    return node in state.engine.members and node in state.last_ring and node not in state.present
+
+
 def _hold_reason(state: State, life: Life, hold: Hold, now: float) -> str:
-    name, fence = state.engine.name(life.node), state.fences.get(life)
+    name = state.engine.name(life.node)
     cause = {
         HoldCause.PEER_RESTART: f"{name}'s corosync was stopped",
         HoldCause.OWN_RESTART: f"{name} has not been seen since corosync was restarted here",
         HoldCause.QUORUM_REGAINED: f"{name} was lost together with quorum",
     }[hold.cause]
-    left = max(hold.until, 0.0 if fence is None else fence.due) - now
+    return f"{cause}; {_deadline(state, life, hold.until, now)} unless it comes back first"
+
+
+def _deadline(state: State, life: Life, until: float, now: float) -> str:
+    fence = state.fences.get(life)
+    left = max(until, 0.0 if fence is None else fence.due) - now
     verb = "has to be fenced" if state.settings.fencing is FencingKind.MANUAL else "is fenced"
-    return f"{cause}; it {verb} in {left:.0f} s unless it comes back first"
+    return f"it {verb} in {left:.0f} s"

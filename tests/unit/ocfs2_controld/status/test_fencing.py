@@ -39,6 +39,30 @@ def test_a_stopped_corosync_is_waited_for(fencing, number):
     assert "fence ack" not in shown
 
 
+@pytest.mark.parametrize(
+    ("fencing", "failure"),
+    [(FencingKind.COMMAND, "restart"), (FencingKind.MANUAL, "restart"), (FencingKind.MANUAL, "partition")],
+)
+def test_a_node_that_is_back_in_corosync_has_the_grace_time_to_answer(fencing, failure):
+    world = running(fencing=fencing)
+    if failure == "restart":
+        world.engine.stop_engine(2)
+    else:
+        world.engine.cut([[1, 3], [2]])
+    world.wait(6)
+    world.kill_ocfs2(2)
+    if failure == "restart":
+        world.engine.start_engine(2)
+    else:
+        world.engine.heal()
+    shown = screen(world)
+    assert "n2 is a member again" in shown
+    assert "power n2 off" not in shown
+    assert "fence ack" not in shown
+    world.wait(world.grace)
+    assert "member again" not in screen(world)
+
+
 @pytest.mark.parametrize(("mounted", "verdict"), [((1, 2), "FROZEN"), ((), "ACTION")])
 def test_lowered_votes_name_both_ways_on(mounted, verdict):
     world = running(2, mounted)
