@@ -25,6 +25,8 @@ def given():
         "/etc/corosync/corosync.conf": re.sub(r"node \{\s+nodeid: 2.*?\}", "", conf, flags=re.DOTALL),
         "/etc/fstab": f"{DISK} {POINT} ocfs2 _netdev,nofail,x-systemd.requires=ocfs2-cluster.service 0 0\n",
         "/etc/udev/rules.d/71-sbd.rules": 'KERNEL=="vdc", SYMLINK+="sdc disk/by-id/wwn-0x5001"\n',
+        # QEMU's chipset has a watchdog that can be opened and fed, but is strapped never to reset the machine.
+        "/etc/modprobe.d/vm-watchdog.conf": "install iTCO_wdt /bin/true\n",
     }
 
 
