@@ -196,7 +196,8 @@ def test_a_busy_volume_ends_in_a_fence(pair: Pair) -> None:
     begin = time.monotonic()
     n1.shut_down()
     print(f"a shutdown with a busy volume took {time.monotonic() - begin:.0f} s")
-    n2.until("ocfs2_ctl -I | grep 'ocfs2_ctl fence ack n1'")
+    # Status asks for the acknowledgement only after timeouts.restart, which is ten minutes here.
+    n2.until("sleep 2; ocfs2_ctl -I | grep 'n1 has failed'")
     assert "life_lost" in news(n2)
     run(n2, "ocfs2_ctl --fenced n1 --yes-i-am-sure")
     write(n2)
