@@ -28,6 +28,7 @@ def test_a_mount_from_a_disk_that_is_not_covered_is_refused_or_reported(monkeypa
         assert all(disk.device in setup for disk in cluster.disks)
         cluster.stop(1, "ocfs2_controld", "USR1")
         cluster.start(1, "ocfs2_controld")
+        reservation = f"sg_persist -n -i -r {cluster.disks[1].device}"
+        cluster.until("the second disk is reserved", lambda: "Key=0x" in cluster.run(1, reservation).worked())
         cluster.until("status is OK", lambda: cluster.run(1, "ours ocfs2_ctl status").code == 0)
-        assert "Key=0x" in cluster.run(1, f"sg_persist -n -i -r {cluster.disks[1].device}").worked()
         cluster.umount_all()
