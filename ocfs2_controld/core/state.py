@@ -173,6 +173,12 @@ class State:
         """The hold on the fence of a node outside the ring. One in the ring has the grace time instead."""
         return None if node in self.engine.members else self.fencing.holds.get(node)
 
+    def grace_ends(self, node: int, now: float) -> float:
+        """When the grace time ends for a node in the ring whose daemon has not answered; `now` for any other node."""
+        if node in self.engine.members and node not in self.present:
+            return self.engine.appeared.get(node, now) + self.settings.grace_seconds
+        return now
+
     def group(self, fs: str) -> Group:
         """Return a group from the table, or an empty group if it has none."""
         return self.table.groups.get(fs, _NO_GROUP) if self.table is not None else _NO_GROUP

@@ -85,9 +85,7 @@ def due_at(state: State, life: Life, now: float) -> float:
     unknown boot gets the join delay, since the node may only be slow to start.
     """
     engine, settings = state.engine, state.settings
-    due = now
-    if life.node in engine.members and life.node not in state.present:
-        due = max(due, engine.appeared.get(life.node, now) + settings.grace_seconds)
+    due = max(now, state.grace_ends(life.node, now))
     if life.unknown and engine.quorate_since is not None:
         due = max(due, engine.quorate_since + settings.join_delay_seconds)
     if (hold := state.hold_on(life.node)) is not None:

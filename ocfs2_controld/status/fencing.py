@@ -32,11 +32,9 @@ def fence_delay(state: State, life: Life, now: float) -> FenceDelay | None:
     join_delay = hold is not None and hold.cause is HoldCause.QUORUM_REGAINED and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
         return FenceDelay(_hold_reason(state, life, hold, now))
-    if _has_returned(state, life.node):
-        until = state.engine.appeared.get(life.node, now) + state.settings.grace_seconds
-        if until > now:
-            deadline = _deadline(state, life, until, now)
-            return FenceDelay(f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
+    if life.node in state.last_ring and (until := state.grace_ends(life.node, now)) > now:
+        deadline = _deadline(state, life, until, now)
+        return FenceDelay(f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
     if manual:
         return None
     if votes.votes_lowered(state):
@@ -54,11 +52,6 @@ def _under_way(state: State, life: Life) -> bool:
     acting = (FencePhase.RUNNING, FencePhase.DONE)
     here = any(x.node == life.node and fence.phase in acting for x, fence in state.fences.items())
     return here or (state.table is not None and any(x.node == life.node for x in state.table.begun))
-
-
-def _has_returned(state: State, node: int) -> bool:
-    """Whether corosync has a known node back, but its daemon has not answered yet."""
-    return node in state.engine.members and node in state.last_ring and node not in state.present
 
 
 def _hold_reason(state: State, life: Life, hold: Hold, now: float) -> str:

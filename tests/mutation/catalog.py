@@ -573,8 +573,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "fence-a-node-that-is-coming-up",
         "law 11",
         TIMING,
-        "        due = max(due, engine.appeared.get(life.node, now) + settings.grace_seconds)",
-        "        pass",
+        "    due = max(now, state.grace_ends(life.node, now))",
+        "    due = now",
     ),
     _m(
         "everybody-fences",
