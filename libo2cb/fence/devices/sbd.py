@@ -65,11 +65,15 @@ class SbdDevice(PowerDevice):
             raise DeviceError(why, "create the sbd disk again, with a msgwait of twice the watchdog's time-out")
         return msgwait
 
-    def fence(self) -> Proof:
-        """The agent would kill sbd after power_timeout, which is 30 s by default, so that is raised."""
+    def _raise_power_timeout(self) -> None:
+        """The agent kills sbd after power_timeout, 30 s by default. Each call warns if that is within msgwait."""
         needed = self._msgwait + MARGIN_SECONDS
         given = self.agent.option("power_timeout")
         self.agent.options["power_timeout"] = str(max(int(needed), int(given) if given.isdecimal() else 0))
+
+    def fence(self) -> Proof:
+        """Give sbd the time to wait for msgwait."""
+        self._raise_power_timeout()
         return super().fence()
 
     def wait_until_down(self, *, ordered: bool, output: str, seconds: float) -> None:
@@ -82,8 +86,8 @@ class SbdDevice(PowerDevice):
 
     def test(self, *, runs: bool) -> str:
         """Also reads the time-outs on the disks."""
-        msgwait = self._msgwait
-        return f"{super().test(runs=runs)} (msgwait {msgwait} s)"
+        self._raise_power_timeout()
+        return f"{super().test(runs=runs)} (msgwait {self._msgwait} s)"
 
     def off_while_running(self) -> str:
         """Starting sbd clears the slot."""

@@ -217,6 +217,13 @@ def test_with_sbd_msgwait_passes_after_every_off(sbd_table, tmp_path):
     assert (tmp_path / "delivered").read_text() == "\n\n", "once, and power_timeout did not cut it short"
 
 
+@pytest.mark.usefixtures("sbd_disk")
+def test_a_test_of_sbd_does_not_warn_of_a_time_out_that_a_fence_raises(sbd_table, tmp_path):
+    table, transcript = fencing(sbd_table), []
+    device_for(table.devices_of("n2")[0], table, context(tmp_path), transcript).test(runs=True)
+    assert transcript == ["fence_sbd status: Status: ON"]
+
+
 def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_table, tmp_path, monkeypatch):
     monkeypatch.setattr(sbd, "PROC", tmp_path / "proc")
     table = fencing(sbd_table)
