@@ -122,9 +122,14 @@ def test_daemons_are_killed_restarted_and_updated_under_writers(pair: Pair) -> N
             seen[each] = len(times)
         return round(1000 * max(map(float, found)))
 
+    def recoveries() -> int:
+        """How often the kernels have restarted a lockspace, which ends each freeze."""
+        return sum(int(run(each, "dmesg | grep -c 'dlm_recover .* done'")) for each in pair)
+
     @contextmanager
     def measured(node: System, what: str, *units: str) -> Iterator[None]:
         before = {unit: ready(node, unit=unit) for unit in units}
+        recovered = recoveries()
         longest()
         begin = time.monotonic()
         yield
@@ -134,6 +139,7 @@ def test_daemons_are_killed_restarted_and_updated_under_writers(pair: Pair) -> N
         seconds, pause = time.monotonic() - begin, longest()
         time.sleep(min(seconds, 20))
         print(f"{node.name} {what:<48} {pause:5} ms in {seconds:3.0f} s; at rest after it {longest():5} ms")
+        print(f"   lockspaces restarted: {recoveries() - recovered}")
         assert "/dev/dlm-monitor" in node.run("ls -l /proc/1/fd").out
         assert "dlm user daemon left" not in run(node, "dmesg"), "the kernel has stopped its lockspaces"
 
