@@ -1,10 +1,10 @@
 # make demo    a cluster of several nodes on this machine, through mounts, failures and restarts (ALL=1: every scene)
 # make demo-kernel  the race on a real kernel, in QEMU: needs root and Debian
 # make check   lint, types, the quick tests and a short form of each proof: no root, less than five minutes
-# make test    every part once, in some ten minutes; as root on Debian it installs what it needs, and asks first
-# make long    what takes longer: half an hour. tests/README.md has the commands of what takes longer still
+# make test    every part once, in about 15 minutes; as root on Debian it installs what it needs, and asks first
+# make long    what takes longer: 15 to 40 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
-# make bench   timings beside their floor, as JSON
+# make bench   timings beside their floor, as JSON: more than an hour
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
 # make clean   removes .venv and all that was made
