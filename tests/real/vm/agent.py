@@ -95,7 +95,8 @@ class Agent:
 
     def _run(self, request: Request) -> dict[str, Any]:
         begin = time.monotonic()
-        with tempfile.TemporaryFile() as output:
+        # In memory, because a test may have filled the disk.
+        with os.fdopen(os.memfd_create("output"), "w+b") as output:
             process = subprocess.Popen(
                 request["argv"],
                 stdin=subprocess.PIPE,

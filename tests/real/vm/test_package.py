@@ -186,7 +186,7 @@ def test_a_full_disk_unmounts_nothing(pair: Pair) -> None:
     with stays_mounted(n1), unharmed(n2):
         fill = "fallocate -l 4G /var/log/full; cat /dev/zero >/var/log/fuller; journalctl --rotate"
         n1.run(fill)
-        run(n1, "df /var/log | grep -q 100%")  # its output would need room too
+        run(n1, "df /var/log | grep -q 100%")
         run(n1, f"systemctl restart {O2CB} {OCFS2}")
         write(n1)
         run(n1, "rm /var/log/full*; systemctl restart systemd-journald")
