@@ -13,6 +13,7 @@ Both are JSON, one a line. A request has an id and an "op":
 command leads a session of its own; what it leaves running stays until a sweep.
 """
 
+import fcntl
 import json
 import os
 import signal
@@ -97,6 +98,7 @@ class Agent:
         begin = time.monotonic()
         # In memory, because a test may have filled the disk.
         with os.fdopen(os.memfd_create("output"), "w+b") as output:
+            fcntl.fcntl(output, fcntl.F_SETFL, os.O_APPEND)  # concurrent writers of a memfd could overwrite each other
             process = subprocess.Popen(
                 request["argv"],
                 stdin=subprocess.PIPE,
