@@ -18,6 +18,8 @@ REGION: Final = f"{TREE}/heartbeat/94A94C12FF614DD894BF9D0CF62F3987"
 IDLE_MS: Final = 3000
 """idle_timeout_ms of the cluster: after so long without a connection o2net tells o2quo."""
 FENCING: Final = "o2quo.*(fencing|sorry)|very sorry to be fencing|fencing this"
+OPEN: Final = "state listening state syn-sent state syn-recv state established state close-wait"
+"""For ss: the states of a socket that this side has not closed."""
 
 
 def cluster(local: int, *numbers: int) -> str:
@@ -46,8 +48,8 @@ def link(*numbers: int) -> str:
 
 
 def connections(guest: Guest) -> list[str]:
-    """TCP sockets of the kernel's port, listening ones included."""
-    return [line for line in guest.run("ss -Htan").worked().splitlines() if ":7777" in line]
+    """TCP sockets of the kernel's port, listening ones included. Closed ones can linger from an earlier test."""
+    return [line for line in guest.run(f"ss -Htn {OPEN}").worked().splitlines() if ":7777" in line]
 
 
 def test_a_link_pins_and_does_nothing_else(vms: VmLab) -> None:
@@ -107,7 +109,8 @@ def test_told_listeners_connect_and_let_go_with_the_link(vms: VmLab) -> None:
     with first.scene("links with listeners, n1"), second.scene("links with listeners, n2"):
         linked(vms)
         first.run(f"rm {REGION}/n2").worked()
-        first.run("for i in $(seq 100); do ss -Htn | grep :7777 || exit 0; sleep 0.2; done; exit 1").worked()
+        sockets = f"ss -Htn {OPEN} | grep -v LISTEN | grep :7777"
+        first.run(f"for i in $(seq 100); do {sockets} || exit 0; sleep 0.2; done; exit 1").worked()
         first.run(f"rmdir {TREE}/node/n2").worked()
         # n2 still says that n1 is up, and tries to connect; n1 does not know it any more.
         second.run(f"rm {REGION}/n1 {REGION}/n2").worked()
