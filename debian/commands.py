@@ -18,8 +18,8 @@ import shtab
 from argparse_manpage.manpage import Manpage, get_reproducible_date
 from config_page import escaped
 
+from libo2cb.ctl import hb_ctl
 from libo2cb.ctl import parser as ctl
-from libo2cb.tools import hb_ctl
 
 PROJECT: Final = distribution("ocfs2-controld")
 MANUAL: Final = "OCFS2 on corosync"

@@ -1,6 +1,6 @@
 """Selects the kernel, mount table and membership layer that the configuration names. Nothing is autodetected.
 
-The code for the membership layer and for fs/dlm is imported here, before a daemon is ready, or not at all.
+The code for the membership layer, for fs/dlm and for the sandbox is imported here, and only if it is configured.
 """
 
 import os
@@ -24,15 +24,13 @@ from libo2cb.kernel.node_tree import NodeTree, O2cbTree
 from libo2cb.kernel.semaphores import RegionRefs, RegionSemaphores
 from libo2cb.kernel.timeouts import write_timeouts
 from libo2cb.kernel.tree import TreeKernel
-from libo2cb.sandbox.kernel.mounts import SandboxMounts
-from libo2cb.sandbox.kernel.refs import SandboxRefs
-from libo2cb.sandbox.kernel.tree import SandboxFs
 from libo2cb.status.setup import Setup
 
 if TYPE_CHECKING:
     from libo2cb.kernel.dlm.calls import DlmFs
+    from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
-Mounts: TypeAlias = KernelMounts | SandboxMounts
+Mounts: TypeAlias = "KernelMounts | SandboxMounts"
 
 _CLUSTERS: Final = "cluster"
 """The directory that ocfs2_nodemanager registers in configfs."""
@@ -53,6 +51,8 @@ def choose_kernel(config: Config, *, may_reset: bool = False) -> TreeKernel:
             real driver with simulated corosync refuses with EPERM. In the sandbox, the simulated node is powered off.
     """
     if in_sandbox(config):
+        from libo2cb.sandbox.kernel.tree import SandboxFs
+
         home = sandbox_home(config)
         return TreeKernel(SandboxFs(home, _power_switch(home) if may_reset else None))
     real = may_reset and engine_kind(config.engine.kind).real_machines
@@ -81,12 +81,20 @@ def choose_mounts(config: Config) -> Mounts:
     """Return the mount table of the configured kernel. Volumes that O2CB serves itself are left out."""
     if engine_kind(config.engine.kind).classic_volumes:
         return KernelMounts(fstypes=())
-    return SandboxMounts(sandbox_home(config) / "mounts") if in_sandbox(config) else KernelMounts()
+    if in_sandbox(config):
+        from libo2cb.sandbox.kernel.mounts import SandboxMounts
+
+        return SandboxMounts(sandbox_home(config) / "mounts")
+    return KernelMounts()
 
 
 def choose_refs(config: Config) -> RegionRefs:
     """Return the reference counts of the kernel's regions: semaphores, or their sandbox equivalent."""
-    return SandboxRefs(sandbox_home(config)) if in_sandbox(config) else RegionSemaphores()
+    if in_sandbox(config):
+        from libo2cb.sandbox.kernel.refs import SandboxRefs
+
+        return SandboxRefs(sandbox_home(config))
+    return RegionSemaphores()
 
 
 def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
@@ -97,7 +105,7 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
         kernel: the o2cb tree, unused with the dlm driver.
     """
     if traits(config.kernel.driver).lockspaces:
-        from libo2cb.kernel.dlm.node_tree import DlmTree  # noqa: PLC0415 (no other driver needs it)
+        from libo2cb.kernel.dlm.node_tree import DlmTree
 
         keep_stack = engine_kind(config.engine.kind).classic_volumes
         return DlmTree(choose_dlm(config), config.cluster.port, keep_stack=keep_stack)
@@ -107,10 +115,10 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
 def choose_dlm(config: Config) -> "DlmFs":
     """Return the interface to fs/dlm, real or simulated."""
     if in_sandbox(config):
-        from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm  # noqa: PLC0415 (only the sandbox needs it)
+        from libo2cb.sandbox.kernel.dlm.fs import SandboxDlm
 
         return SandboxDlm(sandbox_home(config))
-    from libo2cb.kernel.dlm.real import RealDlm  # noqa: PLC0415 (no other driver needs it)
+    from libo2cb.kernel.dlm.real import RealDlm
 
     return RealDlm()
 

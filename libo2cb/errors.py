@@ -13,7 +13,7 @@ import errno as errnos
 from enum import Enum
 from typing import Self
 
-from libo2cb.kernel.error_table import (
+from libo2cb.error_table import (
     BASE,
     BadSem,
     BadVersion,

@@ -20,16 +20,17 @@ from typing import Final
 _ROOMS: Final = {
     "client": "connection join manager",
     "daemon": "machine",
-    "kernel": "error_table heartbeat inotify limits locks mount_port mounts nodes processes semaphores superblock"
-    " verbose",
+    "kernel": "heartbeat inotify limits locks mount_port mounts nodes processes semaphores superblock verbose",
 }
-_DAEMON: Final = "cli logs memory notify pidfile server signals stream threads units units.__main__"
+_DAEMON: Final = "cli logs memory notify pidfile server signals stream units units.__main__"
 
 MOVED: Final = {
     **{f"libo2cb.{name}": f"libo2cb.{room}.{name}" for room, names in _ROOMS.items() for name in names.split()},
     **{f"libo2cb.service.{name}": f"libo2cb.daemon.{name}" for name in _DAEMON.split()},
-    "libo2cb.check.knock": "libo2cb.check.syn_probe",
-    "libo2cb.check.words": "libo2cb.check.messages",
+    "libo2cb.check.knock": "libo2cb.kernel.syn_probe",
+    "libo2cb.check.messages": "libo2cb.client.messages",
+    "libo2cb.check.syn_probe": "libo2cb.kernel.syn_probe",
+    "libo2cb.check.words": "libo2cb.client.messages",
     "libo2cb.config_fencing": "libo2cb.config.fencing",
     "libo2cb.config_problems": "libo2cb.config.problems",
     "libo2cb.config_syntax": "libo2cb.config.syntax",
@@ -39,6 +40,7 @@ MOVED: Final = {
     "libo2cb.daemon.making_way": "libo2cb.daemon.replacement",
     "libo2cb.daemon.parking": "libo2cb.daemon.fd_store",
     "libo2cb.daemon.shell": "libo2cb.daemon.event_loop",
+    "libo2cb.daemon.threads": "libo2cb.threads",
     "libo2cb.engine.choose": "libo2cb.choose",
     "libo2cb.engine.corosync.cuts": "libo2cb.engine.corosync.link_monitor",
     "libo2cb.engine.corosync.said": "libo2cb.engine.corosync.callbacks",
@@ -48,10 +50,16 @@ MOVED: Final = {
     "libo2cb.engine.values": "libo2cb.sandbox.engine.values",
     "libo2cb.engine.wire": "libo2cb.sandbox.engine.wire",
     "libo2cb.fence.running": "libo2cb.fence.runner",
+    "libo2cb.fence.setup": "libo2cb.ctl.setup",
+    "libo2cb.fence.setup.changes": "libo2cb.ctl.setup.changes",
+    "libo2cb.fence.setup.config_edit": "libo2cb.ctl.setup.config_edit",
+    "libo2cb.fence.setup.sbd": "libo2cb.ctl.setup.sbd",
+    "libo2cb.fence.setup.scsi": "libo2cb.ctl.setup.scsi",
     "libo2cb.fence.trial": "libo2cb.fence.tester",
     "libo2cb.kernel.alive": "libo2cb.kernel.disk_heartbeat",
     "libo2cb.kernel.choose": "libo2cb.choose",
     "libo2cb.kernel.dlm.told": "libo2cb.kernel.dlm.tracker",
+    "libo2cb.kernel.error_table": "libo2cb.error_table",
     "libo2cb.kernel.home": "libo2cb.sandbox.kernel.home",
     "libo2cb.kernel.journal": "libo2cb.sandbox.kernel.journal",
     "libo2cb.kernel.rules": "libo2cb.sandbox.kernel.rules",
@@ -67,13 +75,27 @@ MOVED: Final = {
     "libo2cb.service.report_groups": "libo2cb.status.schema_groups",
     "libo2cb.service.report_parts": "libo2cb.status.schema_parts",
     "libo2cb.service.ring": "libo2cb.daemon.logs",
+    "libo2cb.service.threads": "libo2cb.threads",
     "libo2cb.status.of_groups": "libo2cb.status.findings_groups",
     "libo2cb.status.of_nodes": "libo2cb.status.findings_nodes",
+    "libo2cb.tools.check": "libo2cb.ctl.check",
+    "libo2cb.tools.check_output": "libo2cb.ctl.check_output",
+    "libo2cb.tools.convert": "libo2cb.ctl.convert",
+    "libo2cb.tools.convert_dlm": "libo2cb.ctl.convert_dlm",
     "libo2cb.tools.facts": "libo2cb.status.facts",
+    "libo2cb.tools.fence_now": "libo2cb.ctl.fence_now",
+    "libo2cb.tools.fenced": "libo2cb.ctl.fence_ack",
+    "libo2cb.tools.grow": "libo2cb.ctl.grow",
+    "libo2cb.tools.hb_ctl": "libo2cb.ctl.hb_ctl",
     "libo2cb.tools.human": "libo2cb.status.human",
+    "libo2cb.tools.info": "libo2cb.ctl.status",
+    "libo2cb.tools.lockspaces": "libo2cb.ctl.lockspaces",
+    "libo2cb.tools.salvage": "libo2cb.ctl.salvage",
     "libo2cb.tools.screens": "libo2cb.status.screens",
+    "libo2cb.tools.setup_o2cb": "libo2cb.ctl.setup.o2cb",
     "libo2cb.tools.silence": "libo2cb.tools.no_answer",
     "libo2cb.tools.verdict": "libo2cb.status.verdict",
+    "libo2cb.tools.watch": "libo2cb.ctl.watch",
     "o2cb_controld.daemon": "o2cb_controld.runtime.daemon",
     "o2cb_controld.documents": "o2cb_controld.runtime.queries",
     "o2cb_controld.ending": "o2cb_controld.shutdown",
@@ -161,7 +183,7 @@ SPLIT: Final = {
         "state": "core.cluster core.filesystem core.settings core.state core.step",
         "usage": "drivers.links.mounts mount.requests",
     }.items()
-}
+} | {"libo2cb.tools.fence_devices": ("libo2cb.ctl.fence_test", "libo2cb.ctl.fence_unfence")}
 """Old module to the modules that share its contents now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
@@ -173,10 +195,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.check.fencing": {"of_cut": "check_partition", "of_kind": "check_kind", "of_test": "check_device_test"},
     "libo2cb.check.kernel": {"of_kernel": "check_kernel"},
     "libo2cb.check.line": {"EXIT_WRONG": "EXIT_FAILED", "fine": "passed", "wrong": "failed"},
-    "libo2cb.check.messages": {"CheckWord": "CheckMessage", "has_witness": "answers_peer_check"},
+    "libo2cb.client.messages": {"CheckWord": "CheckMessage", "has_witness": "answers_peer_check"},
     "libo2cb.check.peers": {"of_peers": "check_peers"},
     "libo2cb.check.stacks": {"in_the_way": "check_other_stacks"},
-    "libo2cb.check.syn_probe": {
+    "libo2cb.kernel.syn_probe": {
         "KNOCKS": "TRIES",
         "Knocker": "SynProbe",
         "SynProbe.heard": "answered",
@@ -222,7 +244,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.daemon.replacement": {"MADE_WAY": "EXIT_REPLACED"},
     "libo2cb.daemon.signals": {"ASKED": "HANDLED"},
     "libo2cb.daemon.stream": {"Budget.give": "release", "Cause": "StreamEnd"},
-    "libo2cb.daemon.threads": {"MOST_IDLE": "MAX_IDLE", "Worker.under_way": "in_progress"},
+    "libo2cb.threads": {"MOST_IDLE": "MAX_IDLE", "Worker.under_way": "in_progress"},
     "libo2cb.engine.advice": {
         "NOT_ALONE": "MANUAL_FENCING",
         "about_cut": "partition_advice",
@@ -269,6 +291,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.engine.votes": {"ONE_EACH": "DEFAULT_VOTES", "Votes.suffice": "has_quorum"},
     "libo2cb.fence.agent": {"FenceAgent.aim": "outlet"},
     "libo2cb.fence.runner": {"DEATH_SECONDS": "KILL_SECONDS", "KEPT_BYTES": "MAX_OUTPUT_BYTES"},
+    "libo2cb.fence.scsi.advice": {"check": "libo2cb.check.fencing:check_reservations"},
     "libo2cb.fence.secret_file": {"DeviceTrouble": "DeviceError", "MOST_BYTES": "MAX_BYTES"},
     "libo2cb.kernel.dlm.lockspaces": {"LOG_PACE": "LOG_INTERVAL", "STEP": "POLL_SECONDS", "TAKEN_UP": "START_SECONDS"},
     "libo2cb.kernel.dlm.nodes": {"LAST_NUMBER": "MAX_NODE_NUMBER", "MOST_ADDRESSES": "MAX_ADDRESSES"},
@@ -285,6 +308,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "about_names": "name_warnings",
     },
     "libo2cb.kernel.links": {"NOBODY": "IMPOSSIBLE_NAME", "WHY_NOT": "LINKS_REFUSED", "takes_links": "supports_links"},
+    "libo2cb.kernel.mounts": {"SandboxMounts": "libo2cb.sandbox.kernel.mounts:SandboxMounts"},
     "libo2cb.kernel.node_tree": {"StandingTree": "ExistingTree"},
     "libo2cb.kernel.port": {"StandingNode": "NodeEntry"},
     "libo2cb.kernel.semaphores": {"LARGEST": "MAX_VALUE"},
@@ -345,13 +369,13 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "given": "require_nonempty",
         "say": "print_stderr",
     },
-    "libo2cb.tools.lockspaces": {"COUNTING": "COUNT_SECONDS"},
+    "libo2cb.ctl.lockspaces": {"COUNTING": "COUNT_SECONDS"},
     "libo2cb.tools.mount": {"Signals.came": "received"},
     "libo2cb.tools.mount_dlm": {"complaints_of": "kernel_errors_of"},
     "libo2cb.tools.mount_options": {"strange": "unknown_option"},
     "libo2cb.tools.no_answer": {"unserved": "describe_failure"},
     "libo2cb.tools.waiting": {"Waiting": "WaitDisplay"},
-    "libo2cb.tools.watch": {"LEAST": "MIN_SECONDS", "MOST": "MAX_SECONDS", "Picture": "Screen"},
+    "libo2cb.ctl.watch": {"LEAST": "MIN_SECONDS", "MOST": "MAX_SECONDS", "Picture": "Screen"},
     "libo2cb.wording": {"errno_words": "errno_text", "os_words": "os_error_text", "unseen": "describe_invisible"},
     "protocol.client": {
         "Worded": "protocol.lists:HasKeyword",

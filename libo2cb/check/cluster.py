@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Collection, Iterator
 
 from libo2cb import choose
-from libo2cb.check import messages
 from libo2cb.check.line import CheckLine, failed, note, passed, skipped
+from libo2cb.client import messages
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import BRING_UP, device_without_vote, quorum_advice

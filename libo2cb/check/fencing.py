@@ -16,6 +16,8 @@ from libo2cb.engine.port import EngineUp
 from libo2cb.fence import pacemaker
 from libo2cb.fence.devices.program import UNTESTED
 from libo2cb.fence.method import FenceContext
+from libo2cb.fence.scsi import topology
+from libo2cb.fence.scsi.disk import named_disks
 from libo2cb.fence.secret_file import DeviceError, read_secrets
 from libo2cb.fence.two_nodes import survivor
 from libo2cb.status.schema import FenceTest
@@ -134,3 +136,18 @@ def _check_delay(fencing: Fencing, engine: EngineUp) -> CheckLine:
         return passed("fencing", f"two nodes: {first} survives a partition, the other waits {delay:g} s to fence it")
     what = "two nodes: after a partition each powers the other off, unless the device waits for one of them"
     return note("fencing", what, "set fencing.delay = 20 in controld.toml on both")
+
+
+def check_reservations(fencing: Fencing) -> Iterator[CheckLine]:
+    """Warn of SCSI keys and disk names that can change."""
+    tables = [(each.agent, dict(each.options)) for each in fencing.device if topology.names_reservations(each)]
+    if any("fence_scsi" in agent and "key" not in it and it.get("key_value") != "hash" for agent, it in tables):
+        what = "fence_scsi takes its keys from positions in the nodelist, which shift when a node is removed"
+        do = (
+            'update all nodes; add key_value = "hash" to the options in controld.toml on all of them; then reboot one'
+            " at a time. A node keeps its old key until then, and tells the others which key it has"
+        )
+        yield note("fencing", what, do)
+    if names := sorted({path for _, options in tables for path in named_disks(options) if path.startswith("/dev/sd")}):
+        what = f"{' '.join(names)} may be a different disk after a reboot, or on another node"
+        yield note("fencing", what, "name the disks by their links in /dev/disk/by-id")

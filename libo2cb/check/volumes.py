@@ -15,7 +15,6 @@ from uuid import UUID
 from libo2cb.check import fstab as fstab_rules
 from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
 from libo2cb.check.line import CheckLine, failed, note, passed
-from libo2cb.daemon.threads import in_thread
 from libo2cb.drivers import traits
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
 from libo2cb.kernel.superblock import (
@@ -29,6 +28,7 @@ from libo2cb.kernel.superblock import (
     relabel_offline_command,
 )
 from libo2cb.status.human import counted
+from libo2cb.threads import in_thread
 from protocol.frozen import EMPTY
 
 __all__ = ["FSTAB_OPTIONS", "FstabLine", "block_devices", "check_volumes", "parse_fstab", "read_all"]

@@ -18,7 +18,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
     arguments = sys.argv[1:] if argv is None else list(argv)
     if _is_hb_ctl_form(arguments):
-        from libo2cb.tools import hb_ctl  # noqa: PLC0415 (--help should not wait for it)
+        from libo2cb.ctl import hb_ctl  # noqa: PLC0415 (--help should not wait for it)
 
         return hb_ctl.main(arguments, COMMAND)
     try:

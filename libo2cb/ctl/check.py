@@ -7,10 +7,33 @@ Exit status: 0 if no check fails, 2 otherwise.
 """
 
 import argparse
+import asyncio
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
+from libo2cb.check import cluster, fencing, fstab, o2cb, volumes
+from libo2cb.check.kernel import check_kernel
+from libo2cb.check.line import CheckLine, Grade, failed, passed, skipped
+from libo2cb.check.peers import check_peers
+from libo2cb.check.stacks import check_other_stacks
+from libo2cb.choose import in_sandbox
+from libo2cb.config import Config, ConfigError, find_config
+from libo2cb.ctl import fence_test
+from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.parser import add_json
-from libo2cb.tools.check import check
+from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.daemon import running_stack
+from libo2cb.drivers import traits
+from libo2cb.engine.corosync.quorum_device import nodes_with_vote
+from libo2cb.engine.kinds import engine_kind
+from libo2cb.engine.port import EngineUp
+from libo2cb.errors import O2cbError
+from libo2cb.status.facts import Facts
+from libo2cb.tools import common
 
 EXAMPLES: Final = "ocfs2_ctl check"
 
@@ -23,3 +46,114 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     """Run the checks."""
     return check(options.config, as_json=options.json)
+
+
+def check(option: str | None, *, as_json: bool) -> int:
+    """Check this node and return the exit code.
+
+    Args:
+        option: the value of --config.
+        as_json: print one JSON object instead of lines.
+    """
+    return print_lines(_lines(option), as_json=as_json)
+
+
+def _lines(option: str | None) -> Iterator[CheckLine]:
+    try:
+        config = common.configuration(option)
+    except ConfigError as error:
+        yield from (failed("config", mistake, f"edit {error.path}") for mistake in str(error).splitlines())
+        left = without_mistakes(error)
+        if left is None or any(problem.key.startswith("fencing") for problem in error.problems):
+            yield skipped("config", "the other checks need a valid configuration")
+            return
+        config = left
+    else:
+        yield passed("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
+    if conflict := running_stack.conflict(config):
+        yield failed("stacks", f"{conflict.head()}: {conflict.why}", conflict.do)
+    if in_sandbox(config):
+        yield skipped("kernel", f"the directory {config.kernel.root} simulates it in a sandbox")
+    elif os.geteuid() != 0:
+        raise common.Failure("only root can ask corosync and read the disks: run the check as root")
+    else:
+        classic_volumes = engine_kind(config.engine.kind).classic_volumes
+        yield from check_kernel(config.kernel, classic_volumes=classic_volumes)
+        others = check_other_stacks(config.kernel.driver, classic_volumes=classic_volumes)
+        yield from others or ([] if conflict else [passed("stacks", "no other cluster stack conflicts with this one")])
+    yield from _check_cluster(config)
+
+
+def _check_cluster(config: Config) -> Iterator[CheckLine]:
+    asked, device_votes = asyncio.run(cluster.ask_engine(config)), False
+    if isinstance(asked, CheckLine):
+        engine, known = None, None
+        yield asked
+        yield skipped("peers", f"names, quorum and ports cannot be checked without {_engine_name(config)}")
+    else:
+        engine, members = known = asked
+        yield from cluster.check_nodelist(config, engine)
+        yield cluster.check_quorum(config, engine, members)
+        if engine_kind(config.engine.kind).real_machines:
+            if engine.votes.device:
+                yield (device := cluster.check_quorum_device(engine, members, nodes_with_vote()))
+                device_votes = device.grade is Grade.FINE
+            yield from asyncio.run(check_peers(config, engine, members.members))
+    yield from cluster.check_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
+    if traits(config.kernel.driver).disk_heartbeat:
+        yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
+    else:
+        yield from fencing.check_kind(config.fencing)
+        yield from fence_test.device_lines(config, known) if config.fencing.testable else ()
+        yield from fencing.check_reservations(config.fencing)
+        yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
+    yield from _check_volumes(config, engine)
+
+
+def _engine_name(config: Config) -> str:
+    return "O2CB and the control volume" if engine_kind(config.engine.kind).classic_volumes else "corosync"
+
+
+def _facts(config: Config) -> Facts:
+    """Without the daemon's tests of the fence devices: the check makes its own."""
+    facts = common.facts(config)
+    if facts.ocfs2 is None:
+        return facts
+    untested = facts.ocfs2.fencing.model_copy(update={"tests": ()})
+    return replace(facts, ocfs2=facts.ocfs2.model_copy(update={"fencing": untested}))
+
+
+def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLine]:
+    try:
+        mounted = [device for device, _ in common.mounted(config)]
+    except (O2cbError, OSError, common.Failure) as error:
+        yield skipped("volumes", str(error))
+        return
+    paths, entries, groups = list(mounted), [], []
+    if not in_sandbox(config):
+        with suppress(FileNotFoundError):
+            entries = fstab.parse(os.fsdecode(Path("/etc/fstab").read_bytes()))
+        # Other paths are left alone: the source of a bind mount may be on a frozen volume.
+        sources = (x.source for x in entries if x.source.startswith("/dev/") or x.fstype in fstab.CLUSTER_TYPES)
+        paths += [*(source for source in sources if source.startswith("/")), *volumes.block_devices()]
+        groups = volumes.shared_volume_groups()
+        if config.engine.volume:
+            yield o2cb.TESTED
+            yield from o2cb.check_control_volume(entries, config.engine.volume)
+    elif not mounted:
+        yield skipped("volumes", "a sandbox has no disks to check, and nothing is mounted")
+        return
+    name, count = (engine.cluster, len(engine.nodes)) if engine else (config.cluster.name or "", 0)
+    seen = asyncio.run(volumes.read_all(paths))
+    yield from volumes.check_volumes(
+        seen,
+        entries,
+        mounted,
+        driver=config.kernel.driver,
+        cluster=name,
+        nodes=count,
+        devices=volumes.identities(path for path, it in seen.items() if isinstance(it, volumes.Volume)),
+        shared_groups=groups,
+        classic_volumes=engine_kind(config.engine.kind).classic_volumes,
+        largest_id=max((node.number for node in engine.nodes), default=0) if engine else 0,
+    )

@@ -5,10 +5,19 @@ volume after the others have recovered it, the volume will be corrupted.
 """
 
 import argparse
+import sys
 from typing import Final
 
+from libo2cb.client.report import ask, server_uids
+from libo2cb.config import Config
 from libo2cb.ctl.parser import COMMAND, nonempty
-from libo2cb.tools import common, fenced
+from libo2cb.drivers import traits
+from libo2cb.status.facts import Facts, NoAnswer
+from libo2cb.status.human import clean, names
+from libo2cb.status.schema import Lost, Ocfs2Report
+from libo2cb.tools import common
+from libo2cb.tools.common import OCFS2, Failure
+from protocol import client
 
 EXAMPLES: Final = "ocfs2_ctl fence ack n3"
 
@@ -21,4 +30,82 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Pass the acknowledgement to the daemon."""
-    return fenced.acknowledge(COMMAND, common.configuration(options.config), options.node, sure=options.sure)
+    return acknowledge(COMMAND, common.configuration(options.config), options.node, sure=options.sure)
+
+
+def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int:  # noqa: ARG001 (a released signature)
+    """Tell the daemon that every failed boot of a node has ended, and return the exit code 0.
+
+    Args:
+        command: not used.
+        config: the configuration.
+        node: the node's name.
+        sure: skip the two confirmation prompts.
+
+    Raises:
+        Failure: the node does not await fencing, the operator did not confirm, or the daemon refuses.
+        Unanswered: the daemon does not answer.
+    """
+    if traits(config.kernel.driver).disk_heartbeat:
+        raise Failure(
+            "kernel.driver is classic, which needs no acknowledgement: the disk heartbeat detects failed nodes"
+        )
+    report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
+    if isinstance(report, NoAnswer):
+        raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
+    boots = _unfenced_boots(report, node)
+    if not boots:
+        waiting = names(sorted({lost.name for lost in _unfenced(report)}))
+        raise Failure(f"{node} does not await fencing, so there is nothing to acknowledge; awaiting it: {waiting}")
+    title = Facts(ocfs2=report).fs_name
+    groups = names([title(g.fs) for g in report.groups if any(lost.name == node for lost in g.lost)], "")
+    if not sure:
+        _confirm(node, groups)
+    for boot in boots:
+        message = client.Fenced(node, boot)
+        answer = ask(OCFS2, config.sockets.clients, server_uids(config), message)
+        if answer.code and _awaits_fence(config, node, boot):
+            raise Failure(f"ocfs2_controld refuses the acknowledgement for {node}: {answer.text}")
+    common.print_result(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {COMMAND} status")
+    return 0
+
+
+def _awaits_fence(config: Config, node: str, boot: str) -> bool:
+    """Whether this boot may still await fencing.
+
+    A node can be listed twice: with a known boot and with an unseen one. Acknowledging one can settle both, and the
+    daemon then refuses the second acknowledgement, which is not an error.
+    """
+    report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
+    return isinstance(report, NoAnswer) or boot in _unfenced_boots(report, node)
+
+
+def _unfenced(report: Ocfs2Report) -> list[Lost]:
+    everyone = [*report.unfenced, *(lost for group in report.groups for lost in group.lost)]
+    return [lost for lost in everyone if not lost.fenced]
+
+
+def _unfenced_boots(report: Ocfs2Report, node: str) -> list[str]:
+    """The boot ids of a node that await fencing; "" for a boot that nobody has seen."""
+    boots = (lost.life.partition("/")[2] for lost in _unfenced(report) if lost.name == node)
+    return list(dict.fromkeys("" if boot == "unknown" else boot for boot in boots))
+
+
+def _confirm(node: str, groups: str) -> None:
+    """Ask for two different answers, so that neither is typed from habit. Raises Failure unless both match."""
+    if not sys.stdin.isatty():
+        raise Failure("cannot ask for confirmation: stdin is not a terminal; use --yes-i-am-sure")
+    sys.stderr.write(
+        f"Is {clean(node)} powered off, and will it stay off until it is rebooted?\n"
+        f"If it is still running, its writes will corrupt {groups or 'what it had mounted'}.\n"
+    )
+    if _prompt("Type the node's name if it is off: ") != node:
+        raise Failure(f"that is not {node}: nothing was acknowledged")
+    if _prompt('Have you verified that it is off, and not just unreachable? Type "off": ') != "off":
+        raise Failure("nothing was acknowledged")
+
+
+def _prompt(question: str) -> str:
+    sys.stderr.write(question)
+    sys.stderr.flush()
+    return sys.stdin.readline().rstrip("\n")

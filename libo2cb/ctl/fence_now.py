@@ -6,12 +6,23 @@ node is powered off or cut off from the storage, even if it is healthy.
 """
 
 import argparse
+import sys
+from errno import EBADMSG, EINVAL
 from typing import Final
 
+from libo2cb.client.report import ask, server_uids
+from libo2cb.config import Config
 from libo2cb.ctl.parser import nonempty
-from libo2cb.tools import common, fence_now
+from libo2cb.status.facts import Facts, NoAnswer
+from libo2cb.status.human import clean, names
+from libo2cb.status.schema import Ocfs2Report
+from libo2cb.tools import common
+from libo2cb.tools.common import OCFS2, Failure
+from protocol import client
 
 EXAMPLES: Final = "ocfs2_ctl fence now n3"
+MAX_SECONDS: Final = 86400.0
+"""The daemon bounds each call of an agent, and always answers. How long that takes depends on the agents' options."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -22,4 +33,64 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Ask the daemon for the fence, and wait for its result."""
-    return fence_now.fence_now(common.configuration(options.config), options.node, sure=options.sure)
+    return fence_now(common.configuration(options.config), options.node, sure=options.sure)
+
+
+def fence_now(config: Config, node: str, *, sure: bool) -> int:
+    """Fence a node, and return the exit code 0 when that has succeeded.
+
+    Args:
+        config: the daemons' configuration.
+        node: its name.
+        sure: do not ask for confirmation.
+
+    Raises:
+        Failure: the request was not confirmed, or was refused, or the fence has failed.
+        Unanswered: the daemon has stopped answering.
+    """
+    if config.kernel.driver == "classic":
+        raise Failure("kernel.driver is classic, which has no fence devices: a node fences itself by disk heartbeat")
+    report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
+    if isinstance(report, NoAnswer):
+        raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
+    _check(report, node)
+    if not sure:
+        _confirm(report, node)
+    answer = ask(OCFS2, config.sockets.clients, server_uids(config), client.Fence(node), MAX_SECONDS)
+    if answer.code in {EINVAL, EBADMSG} and answer.text.startswith("Unknown message"):
+        raise Failure("the running ocfs2_controld is too old for this command; update it with ocfs2_ctl replace")
+    if answer.code:
+        raise Failure(f"{clean(node)} was not fenced: {answer.text}")
+    common.print_result(f"{clean(node)} is fenced. It has to be rebooted before it can mount again.")
+    return 0
+
+
+def _check(report: Ocfs2Report, node: str) -> None:
+    """Refuse before the confirmation what the daemon is sure to refuse after it."""
+    if report.fencing.kind != "command":
+        raise Failure(f"no fence device is configured; power {clean(node)} off, then run ocfs2_ctl fence ack")
+    if node == report.local_name:
+        raise Failure(f"{clean(node)} is this node; run the command on another node")
+    known = {peer.name for peer in report.nodes} | {lost.name for group in report.groups for lost in group.lost}
+    if known and node not in known:
+        raise Failure(f"there is no node named {clean(node)}; the nodes are {names(sorted(known))}")
+
+
+def _confirm(report: Ocfs2Report, node: str) -> None:
+    if not sys.stdin.isatty():
+        raise Failure("cannot ask for confirmation: stdin is not a terminal. Use --yes-i-am-sure")
+    running = any(peer.name == node and peer.number in report.engine.members for peer in report.nodes)
+    if running:
+        title = Facts(ocfs2=report).fs_name
+        mounted = [title(g.fs) for g in report.groups if any(member.name == node for member in g.members)]
+        state = f"is running{f' and uses {names(mounted)}' if mounted else ''}. Without its vote quorum may be lost"
+    else:
+        state = "cannot be reached from here, and may still be running"
+    sys.stderr.write(
+        f"{clean(node)} {state}.\n"
+        "It will be powered off or cut off from the storage, and loses what it has not written yet.\n"
+        "Type the node's name to fence it: "
+    )
+    sys.stderr.flush()
+    if sys.stdin.readline().rstrip("\n") != node:
+        raise Failure(f"that is not {clean(node)}: nothing was fenced")

@@ -19,10 +19,10 @@ from libo2cb.check.line import CheckLine
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.ctl.setup import changes, sbd
 from libo2cb.fence import pacemaker
 from libo2cb.fence.sbd import PROGRAM
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.fence.setup import changes, sbd
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure

@@ -4,10 +4,26 @@ Exit status: 0 if every device passes, 2 otherwise.
 """
 
 import argparse
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
+from libo2cb.check.cluster import ask_engine
+from libo2cb.check.fencing import check_device_test
+from libo2cb.check.line import CheckLine, note
+from libo2cb.config import Config, Fencing
+from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.parser import add_json, nonempty
-from libo2cb.tools import common, fence_devices
+from libo2cb.engine.port import EngineUp, Members
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.secret_file import DeviceError, lines_with_comment
+from libo2cb.fence.tester import SOCKET
+from libo2cb.status.schema import FenceTest
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
 
 EXAMPLES: Final = """\
 ocfs2_ctl fence test
@@ -28,4 +44,74 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Test the devices."""
-    return fence_devices.try_devices(common.configuration(options.config), options.node or "", as_json=options.json)
+    return try_devices(common.configuration(options.config), options.node or "", as_json=options.json)
+
+
+def try_devices(config: Config, node: str, *, as_json: bool = False) -> int:
+    """Test the devices of one node, or of all other nodes if `node` is empty. Returns the exit code."""
+    require_devices(config)
+    asked = asyncio.run(ask_engine(config))
+    return print_lines(device_lines(config, None if isinstance(asked, CheckLine) else asked, node), as_json=as_json)
+
+
+def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only: str = "") -> Iterator[CheckLine]:
+    """A line for each device. If ocfs2_controld has a different result, it is made to test again, for status.
+
+    Args:
+        config: the configuration.
+        cluster: None while corosync is down; all configured devices are tested then.
+        only: a node's name; empty for all other nodes.
+    """
+    names, context = config.fencing.named_nodes, FenceContext()
+    if cluster is not None:
+        engine, members = cluster
+        context = FenceContext.of(config, engine.local, engine.nodes, members.members)
+        # This node's devices are tested by the others, but a missing one is reported here too.
+        lacks = config.fencing.kind == "agents" and not config.fencing.devices_of(context.local)
+        names = [n.name for n in engine.nodes if n.name != context.local or lacks]
+        only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
+    method = method_for(config.fencing, context)
+    tests: list[FenceTest] = []
+    for name in [only] if only else dict.fromkeys(names):
+        found = method.test(name)
+        tests += found
+        yield from map(check_device_test, found)
+    yield from comment_notes(config.fencing)
+    if not tests:
+        yield note("fencing", "there is no other node to fence" if cluster else "the nodes' names need corosync")
+    if _daemon_differs(config, tests):
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as daemon:
+            daemon.settimeout(config.fencing.timeout)
+            daemon.connect(str(config.sockets.run / SOCKET))
+            daemon.recv(1)
+        if _daemon_differs(config, tests):
+            do = "if controld.toml was changed since its start: ocfs2_ctl replace"
+            yield note("fencing", "ocfs2_controld does not have these results", do)
+
+
+def comment_notes(fencing: Fencing) -> Iterator[CheckLine]:
+    """A note for each password that seems to be followed by a comment."""
+    for path in dict.fromkeys(device.secrets for device in fencing.device if device.secrets):
+        with suppress(DeviceError):  # the device's test tells of that
+            for line in lines_with_comment(path):
+                what = f"{path} line {line}: the # and what follows it are part of the value"
+                yield note(
+                    "fencing", what, "give a comment a line of its own; if it is intended, put the value in quotes"
+                )
+
+
+def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:
+    report = common.group_facts(config, common.REPORT_TIMEOUT).ocfs2
+    if report is None or not report.engine.up:
+        return False
+    ours = {(test.node, test.agent, test.ok) for test in tests if test.node != report.local_name}
+    nodes = {node for node, _, _ in ours}
+    return ours != {(test.node, test.agent, test.ok) for test in report.fencing.tests if test.node in nodes}
+
+
+def require_devices(config: Config) -> None:
+    """Raise Failure unless the configured method has devices."""
+    if not config.fencing.testable:
+        raise Failure(
+            f'fencing.kind is "{config.fencing.kind}", and only "agents" and "pacemaker" have devices that can be asked'
+        )

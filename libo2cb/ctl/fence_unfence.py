@@ -9,13 +9,61 @@ to confirm that an absent node whose key is still registered is powered off.
 """
 
 import argparse
+import asyncio
 from typing import Final
 
-from libo2cb.tools import common, fence_devices
+from libo2cb.check.cluster import ask_engine
+from libo2cb.check.line import CheckLine
+from libo2cb.config import Config
+from libo2cb.ctl.fence_test import require_devices
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.scsi.request import ask_to_register
+from libo2cb.fence.secret_file import DeviceError
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
 
 EXAMPLES: Final = "ocfs2_ctl fence unfence"
 
 
 def run(options: argparse.Namespace) -> int:
     """Unfence this node."""
-    return fence_devices.unfence(common.configuration(options.config))
+    return unfence(common.configuration(options.config))
+
+
+def unfence(config: Config) -> int:
+    """Restore this node's access to the storage, through its storage fencing devices.
+
+    Raises:
+        Failure: a filesystem is in use on this node, or a device fails.
+    """
+    require_devices(config)
+    # Another node has replayed a fenced node's journal, so what that node still has in memory must never be written.
+    view = common.kernel_view(config)
+    if view.trouble:
+        raise Failure(f"cannot determine whether a filesystem is in use here: {view.trouble[0]}")
+    if view.mounts or view.regions:
+        if _registered_by_daemon(config):
+            common.print_result("this node is registered with the shared disks")
+            return 0
+        raise Failure("a filesystem is in use on this node, so it is not unfenced: if the node was fenced, reboot it")
+    asked = asyncio.run(ask_engine(config))
+    if isinstance(asked, CheckLine):
+        raise Failure(f"this node's name is not known: {asked.what}; {asked.do}")
+    engine, members = asked
+    context = FenceContext.of(config, engine.local, engine.nodes, members.members)
+    try:
+        done = method_for(config.fencing, context).unfence()
+    except DeviceError as trouble:
+        raise Failure(f"{trouble}; {trouble.do}") from trouble
+    for line in done or [f"no device of {context.local or 'this node'} needs to be switched on"]:
+        common.print_result(line)
+    return 0
+
+
+def _registered_by_daemon(config: Config) -> bool:
+    """Under a mount only ocfs2_controld can tell that a SCSI key was lost with the target and not by a fence."""
+    try:
+        return ask_to_register(config.sockets.run, config.fencing.timeout)
+    except DeviceError as trouble:
+        raise Failure(f"{trouble}; {trouble.do}") from trouble

@@ -6,13 +6,223 @@ volume, has every node refresh it, and then grows the filesystem. Without -L or
 device, enlarge it, rescan it on every node, and then give --rescanned.
 """
 
+import argparse
+import os
+import shlex
+import shutil
+import stat
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
-from libo2cb.tools.grow import INTERRUPTED, add_arguments, run
-
-__all__ = ["EXAMPLES", "INTERRUPTED", "add_arguments", "run"]
+from libo2cb.choose import in_sandbox
+from libo2cb.client.connection import Connection
+from libo2cb.config import Config
+from libo2cb.ctl.parser import nonempty
+from libo2cb.drivers import traits
+from libo2cb.errors import O2cbError
+from libo2cb.kernel.mount_port import Mount
+from libo2cb.kernel.mounts import KernelMounts
+from libo2cb.kernel.resize import grow_mounted
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.status.human import clean
+from libo2cb.tools import common, helper
+from libo2cb.tools.common import Failure
+from protocol import client, framing, grow
 
 EXAMPLES: Final = """\
 ocfs2_ctl grow -L +10G /srv/vm
 ocfs2_ctl grow -l +100%FREE shared/vm
 ocfs2_ctl grow --rescanned /srv/vm"""
+COMMAND: Final = "ocfs2_grow"
+USAGE: Final = f"""\
+usage: ocfs2_grow [-L SIZE | -l EXTENTS | --rescanned] [--config FILE] (MOUNTPOINT | DEVICE)
+       grows an OCFS2 or GFS2 filesystem on a shared logical volume; run it on one node that has it mounted
+       -L, --size, -l, --extents: as for lvextend, such as -L +10G or -l +100%FREE
+       without them: grow the filesystem to the size that the logical volume has already
+       --rescanned: for any other device, which you have enlarged and rescanned on every node
+{helper.VERBOSE}"""
+_FILESYSTEMS: Final = ("ocfs2", "gfs2")
+_LOCKSPACE_BYTES: Final = 64
+_SECTOR_BYTES: Final = 512
+_FINISH: Final = "to finish, run the command again without a size"
+INTERRUPTED: Final = f"interrupted; {_FINISH}"
+
+_Grower = Callable[[str, int], object]
+"""Grows a filesystem, given its device and the new size in bytes."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments that ocfs2_grow and `ocfs2_ctl grow` share."""
+    size = parser.add_mutually_exclusive_group()
+    size.add_argument("-L", "--size", type=nonempty, help="new size, as for lvextend; +10G adds 10 GiB")
+    size.add_argument("-l", "--extents", type=nonempty, help="new size in extents, as for lvextend")
+    size.add_argument(
+        "--rescanned", action="store_true", help="it is not a logical volume, and all nodes see its new size"
+    )
+    parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, a device or VG/LV")
+
+
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = common.Arguments(COMMAND)
+    add_arguments(parser)
+    parser.add_argument("-v", dest="verbose", action="store_true")
+    parser.add_argument("--config")
+    return parser.parse_args(arguments)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command and return its exit code."""
+    return helper.main(COMMAND, USAGE, _parse, run, argv, failed=1, interrupted=(INTERRUPTED, 1))
+
+
+def run(options: argparse.Namespace) -> int:
+    """Grow the volume and return the exit code."""
+    config = common.configuration(options.config)
+    if in_sandbox(config):
+        raise Failure("the sandbox has no logical volumes")
+    if not traits(config.kernel.driver).lockspaces:
+        raise Failure(
+            f'kernel.driver is "{config.kernel.driver}", and shared logical volumes and --rescanned need "dlm"'
+        )
+    if os.geteuid():
+        raise Failure("only root may grow a volume")
+    mount = _mount_of(options.target)
+    grow_filesystem = _grower(mount)
+    if volume := _logical_volume(mount):
+        _grow_logical_volume(config, options, mount, volume, grow_filesystem)
+    elif options.rescanned:
+        grow_filesystem(mount.source, int((_sysfs(mount) / "size").read_text()) * _SECTOR_BYTES)
+    else:
+        again = shlex.join(("ocfs2_ctl", "grow", "--rescanned", mount.mount_point))
+        raise Failure(f"{mount.source} is not a logical volume: enlarge it, rescan it on every node, then `{again}`")
+    now = os.statvfs(mount.mount_point)
+    common.print_result(f"{clean(mount.mount_point)}: the filesystem has {_mib(now.f_blocks * now.f_frsize)}")
+    return 0
+
+
+def _grower(mount: Mount) -> _Grower:
+    if mount.fstype == "ocfs2":
+        return lambda device, size: grow_mounted(device, mount.mount_point, size)
+    gfs2_grow = _program("gfs2_grow", "gfs2-utils")
+    return lambda _device, _size: _call(gfs2_grow, mount.mount_point)
+
+
+def _grow_logical_volume(
+    config: Config, options: argparse.Namespace, mount: Mount, volume: str, grow_filesystem: _Grower
+) -> None:
+    device = f"/dev/mapper/{(_sysfs(mount) / 'dm/name').read_text().strip()}"
+    lvm = _program("lvm", "lvm2")
+    group, name, size = _describe(lvm, device)
+    request = grow.Refresh(volume, size, _lockspace(mount, device), f"lvm_{group}"[:_LOCKSPACE_BYTES])
+    state = "nothing was grown"
+    try:
+        # lvextend cannot be undone under a mount, so first find out whether every node can refresh.
+        nodes = _refresh(config, request)
+        if options.size or options.extents:
+            _call(lvm, "lvextend", f"--size={options.size}" if options.size else f"--extents={options.extents}", name)
+            state = f"the logical volume is extended, the filesystem is not and can be used as before; {_FINISH}"
+            size = _describe(lvm, device)[2]
+            common.print_result(f"{name}: extended from {_mib(request.size)} to {_mib(size)}")
+            nodes = _refresh(config, replace(request, size=size))
+        common.print_result(f"{name}: up to date on {clean(nodes)}")
+        state = f"every node has the logical volume at {_mib(size)}; {_FINISH}"
+        # Use the size that all nodes have confirmed: somebody may have extended the volume again.
+        grow_filesystem(device, size)
+    except (Failure, O2cbError) as error:
+        raise Failure(f"{name}: {error}\n{state}") from error
+
+
+def _mib(size: int) -> str:
+    return f"{size >> 20} MiB"
+
+
+def _numbers(mount: Mount) -> str:
+    return f"{os.major(mount.device.device)}:{os.minor(mount.device.device)}"
+
+
+def _mount_of(target: str) -> Mount:
+    """The mount that a mount point, a device or VG/LV names."""
+    path = next((each for each in (Path(target), Path("/dev", target)) if each.exists()), Path(target))
+    found = path.stat()
+    device = found.st_rdev if stat.S_ISBLK(found.st_mode) else found.st_dev
+    mounts = [mount for mount in KernelMounts(_FILESYSTEMS).mounts() if mount.device.device == device]
+    if not mounts:
+        raise Failure(
+            f"{target} is not a mounted OCFS2 or GFS2 filesystem: mount it, or use a node that has it mounted"
+        )
+    if os.statvfs(mounts[0].mount_point).f_flag & os.ST_RDONLY:
+        raise Failure(f"{target} is mounted read-only here: grow it on a node where it is writable")
+    return mounts[0]
+
+
+def _sysfs(mount: Mount) -> Path:
+    return Path("/sys/dev/block", _numbers(mount))
+
+
+def _logical_volume(mount: Mount) -> str:
+    """The device-mapper UUID of a mount's logical volume; "" for any other device."""
+    uuid = _sysfs(mount) / "dm/uuid"
+    volume = uuid.read_text().strip() if uuid.exists() else ""
+    return volume if grow.VOLUME.fullmatch(volume) else ""
+
+
+def _lockspace(mount: Mount, device: str) -> str:
+    if mount.fstype == "ocfs2":
+        return read_superblock(device).uuid
+    tables = (
+        each.name for each in Path("/sys/fs/gfs2").iterdir() if (each / "id").read_text().strip() == _numbers(mount)
+    )
+    return next(tables, "").partition(":")[2]
+
+
+def _program(name: str, package: str) -> str:
+    found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
+    if found is None:
+        raise Failure(f"{name} is not installed on this node: install {package}")
+    return found
+
+
+def _call(*command: str) -> str:
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (no shell)
+    if done.returncode:
+        output = " ".join(os.fsdecode(done.stderr or done.stdout).split()) or f"exit code {done.returncode}"
+        raise Failure(f"`{Path(command[0]).name} {shlex.join(command[1:])}` failed: {output}")
+    return os.fsdecode(done.stdout)
+
+
+def _describe(lvm: str, device: str) -> tuple[str, str, int]:
+    """The volume group, VG/LV and the size in bytes, according to the metadata on disk."""
+    form = ("--reportformat=basic", "--noheadings", "--nosuffix", "--units=b", "--separator= ")
+    output = _call(lvm, "lvs", *form, "--options=vg_name,lv_full_name,lv_size", device)
+    match output.split():
+        case [*_, group, name, size] if size.isdecimal():
+            return group, name, int(size)
+    raise Failure(f'lvs did not report the size of {device}; it printed "{output.strip()}"')
+
+
+def _refresh(config: Config, request: grow.Refresh) -> str:
+    """Make all nodes refresh the logical volume, and return their names.
+
+    lvextend resizes only the local device. If the filesystem grew before another node had refreshed its device, that
+    node would see the new space at once, and its writes there would fail.
+    """
+
+    def waiting(seconds: float) -> None:
+        common.print_stderr(COMMAND, f"waiting for lvchange --refresh on all nodes, {seconds:.0f} of {grow.SECONDS} s")
+
+    with Connection(str(config.sockets.run / grow.SOCKET)) as connection:
+        connection.send(framing.encode(grow.text(request)))
+        answer = connection.wait("REFRESH", grow.SECONDS + common.REPORT_TIMEOUT, waiting, config.status.waiting)
+    if not isinstance(answer, client.Status):
+        raise Failure(f"ocfs2_controld answered {answer.word} instead of STATUS")
+    if answer.code:
+        raise Failure(answer.text)
+    return answer.text
+
+
+if __name__ == "__main__":
+    sys.exit(main())

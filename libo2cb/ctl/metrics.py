@@ -14,9 +14,10 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, generate_latest, write_to_textfile
 
+from libo2cb.ctl import status
 from libo2cb.ctl.parser import nonempty
 from libo2cb.status.metrics import StatusCollector
-from libo2cb.tools import common, info
+from libo2cb.tools import common
 
 EXAMPLES: Final = """\
 ocfs2_ctl metrics
@@ -32,7 +33,7 @@ def run(options: argparse.Namespace) -> int:
     """Print or write the metrics."""
     registry = CollectorRegistry()
     # Counting DLM locks walks the kernel's lock tables, which is too costly to do on a timer.
-    registry.register(StatusCollector(info.gatherer(options.config, count_locks=False)(), time.time()))
+    registry.register(StatusCollector(status.gatherer(options.config, count_locks=False)(), time.time()))
     if options.output is None:
         common.print_result(generate_latest(registry).decode().rstrip("\n"))
     else:

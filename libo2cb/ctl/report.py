@@ -26,9 +26,9 @@ from libo2cb.bug_report.secrets import Censor
 from libo2cb.client.report import Unanswered, ask_dump, server_uids
 from libo2cb.config import Config, ConfigError, find_config, load
 from libo2cb.ctl.parser import COMMAND, nonempty, positive
+from libo2cb.ctl.salvage import without_mistakes
 from libo2cb.status.human import clean
 from libo2cb.tools import common
-from libo2cb.tools.salvage import without_mistakes
 
 EXAMPLES: Final = """\
 ocfs2_ctl report

@@ -15,9 +15,9 @@ from typing import Final
 
 from libo2cb.config import DEFAULT_PATH
 from libo2cb.ctl.parser import COMMAND, nonempty
-from libo2cb.fence.setup import changes
+from libo2cb.ctl.setup import changes
+from libo2cb.ctl.setup.o2cb import DEFAULT_MOUNT_POINT, plan
 from libo2cb.tools import common
-from libo2cb.tools.setup_o2cb import DEFAULT_MOUNT_POINT, plan
 
 EXAMPLES: Final = """\
 ocfs2_ctl setup o2cb /dev/disk/by-id/wwn-0x5001

@@ -5,10 +5,31 @@ is needed, 3 a daemon does not answer.
 """
 
 import argparse
+import json
+import os
+import sys
+from collections.abc import Callable
+from dataclasses import asdict, replace
+from functools import partial
 from typing import Final
 
+from libo2cb.choose import choose_refs
+from libo2cb.config import Config, ConfigError
+from libo2cb.ctl import watch
+from libo2cb.ctl.lockspaces import with_uses
 from libo2cb.ctl.parser import COMMAND, add_json, nonempty
-from libo2cb.tools import common, info, watch
+from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.daemon import running_stack
+from libo2cb.drivers import traits
+from libo2cb.errors import O2cbError
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.status import screens
+from libo2cb.status.facts import Facts, NoAnswer
+from libo2cb.status.redundancy import degraded, node_states, strict_exit_code
+from libo2cb.status.schema import Ocfs2Report, dump
+from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure
 
 EXAMPLES: Final = """\
 ocfs2_ctl status
@@ -42,4 +63,124 @@ def run(options: argparse.Namespace) -> int:
         raise common.UsageError("--json and --count cover the whole node and do not take -d or -u")
     if options.strict and (options.count or options.device or options.uuid):
         raise common.UsageError("--strict judges the whole cluster and does not take --count, -d or -u")
-    return info.show(COMMAND, options)
+    return show(COMMAND, options)
+
+
+def show(command: str, options: argparse.Namespace) -> int:
+    """Print the status in the requested form, and return the exit code.
+
+    Args:
+        command: the program's name, for messages.
+        options: the parsed command line.
+
+    Raises:
+        ConfigError: the configuration is missing; or it is invalid, and one volume or the count was requested.
+        Failure: the status cannot be determined.
+    """
+    if options.count:
+        return _count(command, common.configuration(options.config))
+    if options.device is not None or options.uuid is not None:
+        config = common.configuration(options.config)
+        fs = filesystem(options)
+        picture = partial(_filesystem, config, fs)
+    else:
+        ask = gatherer(options.config)
+        if options.json:
+            facts = ask()
+            common.print_result(document(facts, strict=options.strict))
+            return _exit_code(facts, strict=options.strict)
+        picture = partial(_everything, ask, strict=options.strict)
+    if options.watch is not None:
+        return watch.watch(command, picture, options.watch)
+    lines, code = picture()
+    if screens.wants_colour(os.environ, terminal=sys.stdout.isatty()):
+        lines = screens.paint(lines)
+    common.print_result("\n".join(lines))
+    return code
+
+
+def filesystem(options: argparse.Namespace) -> str:
+    """The UUID given with -u, or that of the volume given with -d."""
+    return common.uuid(options.uuid) if options.uuid is not None else read_superblock(options.device).uuid
+
+
+def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Facts]:
+    """Return a function that gathers the facts, even if the configuration (--config is `option`) has errors."""
+    ask = _ask if count_locks else partial(common.facts, timeout=common.REPORT_TIMEOUT)
+    try:
+        config = common.configuration(option)
+    except ConfigError as error:
+        left = without_mistakes(error)
+        if left is None and not error.path.exists():
+            raise
+        mistakes = tuple(str(error).splitlines())
+        return lambda: replace(ask(left) if left else Facts(), mistakes=mistakes)
+    if running_stack.is_switched(config) and (conflict := running_stack.conflict(config)):
+        return lambda: replace(ask(running_stack.running(config)), mistakes=(conflict.sentence(),))
+    return lambda: ask(config)
+
+
+def _ask(config: Config) -> Facts:
+    return with_uses(config, common.facts(config, common.REPORT_TIMEOUT))
+
+
+def _exit_code(facts: Facts, *, strict: bool) -> int:
+    return strict_exit_code(facts) if strict else exit_code(findings(facts))
+
+
+def _everything(ask: Callable[[], Facts], *, strict: bool) -> watch.Screen:
+    facts = ask()
+    return screens.status(facts), _exit_code(facts, strict=strict)
+
+
+def _filesystem(config: Config, fs: str) -> watch.Screen:
+    facts = _ask(config)
+    ours = tuple(f for f in findings(facts) if f.concerns(fs) or f.verdict is Verdict.SILENT)
+    return screens.filesystem(facts, fs, _references(config, fs)), exit_code(ours)
+
+
+def _references(config: Config, fs: str) -> int | str:
+    """A volume's reference count, as ocfs2-tools counts it; or why it cannot be read."""
+    try:
+        return choose_refs(config).count(fs)
+    except O2cbError as error:
+        return error.sentence()
+
+
+def document(facts: Facts, *, strict: bool = False) -> str:
+    """The status as one JSON object, whose keys docs/status.md describes. `strict` affects only "exit"."""
+    found, reasons = findings(facts), degraded(facts)
+    verdict = min((f.verdict for f in found), key=SEVERITY.index, default=Verdict.OK)
+    return json.dumps(
+        {
+            "schema": 1,
+            "verdict": verdict,
+            "exit": _exit_code(facts, strict=strict),
+            "degraded": bool(reasons),
+            "degraded_reasons": reasons,
+            "node_states": node_states(facts),
+            "findings": [asdict(finding) for finding in found],
+            "silent": [asdict(silent) for silent in facts.silent],
+            "o2cb": json.loads(dump(facts.o2cb)) if facts.o2cb else None,
+            "ocfs2": json.loads(dump(facts.ocfs2)) if facts.ocfs2 else None,
+            "kernel": asdict(facts.kernel) if facts.kernel else None,
+            **({"lockspaces": [asdict(use) for use in facts.lockspaces]} if facts.dlm else {}),
+        }
+    )
+
+
+def _count(command: str, config: Config) -> int:
+    """Print the number of volumes in use. Without an answer from the daemon, count them in the kernel."""
+    classic = traits(config.kernel.driver).disk_heartbeat
+    report = None if classic else common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
+    if isinstance(report, Ocfs2Report):
+        common.print_result(str(report.live_regions))
+        return 0
+    silence = f"{report.daemon} does not answer: {report.why}" if isinstance(report, NoAnswer) else ""
+    view = common.kernel_view(config)
+    if view.trouble:
+        raise Failure("; ".join(filter(None, (silence, *view.trouble))), EXITS[Verdict.SILENT])
+    if silence:
+        common.print_stderr(command, f"{silence}; counted in the kernel's tree")
+    common.print_result(str(len(view.regions)))
+    return EXITS[Verdict.SILENT] if silence else 0

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
+from libo2cb.threads import in_thread
 from libo2cb.wording import shown
 
 CHECK_SECONDS: Final = 1.0

@@ -24,7 +24,6 @@ from pathlib import Path
 from libo2cb.errors import ServiceUnavailable
 from libo2cb.kernel.mount_port import Busy, DeviceId, DeviceKind, Mount, MountTable, NoDevice, device_of, identify
 from libo2cb.kernel.verbose import Scope, verbosef
-from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.wording import shortage
 
 __all__ = [
@@ -35,7 +34,6 @@ __all__ = [
     "Mount",
     "MountTable",
     "NoDevice",
-    "SandboxMounts",
     "device_of",
     "identify",
     "parse_mountinfo",

@@ -245,10 +245,10 @@ def _status(sandbox: Sandbox, options: argparse.Namespace) -> int:
     widths = [max(len(r[i]) for r in rows) for i in range(len(rows[0]))]
     for row in rows:
         _print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
-    if find_spec("libo2cb.tools.hb_ctl") is not None:
+    if find_spec("libo2cb.ctl.hb_ctl") is not None:
         for node in on:
             _print(f"\n{node['name']}: ocfs2_ctl status")
-            _tool(sandbox, node["name"], "hb_ctl", ["-I"])
+            _tool(sandbox, node["name"], "ctl.hb_ctl", ["-I"])
     return 0
 
 
@@ -372,11 +372,11 @@ def _hold(sandbox: Sandbox, options: argparse.Namespace) -> int:
 
 
 def _mount(sandbox: Sandbox, options: argparse.Namespace) -> int:
-    return _tool(sandbox, options.node, "mount", [options.device, options.mount_point])
+    return _tool(sandbox, options.node, "tools.mount", [options.device, options.mount_point])
 
 
 def _umount(sandbox: Sandbox, options: argparse.Namespace) -> int:
-    return _tool(sandbox, options.node, "umount", [options.mount_point])
+    return _tool(sandbox, options.node, "tools.umount", [options.mount_point])
 
 
 def _lockspace(sandbox: Sandbox, options: argparse.Namespace) -> int:
@@ -391,7 +391,7 @@ def _lockspace(sandbox: Sandbox, options: argparse.Namespace) -> int:
 def _tool(sandbox: Sandbox, name: str, tool: str, arguments: Sequence[str]) -> int:
     """Run one of our tools as if on that node, and return its exit code."""
     config = sandbox.existing(name).config
-    command = [sys.executable, "-m", f"libo2cb.tools.{tool}", "--config", str(config), *arguments]
+    command = [sys.executable, "-m", f"libo2cb.{tool}", "--config", str(config), *arguments]
     return subprocess.run(command, check=False).returncode  # noqa: S603 (our own tool)
 
 

@@ -1,1 +1,1 @@
-"""The mount helpers, ocfs2_hb_ctl, and the code that ocfs2_ctl shares with them."""
+"""The mount helpers, and the code that all commands share."""

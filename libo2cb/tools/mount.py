@@ -35,9 +35,10 @@ from libo2cb.client.report import server_uids
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.errors import KernelRefusal, O2cbError
-from libo2cb.kernel.mounts import NoDevice, SandboxMounts, identify
+from libo2cb.kernel.mounts import NoDevice, identify
 from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.kernel.verbose import Scope, traced_call
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.status.human import clean
 from libo2cb.status.schema import Admission, Wait
 from libo2cb.tools import common, helper, mount_dlm, mount_options

@@ -24,9 +24,10 @@ from libo2cb.client.report import server_uids
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.errors import KernelRefusal, O2cbError
-from libo2cb.kernel.mounts import Mount, NoDevice, SandboxMounts, identify
+from libo2cb.kernel.mounts import Mount, NoDevice, identify
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.kernel.verbose import Scope, verbosef
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.status.human import clean
 from libo2cb.tools import common, helper
 from libo2cb.tools.common import Failure

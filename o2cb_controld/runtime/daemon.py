@@ -30,12 +30,12 @@ from libo2cb.daemon.event_loop import EventLoop
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.program import check_runnable
-from libo2cb.daemon.threads import Worker
 from libo2cb.drivers import traits
 from libo2cb.engine.port import Configured, Cut, CutsPort, EngineUp, MembershipEvent, MembershipPort
 from libo2cb.events import Log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
+from libo2cb.threads import Worker
 from o2cb_controld import actions as do
 from o2cb_controld import events as ev
 from o2cb_controld.controller import step

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 
 from libo2cb import choose
 from libo2cb.config import Config
-from libo2cb.daemon.threads import in_thread
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, ChannelPort, Delivered
@@ -23,6 +22,7 @@ from libo2cb.kernel.timeouts import read_timeouts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.status.findings_heartbeat import describe
 from libo2cb.status.schema_heartbeat import Heartbeat, HeartbeatNode, HeartbeatRegion, TimeoutMismatch
+from libo2cb.threads import in_thread
 from o2cb_controld.state import State
 from protocol import timeouts
 from protocol.framing import BadMessage

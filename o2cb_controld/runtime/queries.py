@@ -18,12 +18,12 @@ from typing import Final, TypeAlias
 from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.server import Connection, RecordServer
-from libo2cb.daemon.threads import Worker
 from libo2cb.engine.advice import partition_advice
 from libo2cb.engine.port import Cut
 from libo2cb.events import Event, log
 from libo2cb.status import schema
 from libo2cb.status.process import DaemonRun
+from libo2cb.threads import Worker
 from o2cb_controld.runtime.heartbeat import HeartbeatWatch
 from o2cb_controld.runtime.kernel import KernelExecutor
 from o2cb_controld.state import State

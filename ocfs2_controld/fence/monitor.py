@@ -8,12 +8,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.events import Event, log
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.tester import SOCKET
 from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State

@@ -5,9 +5,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods.pacemaker import PacemakerMethod
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 

@@ -3,10 +3,10 @@
 import asyncio
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.plugin import Plugin, PluginContext

@@ -4,10 +4,10 @@ import asyncio
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
-from libo2cb.check import messages
-from libo2cb.check.messages import CheckMessage
-from libo2cb.check.syn_probe import SynProbe
+from libo2cb.client import messages
+from libo2cb.client.messages import CheckMessage
 from libo2cb.engine.port import ChannelEvent, Delivered
+from libo2cb.kernel.syn_probe import SynProbe
 from libo2cb.wording import os_error_text
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.plugin import Plugin, PluginContext

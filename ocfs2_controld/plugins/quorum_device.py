@@ -4,9 +4,9 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.engine.corosync.quorum_device import nodes_with_vote
 from libo2cb.status.schema import Ocfs2Report, QuorumDevice
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 

@@ -3,7 +3,7 @@
 from typing import Final
 
 from libo2cb import choose
-from libo2cb.check.messages import answers_peer_check
+from libo2cb.client.messages import answers_peer_check
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind

@@ -16,12 +16,12 @@ from typing import Final, TypeAlias
 
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.stream import Violation
-from libo2cb.daemon.threads import in_thread
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
 from libo2cb.kernel.locks import Descriptor
 from libo2cb.kernel.superblock import read_superblock
+from libo2cb.threads import in_thread
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.runtime.mount_table import ResolvedDevice, resolve_device
 from ocfs2_controld.runtime.queries import Query, is_query

@@ -13,12 +13,12 @@ from libo2cb.daemon.event_loop import EventLoop
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.replacement import EXIT_REPLACED
-from libo2cb.daemon.threads import Worker
 from libo2cb.engine.port import MembershipEvent
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.status.facts import Facts as Shown
 from libo2cb.status.screens import headline
+from libo2cb.threads import Worker
 from ocfs2_controld.controller import begin, step
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.plugin import PluginSpec

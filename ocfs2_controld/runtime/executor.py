@@ -7,10 +7,10 @@ from typing import TypeAlias
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import ServiceManager
 from libo2cb.daemon.replacement import EXIT_REPLACED
-from libo2cb.daemon.threads import Worker
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
 from libo2cb.kernel.locks import Descriptor
+from libo2cb.threads import Worker
 from ocfs2_controld.core import actions as do
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.state import State

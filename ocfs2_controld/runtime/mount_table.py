@@ -9,18 +9,21 @@ from concurrent.futures import TimeoutError as NotYet
 from errno import ENOENT
 from os import strerror
 from pathlib import Path
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
-from libo2cb.kernel.mounts import Busy, DeviceId, KernelMounts, MountTable, NoDevice, SandboxMounts, identify
+from libo2cb.kernel.mounts import Busy, DeviceId, KernelMounts, MountTable, NoDevice, identify
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.wording import shown
 from ocfs2_controld.core import events as ev
 from ocfs2_controld.core.events import DeviceAnswer
 from protocol import client
 from protocol.frozen import EMPTY, FrozenMap, frozen
+
+if TYPE_CHECKING:
+    from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
 PARTITIONS: Final = Path("/proc/partitions")
 SYS_CLASS_BLOCK: Final = Path("/sys/class/block")
@@ -107,7 +110,7 @@ class SandboxVolumes:
         table: the node's mount table.
     """
 
-    def __init__(self, table: SandboxMounts) -> None:
+    def __init__(self, table: "SandboxMounts") -> None:
         self._table = table
         self._local: dict[DeviceId, bool] = {}
         self.watch = table.watch
@@ -255,9 +258,9 @@ class KernelVolumes:
             return "", ""
 
 
-def volumes_of(table: KernelMounts | SandboxMounts) -> Volumes:
+def volumes_of(table: "KernelMounts | SandboxMounts") -> Volumes:
     """Return the Volumes for a mount table: the sandbox's lists UUIDs, the kernel's only devices."""
-    return SandboxVolumes(table) if isinstance(table, SandboxMounts) else KernelVolumes(table)
+    return KernelVolumes(table) if isinstance(table, KernelMounts) else SandboxVolumes(table)
 
 
 def _uuid_of(path: str) -> str:

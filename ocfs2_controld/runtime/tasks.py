@@ -9,7 +9,6 @@ from typing import Any, Final
 from libo2cb.config import Config
 from libo2cb.daemon.logs import Logger
 from libo2cb.daemon.notify import notify
-from libo2cb.daemon.threads import Worker, in_thread
 from libo2cb.engine.corosync import quorum_device
 from libo2cb.engine.port import ChannelPort
 from libo2cb.errors import O2cbError
@@ -18,6 +17,7 @@ from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.runner import FenceResult
 from libo2cb.kernel.port import KernelPort
+from libo2cb.threads import Worker, in_thread
 from ocfs2_controld.core.actions import RunFence
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.events import DeviceAnswer, FenceDone, KernelFound

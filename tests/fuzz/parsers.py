@@ -22,17 +22,19 @@ from hypothesis import HealthCheck, given, settings
 from libo2cb import config
 from libo2cb.bug_report.secrets import Censor
 from libo2cb.check import fstab
-from libo2cb.check.messages import CheckMessage
+from libo2cb.client.messages import CheckMessage
 from libo2cb.cluster_conf import read_cluster_conf
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
+from libo2cb.ctl.convert_dlm import translate
+from libo2cb.ctl.salvage import without_mistakes
+from libo2cb.ctl.setup.config_edit import with_device
 from libo2cb.daemon import last_exit, pidfile
 from libo2cb.dlm_conf import parse_dlm_conf
 from libo2cb.engine.corosync import nodelist, quorum_device, votes
 from libo2cb.fence import secret_file
 from libo2cb.fence.metadata import parse_metadata
 from libo2cb.fence.scsi import disk
-from libo2cb.fence.setup.config_edit import with_device
 from libo2cb.history import logs, svg
 from libo2cb.history import text as history_text
 from libo2cb.history.incidents import incidents
@@ -45,8 +47,6 @@ from libo2cb.sandbox.plan import Plan
 from libo2cb.status import schema
 from libo2cb.tools import mount_options
 from libo2cb.tools.common import Failure
-from libo2cb.tools.convert_dlm import translate
-from libo2cb.tools.salvage import without_mistakes
 from ocfs2_controld.plugins.plocks import journal
 from ocfs2_controld.plugins.plocks.records import RECORD
 from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, health, ordering, plocks, reservations
@@ -54,8 +54,8 @@ from protocol.framing import BadMessage, Decoder
 from tests.fuzz.system_parsers import SYSTEM_PARSERS
 from tests.fuzz.target import Parser, as_text, in_file
 from tests.unit import samples
+from tests.unit.libo2cb.ctl import test_convert, test_convert_dlm
 from tests.unit.libo2cb.kernel.test_superblock import AT, IMAGE
-from tests.unit.libo2cb.tools import test_convert, test_convert_dlm
 from tests.unit.protocol import test_client, test_group, test_ordering, test_plocks
 from tests.unit.test_docs import DOCS, blocks
 

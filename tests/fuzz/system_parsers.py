@@ -8,13 +8,13 @@ from unittest.mock import patch
 
 from libo2cb.check import stacks
 from libo2cb.config import Fencing
+from libo2cb.ctl.setup.sbd import with_settings
 from libo2cb.fence import pacemaker, sbd
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods.pacemaker import BASELINES, PacemakerMethod, has_ended
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.scsi import keys, record, topology
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.fence.setup.sbd import with_settings
 from libo2cb.kernel.dlm import real
 from libo2cb.status.lockspaces import LockCount, counted_on
 from libo2cb.tools.mount_dlm import kernel_errors_of

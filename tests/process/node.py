@@ -359,7 +359,8 @@ class Node:
 
     def tool(self, tool: str, *arguments: str, environ: Mapping[str, str] | None = None) -> Tool:
         """Begin one of our tools (mount, umount, hb_ctl) on this node."""
-        command = [sys.executable, "-m", f"libo2cb.tools.{tool}", *arguments]
+        package = "ctl" if tool == "hb_ctl" else "tools"
+        command = [sys.executable, "-m", f"libo2cb.{package}.{tool}", *arguments]
         return self.lab.run(self, command, environ or {})
 
     def begin_mount(self, volume: Volume, point: str, environ: Mapping[str, str] | None = None) -> Tool:

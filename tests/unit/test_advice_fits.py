@@ -19,6 +19,7 @@ from unittest.mock import patch
 import pytest
 
 from libo2cb.config import Engine, Kernel
+from libo2cb.ctl import hb_ctl
 from libo2cb.engine.corosync import nodelist
 from libo2cb.engine.corosync.callbacks import Value
 from libo2cb.engine.port import EngineDown, EngineUp, Members
@@ -27,7 +28,7 @@ from libo2cb.kernel.dlm.real import RealDlm
 from libo2cb.status.facts import Facts
 from libo2cb.status.screens import headline, status
 from libo2cb.status.setup import Setup
-from libo2cb.tools import hb_ctl, mount, umount
+from libo2cb.tools import mount, umount
 from protocol.identity import Ring
 from tests.cluster.world import World
 from tests.unit import group_scenes, node_scenes

@@ -16,6 +16,23 @@ LAYERS = ("__main__", "runtime", "controller timers", "drivers plugins", "group"
 CHOSEN = ("drivers", "plugins")
 """Only __main__ imports these; everything else sees them through the interfaces in core."""
 
+LIBRARY_LAYERS = (
+    "ctl",
+    "bug_report check history",
+    "tools version",
+    "client",
+    "fence",
+    "daemon",
+    "choose",
+    "sandbox status",
+    "cluster_conf dlm_conf",
+    "engine",
+    "config",
+    "kernel",
+    "drivers error_table errors events moved threads wording",
+)
+"""The parts of libo2cb, from the top down."""
+
 SHELLS = {
     "o2cb_controld.__main__",
     "o2cb_controld.runtime.daemon",
@@ -204,6 +221,13 @@ def against_layers(module: str, names: Iterable[str]) -> list[str]:
     return found
 
 
+def against_library_layers(module: str, names: Iterable[str]) -> list[str]:
+    """The imports of a module of libo2cb that break the order of its layers."""
+    level = {part: i for i, layer in enumerate(LIBRARY_LAYERS) for part in layer.split()}
+    mine = level[module.split(".")[1]]
+    return sorted(name for name in names if name.startswith("libo2cb.") and level[name.split(".")[1]] < mine)
+
+
 def run_time_imports(module: str) -> set[str]:
     """The modules of ours that a module imports when it runs, even inside a function; not those for typing alone."""
     path = modules()[module]
@@ -248,6 +272,24 @@ def test_the_layers_of_ocfs2_controld_import_downwards_only() -> None:
 )
 def test_the_rule_sees_a_broken_layer(module: str, name: str) -> None:
     assert against_layers(f"ocfs2_controld.{module}", [f"ocfs2_controld.{name}"])
+
+
+def test_the_layers_of_libo2cb_import_downwards_only() -> None:
+    inside = [module for module in modules() if module.startswith("libo2cb.")]
+    assert {module: found for module in inside if (found := against_library_layers(module, imports_of(module)))} == {}
+
+
+def test_no_two_parts_of_libo2cb_import_each_other() -> None:
+    parts: dict[str, set[str]] = {}
+    for module in (name for name in modules() if name.startswith("libo2cb.")):
+        used = {name.split(".")[1] for name in imports_of(module) if name.startswith("libo2cb.")}
+        parts.setdefault(module.split(".")[1], set()).update(used)
+    TopologicalSorter({part: used - {part} for part, used in parts.items()}).prepare()
+
+
+@pytest.mark.parametrize(("module", "name"), [("kernel.mounts", "sandbox.kernel"), ("fence.scsi", "check.line")])
+def test_the_rule_sees_a_broken_layer_of_libo2cb(module: str, name: str) -> None:
+    assert against_library_layers(f"libo2cb.{module}", [f"libo2cb.{name}"])
 
 
 def test_there_is_no_import_cycle() -> None:

@@ -13,10 +13,10 @@ import pytest
 from libo2cb import sandbox
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.kernel.locks import Descriptor
-from libo2cb.kernel.mounts import SandboxMounts
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox.homes import NodeHome
 from libo2cb.sandbox.kernel.home import boot
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import O2cbReport, Ocfs2Report, dump

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from libo2cb.daemon import threads
+from libo2cb import threads
 
 R = TypeVar("R")
 

@@ -15,11 +15,11 @@ from functools import partial
 from typing import Final
 
 from libo2cb.daemon import fd_store
-from libo2cb.daemon.threads import in_thread
 from libo2cb.errors import KernelRefusal, ModuleNotLoaded, NotThere
 from libo2cb.events import Event, Log, log
 from libo2cb.kernel.dlm.port import DlmLockspacesPort, Waits
 from libo2cb.kernel.locks import Descriptor, LockDirectory
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import LockspaceWaits
 

@@ -5,11 +5,11 @@ import contextlib
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.engine.corosync.handles import group_members
 from libo2cb.engine.port import ChannelEvent, ChannelMembers
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State

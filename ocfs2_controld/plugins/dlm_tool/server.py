@@ -13,11 +13,11 @@ from typing import Final
 
 from libo2cb.config import Config
 from libo2cb.daemon import fd_store
-from libo2cb.daemon.threads import in_thread
 from libo2cb.daemon.throttle import Throttle
 from libo2cb.events import Event, log
 from libo2cb.kernel.dlm.lockspaces import lockspace_id
 from libo2cb.kernel.processes import peer_credentials, socket_address
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import Acknowledged
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State

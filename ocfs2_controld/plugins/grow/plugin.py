@@ -8,10 +8,10 @@ from functools import partial
 from typing import Final
 
 from libo2cb.daemon.server import Connection, RecordServer
-from libo2cb.daemon.threads import Worker
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMember, ChannelMembers, Delivered
 from libo2cb.events import Event, log
 from libo2cb.kernel.locks import Descriptor
+from libo2cb.threads import Worker
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.grow import lvm

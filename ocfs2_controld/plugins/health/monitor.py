@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.status.lockspaces import is_volume
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader, device_node

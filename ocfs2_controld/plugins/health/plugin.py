@@ -8,10 +8,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import in_thread
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
 from libo2cb.events import Event, log
 from libo2cb.status.schema import JournalReplay, KernelProblem, Ocfs2Report
+from libo2cb.threads import in_thread
 from ocfs2_controld.core.events import PortTested, PortTestsOffered
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State

@@ -10,7 +10,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from libo2cb.daemon.threads import Worker, in_thread
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
 from libo2cb.fence.scsi import record, request, rules
@@ -19,6 +18,7 @@ from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
 from libo2cb.status.schema import Ocfs2Report
+from libo2cb.threads import Worker, in_thread
 from ocfs2_controld.core.events import FencingReadiness, KeysRead, SelfFenced
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State

@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.tools import hb_ctl
+from libo2cb.ctl import hb_ctl
 from tests.process.lab import O2CB, OCFS2, until
 from tests.real.corosync.cluster import Cluster, Member, configuration
 from tests.real.corosync.test_fence_agents import fenced_by_dummy
-from tests.unit.libo2cb.tools.test_convert import CONF, parts
+from tests.unit.libo2cb.ctl.test_convert import CONF, parts
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 

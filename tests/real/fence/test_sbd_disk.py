@@ -6,9 +6,9 @@ import subprocess
 import pytest
 
 from libo2cb.config import Fencing
+from libo2cb.ctl.setup import sbd as setup
+from libo2cb.ctl.setup.changes import Command
 from libo2cb.fence import sbd
-from libo2cb.fence.setup import sbd as setup
-from libo2cb.fence.setup.changes import Command
 from libo2cb.tools.common import Failure
 from tests.real.fence.agents import PACKAGES, agent, device, script
 from tests.real.fence.test_devices import fence, trial

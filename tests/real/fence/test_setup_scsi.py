@@ -4,9 +4,9 @@ import pytest
 
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.setup import scsi
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence.scsi.keys import hashed
-from libo2cb.fence.setup import scsi
 from libo2cb.tools.common import Failure
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Lun, Storage

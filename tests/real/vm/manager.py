@@ -39,8 +39,8 @@ PROGRAMS: Final = {
     **{name: f"{name}.__main__" for name in DAEMONS},
     "mount.ocfs2": "libo2cb.tools.mount",
     "umount.ocfs2": "libo2cb.tools.umount",
-    "ocfs2_hb_ctl": "libo2cb.tools.hb_ctl",
-    "ocfs2_grow": "libo2cb.tools.grow",
+    "ocfs2_hb_ctl": "libo2cb.ctl.hb_ctl",
+    "ocfs2_grow": "libo2cb.ctl.grow",
     "ocfs2_ctl": "libo2cb.ctl.__main__",
 }
 CHOSEN: Final = (

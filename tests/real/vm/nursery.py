@@ -21,7 +21,7 @@ PRELOADED: Final = (
     "ocfs2_controld.__main__",
     "libo2cb.sandbox.hub",
     "libo2cb.sandbox.cli",
-    "libo2cb.tools.hb_ctl",
+    "libo2cb.ctl.hb_ctl",
     "libo2cb.tools.mount",
     "libo2cb.tools.umount",
     "tests.real.vm.clients",

@@ -9,7 +9,7 @@ import pytest
 from libo2cb.check.volumes import FSTAB_OPTIONS
 from tests.real.vm.corosync import NAME, O2CB
 from tests.real.vm.stock import THEIRS, Rig, stock
-from tests.unit.libo2cb.tools.test_convert import CONF
+from tests.unit.libo2cb.ctl.test_convert import CONF
 
 pytestmark = pytest.mark.apart
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from libo2cb.check.messages import CheckMessage
+from libo2cb.client.messages import CheckMessage
 
 VIEW = b'{"version": 1, "word": "look!", "asker": "1/7", "yes": true, "trouble": "", "nodes": {}, "settings": {}}'
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
+from libo2cb.ctl import hb_ctl
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.parser import SUBCOMMANDS, build
 from libo2cb.status.facts import Facts
-from libo2cb.tools import hb_ctl
 from protocol import client, group
 from tests.unit import samples
 from tests.unit.tool_daemons import UUID, node
@@ -133,7 +133,7 @@ def test_version_names_the_release_and_the_protocols(capsys):
 
 @pytest.mark.parametrize(
     ("arguments", "unneeded"),
-    [(["--help"], {"pydantic", "asyncio"}), (["status", "--help"], {"prometheus_client", "libo2cb.tools.check"})],
+    [(["--help"], {"pydantic", "asyncio"}), (["status", "--help"], {"prometheus_client", "libo2cb.ctl.check"})],
 )
 def test_only_what_the_subcommand_needs_is_imported(arguments, unneeded):
     code = f"import sys; from libo2cb.ctl.__main__ import main; main({arguments}); print(*sys.modules)"

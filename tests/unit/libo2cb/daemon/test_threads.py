@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import pytest
 
-from libo2cb.daemon.threads import Worker
+from libo2cb.threads import Worker
 
 DEADLINE = 60.0
 
@@ -99,7 +99,7 @@ def test_without_a_thread_the_answer_says_so(monkeypatch: pytest.MonkeyPatch) ->
 def test_a_call_that_never_returns_keeps_the_process_from_nothing() -> None:
     program = (
         "import asyncio, threading\n"
-        "from libo2cb.daemon.threads import Worker\n"
+        "from libo2cb.threads import Worker\n"
         "async def main():\n"
         "    worker = Worker('w')\n"
         "    worker.do(threading.Event().wait)\n"

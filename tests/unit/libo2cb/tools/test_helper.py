@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from libo2cb.client.manager import node_down, node_up
+from libo2cb.ctl import hb_ctl
 from libo2cb.errors import RegionInUse
 from libo2cb.status import screens
 from libo2cb.status.schema import Holder
-from libo2cb.tools import common, hb_ctl, helper, mount, umount
+from libo2cb.tools import common, helper, mount, umount
 from tests.unit import samples
 from tests.unit.tool_daemons import DEADLINE, UUID, Node, image, node
 
@@ -26,7 +27,7 @@ MAINS = {"hb_ctl": hb_ctl.main, "mount": mount.main, "umount": umount.main}
 def shell(node: Node, redirections: str, tool: str, *arguments: str) -> "subprocess.CompletedProcess[str]":
     """Run a command with other streams."""
     return subprocess.run(
-        ["sh", "-c", f'exec "$@" {redirections}', "sh", sys.executable, "-m", f"libo2cb.tools.{tool}", *arguments],
+        ["sh", "-c", f'exec "$@" {redirections}', "sh", sys.executable, "-m", MAINS[tool].__module__, *arguments],
         env={**os.environ, "OCFS2_CONTROLD_CONFIG": str(node.config)},
         capture_output=True,
         text=True,

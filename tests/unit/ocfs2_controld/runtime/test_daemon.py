@@ -16,10 +16,9 @@ import pytest
 
 from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.stream import Violation
-from libo2cb.daemon.threads import MAX_IDLE, in_thread
 from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.locks import LockDirectory
-from libo2cb.kernel.mounts import Busy, DeviceId, Mount, SandboxMounts, identify
+from libo2cb.kernel.mounts import Busy, DeviceId, Mount, identify
 from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster
 from libo2cb.kernel.processes import Process
 from libo2cb.kernel.superblock import (
@@ -32,7 +31,9 @@ from libo2cb.kernel.superblock import (
 from libo2cb.kernel.tree import TreeKernel
 from libo2cb.sandbox import power
 from libo2cb.sandbox.kernel.home import boot, set_fault
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs
+from libo2cb.threads import MAX_IDLE, in_thread
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.events import Call, KernelDone, ProcessEnded
@@ -754,7 +755,7 @@ def test_a_thread_that_came_back_serves_the_next_call_and_few_are_kept() -> None
 def test_a_call_that_never_returns_keeps_nobody_from_ending() -> None:
     program = (
         "import asyncio, threading\n"
-        "from libo2cb.daemon.threads import in_thread\n"
+        "from libo2cb.threads import in_thread\n"
         "async def scene():\n"
         "    in_thread(threading.Event().wait)\n"
         "asyncio.run(scene())\n"

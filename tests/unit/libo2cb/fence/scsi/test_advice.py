@@ -1,8 +1,9 @@
 import pytest
 
+from libo2cb.check.fencing import check_reservations
 from libo2cb.config import Fencing
 from libo2cb.fence.scsi import topology
-from libo2cb.fence.scsi.advice import check, refusal
+from libo2cb.fence.scsi.advice import refusal
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 
@@ -35,4 +36,4 @@ def test_a_volume_is_covered_only_if_every_disk_under_it_is(tmp_path, monkeypatc
     ],
 )
 def test_the_check_warns_of_keys_and_names_that_can_change(table, advice):
-    assert all(word in line.do for word, line in zip(advice, check(table), strict=True))
+    assert all(word in line.do for word, line in zip(advice, check_reservations(table), strict=True))

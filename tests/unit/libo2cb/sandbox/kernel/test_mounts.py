@@ -95,7 +95,7 @@ def test_a_path_that_means_another_device_by_now_is_unknown(table: SandboxMounts
 
 UMOUNT = """
 import signal, sys
-from libo2cb.kernel.mounts import SandboxMounts
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 SandboxMounts(sys.argv[1]).leave(sys.argv[2], hold=True)
 print("left", flush=True)
 signal.pause()
@@ -238,7 +238,7 @@ def test_a_damaged_table_is_named_and_kept(table: SandboxMounts, text: bytes) ->
 
 CHURN = """
 import sys
-from libo2cb.kernel.mounts import SandboxMounts
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 table, image, me = SandboxMounts(sys.argv[1]), sys.argv[2], sys.argv[3]
 print("on", flush=True)
 turn = 0
@@ -283,7 +283,7 @@ def test_a_kill_at_any_point_leaves_a_whole_table(table: SandboxMounts, image: s
 
 ENTER = """
 import sys
-from libo2cb.kernel.mounts import SandboxMounts
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 SandboxMounts(sys.argv[1]).enter(sys.argv[2], "/srv/1", "U")
 """
 

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from libo2cb.config import parse
+from libo2cb.ctl import hb_ctl
 from libo2cb.kernel.superblock import read_superblock
-from libo2cb.tools import hb_ctl
 
 NODE = "node:\n\tip_port = 7100\n\tip_address = 10.99.0.{1}\n\tnumber = {0}\n\tname = n{1}\n\tcluster = demo\n\n"
 CONF = NODE.format(0, 1) + NODE.format(1, 2) + "cluster:\n\tnode_count = 2\n\tname = demo\n"

@@ -7,8 +7,8 @@ import pytest
 
 from libo2cb.config import ConfigError, parse
 from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.convert_dlm import translate
 from libo2cb.dlm_conf import parse_dlm_conf
-from libo2cb.tools.convert_dlm import translate
 
 CONF = """\
 # the shop

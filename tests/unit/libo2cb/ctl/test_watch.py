@@ -17,7 +17,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from libo2cb.tools import hb_ctl, watch
+from libo2cb.ctl import hb_ctl, watch
 from tests.unit import samples
 from tests.unit.tool_daemons import DEADLINE, Node, node
 
@@ -140,7 +140,7 @@ def test_with_v_pictures_follow_each_other_with_what_passed_in_between(node: Nod
 
 def test_a_pipe_gets_plain_pictures_and_its_end_ends_it(node: Node) -> None:
     node.tells(samples.dead()).start()
-    command = [sys.executable, "-m", "libo2cb.tools.hb_ctl", "-I", "--watch", "0.1", "--config", str(node.config)]
+    command = [sys.executable, "-m", "libo2cb.ctl.hb_ctl", "-I", "--watch", "0.1", "--config", str(node.config)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         assert process.stderr is not None

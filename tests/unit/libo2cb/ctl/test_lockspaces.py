@@ -4,11 +4,11 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+from libo2cb.ctl.lockspaces import uses
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
 from libo2cb.status.lockspaces import LockCount
 from libo2cb.status.schema import Group, PosixLocks, RefusedJoin
-from libo2cb.tools.lockspaces import uses
 from tests import expected
 from tests.unit import samples
 

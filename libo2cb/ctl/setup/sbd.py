@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.config import Fencing
+from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.fence import sbd
 from libo2cb.fence.runner import execute
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.fence.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.tools.common import Failure
 
 ENVIRONMENT = Path("/etc/default/sbd")

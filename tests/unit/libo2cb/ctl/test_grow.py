@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from libo2cb.tools import grow
+from libo2cb.ctl import grow
 
 
 @pytest.mark.parametrize(

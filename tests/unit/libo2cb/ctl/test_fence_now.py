@@ -5,7 +5,8 @@ import io
 import pytest
 
 from libo2cb.config import parse
-from libo2cb.tools import common, fence_now, fenced
+from libo2cb.ctl import fence_ack, fence_now
+from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 from ocfs2_controld.core.settings import FencingKind
 from protocol import client
@@ -77,5 +78,5 @@ def test_lockspaces_are_named_in_full_by_both_questions(monkeypatch, capsys):
         fence_now.fence_now(CONFIG, "n2", sure=False)
     assert "uses lvm_global" in capsys.readouterr().err
     with pytest.raises(Failure):
-        fenced.acknowledge("", CONFIG, "n3", sure=False)
+        fence_ack.acknowledge("", CONFIG, "n3", sure=False)
     assert "lvm_global" in capsys.readouterr().err

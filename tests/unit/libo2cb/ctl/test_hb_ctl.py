@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from libo2cb.client.report import Unanswered, ask_report, server_uids
+from libo2cb.ctl import hb_ctl
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import Lost, O2cbReport, Ocfs2Report
-from libo2cb.tools import common, hb_ctl
+from libo2cb.tools import common
 from protocol import client
 from tests.unit import samples
 from tests.unit.tool_daemons import DEADLINE, UUID, Node, image, node
@@ -228,7 +229,7 @@ def test_on_a_terminal_a_fence_is_asked_twice(node: Node, typed: str, sent: bool
     node.tells(samples.dead()).start()
     ours, theirs = pty.openpty()
     os.write(ours, typed.encode())
-    arguments = [sys.executable, "-m", "libo2cb.tools.hb_ctl", "--fenced", "n3", "--config", str(node.config)]
+    arguments = [sys.executable, "-m", "libo2cb.ctl.hb_ctl", "--fenced", "n3", "--config", str(node.config)]
     with os.fdopen(theirs) as terminal, os.fdopen(ours):
         done = subprocess.run(arguments, stdin=terminal, capture_output=True, text=True, timeout=DEADLINE, check=False)
     assert (done.returncode == 0) is sent

@@ -10,12 +10,12 @@ from libo2cb.check.o2cb import check_control_volume
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.volumes import check_volumes
 from libo2cb.config import load, parse
+from libo2cb.ctl.setup import o2cb as setup_o2cb
+from libo2cb.ctl.setup.changes import Command, FileChange, apply
 from libo2cb.daemon import running_stack
 from libo2cb.events import Event, log
-from libo2cb.fence.setup.changes import Command, FileChange, apply
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import Superblock
-from libo2cb.tools import setup_o2cb
 from libo2cb.tools.common import Failure
 from tests.unit.test_docs import DOCS, ROOT, blocks, rows
 

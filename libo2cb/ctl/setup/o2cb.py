@@ -10,9 +10,9 @@ from uuid import UUID
 from libo2cb.check import fstab
 from libo2cb.check.o2cb import CONTROL_OPTIONS, control_line
 from libo2cb.config import ConfigError, parse
+from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.daemon import running_stack
 from libo2cb.errors import NotThere
-from libo2cb.fence.setup.changes import Change, Command, edit_file
 from libo2cb.kernel.configfs import RealFs
 from libo2cb.kernel.superblock import NotOcfs2, Superblock, read_superblock
 from libo2cb.kernel.tree import TreeKernel

@@ -9,14 +9,14 @@ from typing import Final
 
 from libo2cb.config import Config
 from libo2cb.config.fencing import FenceDevice
+from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
+from libo2cb.ctl.setup.config_edit import Table
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.fence.setup.changes import Change, Command, edit_configuration, edit_file
-from libo2cb.fence.setup.config_edit import Table
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
 from protocol.frozen import frozen

@@ -15,20 +15,18 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from libo2cb.choose import choose_setup
 from libo2cb.client.join import begin_group_join, complete_group_join, group_leave
 from libo2cb.client.manager import node_down, node_up
-from libo2cb.client.report import Unanswered, ask, server_uids
+from libo2cb.client.report import server_uids
 from libo2cb.config import Config
-from libo2cb.daemon import running_stack
-from libo2cb.drivers import traits
+from libo2cb.ctl import fence_ack, status, watch
+from libo2cb.ctl.replace import replace
+from libo2cb.ctl.status import document
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.status.human import clean
 from libo2cb.status.schema import Ocfs2Report
-from libo2cb.tools import common, fenced, helper, info, watch
+from libo2cb.tools import common, helper
 from libo2cb.tools.common import O2CB, OCFS2, Failure, UsageError
-from libo2cb.tools.info import document
-from libo2cb.tools.no_answer import explain
 from libo2cb.tools.waiting import WaitDisplay
 from protocol import client
 
@@ -159,7 +157,7 @@ def main(argv: Sequence[str] | None = None, command: str = COMMAND) -> int:
 
 def _run(command: str, options: argparse.Namespace) -> int:
     if options.action == "info":
-        return info.show(command, options)
+        return status.show(command, options)
     if options.action in _SETUP_ACTIONS:
         return _setup(options)
     return _act(command, common.configuration(options.config), options)
@@ -178,7 +176,7 @@ def _act(command: str, config: Config, options: argparse.Namespace) -> int:
         case "kill":
             return _kill(config, options)
         case "fenced":
-            return fenced.acknowledge(command, config, options.fenced, sure=options.sure)
+            return fence_ack.acknowledge(command, config, options.fenced, sure=options.sure)
         case "replace":
             return replace(config, options.replace)
         case "node_up" | "node_down":
@@ -188,7 +186,7 @@ def _act(command: str, config: Config, options: argparse.Namespace) -> int:
 
 def _setup(options: argparse.Namespace) -> int:
     """Run one of the actions for setting up a node."""
-    from libo2cb.tools import check, convert, fence_devices  # noqa: PLC0415 (umount should not wait for them)
+    from libo2cb.ctl import check, convert, fence_test, fence_unfence  # noqa: PLC0415 (umount should not wait for them)
 
     if options.action == "check":
         return check.check(options.config, as_json=options.json)
@@ -196,8 +194,8 @@ def _setup(options: argparse.Namespace) -> int:
         return convert.convert(Path(options.convert))
     config = common.configuration(options.config)
     if options.action == "unfence":
-        return fence_devices.unfence(config)
-    return fence_devices.try_devices(config, options.fence_test)
+        return fence_unfence.unfence(config)
+    return fence_test.try_devices(config, options.fence_test)
 
 
 def _start(command: str, config: Config, options: argparse.Namespace) -> int:
@@ -228,7 +226,7 @@ def _start(command: str, config: Config, options: argparse.Namespace) -> int:
 
 def _kill(config: Config, options: argparse.Namespace) -> int:
     """Drop a service's reference. With -u the device is not read: the kernel waits for this call in umount(2)."""
-    fs = info.filesystem(options)
+    fs = status.filesystem(options)
     service = options.service or MOUNT_SERVICE
     group_leave(fs, service, socket_name=config.sockets.clients, trusted_uids=server_uids(config))
     return 0
@@ -236,7 +234,7 @@ def _kill(config: Config, options: argparse.Namespace) -> int:
 
 def _manage(config: Config, options: argparse.Namespace) -> int:
     """Carry out --node-up or --node-down; see libo2cb.client.manager."""
-    fs = info.filesystem(options)
+    fs = status.filesystem(options)
     if options.action == "node_up":
         result = node_up(config, fs, options.node_up, lambda: options.device or _find_device(config, fs))
     else:
@@ -257,33 +255,6 @@ def _find_device(config: Config, fs: str) -> str:
             if read_superblock(device).uuid == fs:
                 return device
     raise Failure(f"no device on this node has the UUID {fs}: name the device with -d")
-
-
-def replace(config: Config, named: str) -> int:
-    """Make the daemons exit and keep their kernel state. ocfs2_controld goes first, since it needs the other."""
-    if conflict := running_stack.conflict(config):
-        raise Failure(f"nothing was replaced, because no successor could start: {conflict}")
-    needed = traits(running_stack.running(config).kernel.driver).daemons
-    if named not in {"both", *needed}:
-        raise Failure(f"kernel.driver is classic, where {named} is not needed: there is nothing to replace")
-    daemons = needed if named == "both" else (named,)
-    successor = choose_setup(config).successor
-    sockets = {O2CB: config.sockets.ordering, OCFS2: config.sockets.clients}
-    failed = []
-    for daemon in daemons:
-        try:
-            answer = ask(daemon, sockets[daemon], server_uids(config), client.Replace())
-        except Unanswered as silence:
-            silent = explain(config, silence)
-            failed.append(f"{daemon} does not answer: {silent.why}; {silent.do}")
-            continue
-        if answer.code:
-            failed.append(f"{daemon} will not be replaced: {answer.text}")
-        else:
-            common.print_result(f"{daemon} is exiting; mounts are kept. {successor}")
-    if failed:
-        raise Failure("; ".join(failed))
-    return 0
 
 
 if __name__ == "__main__":

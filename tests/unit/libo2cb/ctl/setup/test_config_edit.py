@@ -2,7 +2,7 @@ import tomllib
 
 import pytest
 
-from libo2cb.fence.setup.config_edit import with_device
+from libo2cb.ctl.setup.config_edit import with_device
 from libo2cb.tools.common import Failure
 
 NEW = {"agent": "fence_scsi", "options": {"devices": '/dev/a "ü\\', "aptpl": True}}

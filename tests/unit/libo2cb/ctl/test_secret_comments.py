@@ -3,8 +3,8 @@
 import pytest
 
 from libo2cb.config import Fencing
+from libo2cb.ctl.fence_test import comment_notes
 from libo2cb.fence.secret_file import read_secrets
-from libo2cb.tools.fence_devices import comment_notes
 
 
 @pytest.mark.parametrize(

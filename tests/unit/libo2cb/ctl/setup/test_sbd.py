@@ -6,9 +6,9 @@ import subprocess
 import pytest
 
 from libo2cb.config import Fencing, parse
+from libo2cb.ctl.setup import sbd
+from libo2cb.ctl.setup.changes import Command, FileChange
 from libo2cb.fence import sbd as program
-from libo2cb.fence.setup import sbd
-from libo2cb.fence.setup.changes import Command, FileChange
 from libo2cb.tools.common import Failure
 
 

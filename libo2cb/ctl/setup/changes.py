@@ -15,8 +15,8 @@ from typing import Final, TypeAlias
 
 from libo2cb.config import parse
 from libo2cb.config.text import decode, plain
+from libo2cb.ctl.setup.config_edit import Table, with_device
 from libo2cb.fence.runner import execute
-from libo2cb.fence.setup.config_edit import Table, with_device
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
