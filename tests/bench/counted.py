@@ -12,7 +12,8 @@ from pathlib import Path
 from tests.real.vm import cache
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import Hardware, accelerator
+from tests.real.vm.machine import Hardware
+from tests.real.vm.qemu import accelerator
 from tests.real.vm.stock import Rig, StockCluster
 
 _GUEST_BYTES = 64

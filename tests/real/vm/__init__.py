@@ -1,1 +1,1 @@
-"""A real kernel: Debian's, in QEMU. See `lab.py` for how to use it, tests/README.md for what runs when."""
+"""Real kernels: Debian's, in QEMU or as User-Mode Linux. See `lab.py` for their use, tests/README.md for what runs."""

@@ -12,7 +12,7 @@ import sys
 
 from libo2cb.status.screens import wants_colour
 from tests.demo.layout import Paper
-from tests.real.vm import debian, demo, kernel, module
+from tests.real.vm import debian, demo, kernel, module, uml
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.lab import Regions, VmLab
 
@@ -24,12 +24,13 @@ def main() -> int:
     )
     parser.add_argument("do", choices=("run", "story", "demo", "fetch"))
     parser.add_argument("words", nargs="*")
+    parser.add_argument("--uml", metavar="SUITE", help="for run: the User-Mode Linux of this release of Debian")
     options = parser.parse_args()
     try:
         if options.do == "demo":
             demo.show(Paper(sys.stdout, colour=wants_colour(os.environ, terminal=sys.stdout.isatty())))
             return 0
-        with VmLab.up() as lab:
+        with VmLab.up("uml" if options.uml else "qemu", options.uml or "") as lab:
             return _do(lab, options.do, options.words)
     except Unavailable as why:
         print(f"The lab cannot be had here: {why}", file=sys.stderr)
@@ -42,6 +43,7 @@ def _do(lab: VmLab, what: str, words: list[str]) -> int:
         kernel.initrd(linux)
         module.build(linux)
         debian.install(linux)
+        uml.fetch(uml.STABLE)
         return 0
     guest = lab.guest()
     with guest.scene(what):

@@ -1,4 +1,4 @@
-"""Runs in a guest: takes requests from the host over a virtio-serial port, and answers each.
+"""Runs in a guest: takes requests from the host over a serial port, and answers each.
 
 Both are JSON, one a line. A request has an id and an "op":
 
@@ -22,6 +22,8 @@ import sys
 import tempfile
 import threading
 import time
+import tty
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, BinaryIO, Final
@@ -29,6 +31,8 @@ from typing import IO, Any, BinaryIO, Final
 PORT: Final = "agent"
 SHARE: Final = "/out"
 """The directory that the host sees, too: what a call says can be read there while it runs."""
+REQUESTS: Final = "requests"
+"""Below SHARE. With a terminal as its argument, the agent reads only the names of requests from that."""
 MOST_OUTPUT: Final = 4 << 20
 """Bytes of a command's output that are brought back: the last ones."""
 RECORD: Final = 8192
@@ -62,8 +66,8 @@ class KernelLog:
 class Agent:
     """Serves one port until it is told to stop."""
 
-    def __init__(self, reader: BinaryIO, writer: BinaryIO) -> None:
-        self._reader = reader
+    def __init__(self, requests: Iterable[bytes], writer: BinaryIO) -> None:
+        self._requests = requests
         self._writer = writer
         self._lock = threading.Lock()
         self._kernel = KernelLog()
@@ -73,7 +77,7 @@ class Agent:
     def serve(self) -> None:
         """Take requests; commands run beside each other."""
         self._answer(0, {"ready": time.monotonic()})
-        while line := self._reader.readline():
+        for line in self._requests:
             request: Request = json.loads(line)
             if request["op"] == "off":
                 return
@@ -192,8 +196,21 @@ def _is_a_scenes(pid: int) -> bool:
     return False
 
 
+def _from_files(names: Iterable[bytes]) -> Iterator[bytes]:
+    for name in names:
+        file = Path(SHARE, REQUESTS, name.decode().strip())
+        yield file.read_bytes()
+        file.unlink()
+
+
 def main() -> None:
     """Find the port, and serve it."""
+    if sys.argv[1:]:
+        port = os.open(sys.argv[1], os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
+        tty.setraw(port)
+        with os.fdopen(port, "rb", closefd=False) as reader, os.fdopen(port, "wb") as writer:
+            Agent(_from_files(reader), writer).serve()
+        return
     for name in Path("/sys/class/virtio-ports").glob("*/name"):
         if name.read_text().strip() == PORT:
             # It can be opened only once, and so its two directions share a descriptor.

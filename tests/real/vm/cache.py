@@ -176,6 +176,19 @@ def unpacked(*names: str) -> Path:
 
 
 @functools.cache
+def layer(*names: str) -> Path:
+    """The files of these packages, to lie below this machine's in an overlay. There /bin and the like are links."""
+
+    def make(new: Path) -> None:
+        for each in compiled(unpacked(*names)).iterdir():
+            place = new / "usr" if Path("/", each.name).is_symlink() else new
+            place.mkdir(exist_ok=True)
+            run("cp", "--archive", "--link", "--no-clobber", str(each), str(place), check=False)
+
+    return entry(f"layer-{unpacked(*names).name}", make)
+
+
+@functools.cache
 def compiled(tree: Path) -> Path:
     """Add bytecode for the Python libraries among unpacked files, which an emulated guest takes seconds to compile."""
     mode = py_compile.PycInvalidationMode.UNCHECKED_HASH  # a guest's copies have other dates

@@ -7,6 +7,7 @@ import pytest
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.guest import Cost
 from tests.real.vm.lab import VmLab
+from tests.real.vm.uml import STABLE, refuse
 
 _COSTS: list[Cost] = []
 
@@ -18,6 +19,15 @@ def vms() -> Iterator[VmLab]:
         with VmLab.up() as lab:
             yield lab
             _COSTS.extend(lab.costs())
+    except Unavailable as why:
+        pytest.skip(str(why))
+
+
+@pytest.fixture(scope="session")
+def uml() -> None:
+    """Skips where the User-Mode Linux of Debian's stable release does not boot."""
+    try:
+        refuse(STABLE)
     except Unavailable as why:
         pytest.skip(str(why))
 

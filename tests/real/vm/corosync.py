@@ -9,7 +9,7 @@
 Guest n is the node nN. What a daemon, strace or corosync writes lies in a directory that the host shares with the
 guest, so to look at it costs the guest nothing, and it can be read after the guest's death.
 
-The fence device is the host: a node's command asks it for another node, it kills that QEMU process, sees that the
+The fence device is the host: a node's command asks it for another node, it kills that guest, sees that the
 process is gone, and only then says so.
 """
 
@@ -163,7 +163,7 @@ class Cluster:
                 self.event(number, daemon, "ready")
 
     def power_off(self, number: int) -> None:
-        """Kill its QEMU, and let it be: nothing in the guest hears of it before."""
+        """Cut its power, and let it be: nothing in the guest hears of it before."""
         self.guests[number].power_off()
 
     def _end(self, number: int) -> None:
@@ -342,10 +342,10 @@ class Cluster:
     def _off(self, number: int, life: str) -> str:
         guest = self.guests.get(number)
         if guest is None:
-            return f"n{number} is off: it has no QEMU"
+            return f"n{number} is off: it has no machine"
         if life and self._lives.get(number) not in (None, life):
-            return f"that life of n{number} is over: its QEMU was seen dead before this one was started"
+            return f"that life of n{number} is over: its machine was seen dead before this one was started"
         was = "was dead already" if not guest.machine.lives() else "was killed"
         guest.power_off()
         assert not guest.machine.lives()
-        return f"n{number} is off: its QEMU process {guest.machine.process.pid} {was}, and is gone"
+        return f"n{number} is off: its process {guest.machine.process.pid} {was}, and is gone"

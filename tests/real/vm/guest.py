@@ -24,7 +24,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Self
 
-from tests.real.vm.machine import SOURCE, Boot, Hardware, Machine
+from tests.real.vm.machine import SOURCE, Boot, Hardware
+from tests.real.vm.qemu import QemuMachine
+from tests.real.vm.uml import UmlMachine
 
 BOOT_SECONDS: Final = 300.0
 """After so long a guest that does not answer counts as hung. It takes 5 s on an idle host."""
@@ -97,8 +99,8 @@ class Cost:
     Attributes:
         scene: its name, and the guest's.
         seconds: wall clock.
-        processor: seconds that QEMU computed.
-        memory: megabytes that QEMU has.
+        processor: seconds that its machine computed.
+        memory: megabytes that its machine has.
         available: megabytes that are free in the guest.
     """
 
@@ -144,11 +146,13 @@ class Guest:
         self._judged = 0
         self._place, self._environ = (str(SOURCE), {"PYTHONPATH": str(SOURCE)}) if boot is None else ("/", {})
         try:
-            self.machine = Machine(hardware, self._home, boot)
+            self.machine = (
+                UmlMachine(hardware, self._home) if hardware.kind == "uml" else QemuMachine(hardware, self._home, boot)
+            )
         except BaseException:
             shutil.rmtree(self._home, ignore_errors=True)
             raise
-        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket: socket.socket | None = None
         self._ready = self._expect()[1]
         self._reader = threading.Thread(target=self._read, name=f"guest {self.name}", daemon=True)
         try:
@@ -281,13 +285,14 @@ class Guest:
     # The end.
 
     def power_off(self) -> None:
-        """Cut its power: QEMU is killed, and nothing in the guest hears of it before."""
+        """Cut its power: nothing in the guest hears of it before."""
         self.machine.kill()
 
     def close(self) -> None:
         """End it, and remove what it has left. May be called again."""
         self.machine.kill()
-        self._socket.close()
+        if self._socket is not None:
+            self._socket.close()
         if self._reader.ident is not None:
             self._reader.join()
         shutil.rmtree(self._home, ignore_errors=True)
@@ -296,15 +301,11 @@ class Guest:
 
     def _connect(self) -> None:
         end = time.monotonic() + BOOT_SECONDS
-        while True:
-            try:
-                self._socket.connect(str(self.machine.agent))
-            except (FileNotFoundError, ConnectionRefusedError):
-                if not self.machine.lives() or time.monotonic() > end:
-                    raise GuestDied(f"{self.name}: QEMU does not start: {self.machine.last_words()}") from None
-                time.sleep(0.01)
-            else:
-                return
+        while (connection := self.machine.connect()) is None:
+            if not self.machine.lives() or time.monotonic() > end:
+                raise GuestDied(f"{self.name} does not start: {self.machine.last_words()}")
+            time.sleep(0.01)
+        self._socket = connection
 
     def _expect(self) -> tuple[int, Future[dict[str, Any]]]:
         with self._lock:
@@ -320,7 +321,7 @@ class Guest:
         number, future = self._expect()
         line = json.dumps({"id": number, **request}).encode() + b"\n"
         with suppress(OSError), self._lock:
-            self._socket.sendall(line)
+            self._socket.sendall(self.machine.encode(line))
         return self._answer(future, " ".join(request.get("argv", [request["op"]]))[:200], patience)
 
     def _answer(self, future: Future[dict[str, Any]], what: str, seconds: float) -> dict[str, Any]:

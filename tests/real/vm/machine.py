@@ -1,76 +1,27 @@
-"""One QEMU process: started, seen, and always ended."""
+"""A virtual machine of either kind: what it is made of, and what the lab can do with it.
 
-import json
+QEMU (qemu.py) boots Debian's usual kernel, and can have systemd, debugfs and several kinds of devices. User-Mode Linux
+(uml.py) runs the kernel as a program of the host. Without KVM it is several times faster, but has none of these.
+"""
+
 import os
-import re
-import shlex
 import shutil
 import socket
 import subprocess
-import sys
-from collections.abc import Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
-import psutil
-
-from tests.real.vm import kernel
-from tests.real.vm.agent import PORT
 from tests.real.vm.cache import Unavailable
+from tests.real.vm.network import Multicast, Switch
 
-QEMU: Final = "qemu-system-x86_64"
+Kind = Literal["qemu", "uml"]
+
 SOURCE: Final = Path(__file__).resolve().parents[3]
 AGENT: Final = Path(__file__).with_name("agent.py")
-COMMAND_LINE: Final = (
-    "console=ttyS0 quiet panic=-1 oops=panic mitigations=off nokaslr random.trust_cpu=on audit=0 "
-    # On a busy host a guest may get no time for half a minute: that is no fault of its kernel, nor of its timer.
-    "rcupdate.rcu_cpu_stall_suppress=1 nowatchdog no_timer_check "
-    # With random addresses an emulator translates each program's libraries anew, and a start takes three times as long.
-    "tsc=reliable norandmaps"
-)
-"""An oops becomes a panic, a panic a reset, and a reset the end of QEMU: a guest never hangs in one."""
-CLOCK: Final = {"kvm": "", "tcg": " clocksource=hpet nolapic_timer"}
-"""On a busy host an emulated TSC is measured wrongly at boot: guests' clocks ran 3 and 16 times too fast. So may be the
-local APIC's timer. The HPET says its own frequency."""
-ACCELERATION: Final = {"kvm": "kvm", "tcg": "tcg,tb-size=256"}
-"""Unless told otherwise TCG keeps up to a gigabyte of translated code."""
-PROCESSOR: Final = Path("/proc/cpuinfo")
-_WRITE: Final = "virtio_blk_handle_write"
-MODULES: Final = ("virtio_console", "configfs", "virtio_blk", "virtio_net", "virtio_rng")
-
-
-def refuse() -> None:
-    """See whether guests can be had on this machine.
-
-    Raises:
-        Unavailable: and why.
-    """
-    if os.uname().machine != "x86_64":
-        raise Unavailable(f"the lab boots an x86_64 kernel, and this is {os.uname().machine}")
-    if os.geteuid() != 0:
-        raise Unavailable("guests share the whole root file system of this machine, which takes root")
-    for program, package in ((QEMU, "qemu-system-x86"), ("busybox", "busybox-static"), ("depmod", "kmod")):
-        if shutil.which(program) is None:
-            raise Unavailable(f"there is no {program} (Debian: {package})")
-
-
-def accelerator(processor: Path = PROCESSOR) -> str:
-    """KVM only where the processor has it: elsewhere /dev/kvm may open, and then nothing runs."""
-    flags = re.search(r"^flags\s*:(.*)$", processor.read_text(), re.MULTILINE)
-    has = flags is not None and {"vmx", "svm"} & set(flags[1].split())
-    return "kvm" if has and os.access("/dev/kvm", os.R_OK | os.W_OK) else "tcg"
-
-
-@dataclass(frozen=True, slots=True)
-class Network:
-    """A switch between guests that does not leave the loopback device.
-
-    Attributes:
-        group: multicast address and port.
-    """
-
-    group: str
+ENVIRONMENT: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/run/tmp"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,27 +35,33 @@ class Hardware:
         disks: images, shared with other guests: /dev/vda and so on.
         network: None for no network card.
         suite: the release of Debian whose kernel it boots, such as "trixie"; "" for this machine's.
-        saved: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
-        devices: further arguments of QEMU.
-        environ: NAME=VALUE for QEMU, if those need modules that are not installed.
         kernel_options: further words for the kernel's command line.
+        kind: what runs it.
+        saved: QEMU: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
+        devices: QEMU: further arguments.
+        environ: QEMU: NAME=VALUE, if those need modules that are not installed.
+        cards: User-Mode Linux: how many network cards. eth1 is on another network than eth0, and so on.
+        tree: User-Mode Linux: files that it has in addition to this machine's.
     """
 
     name: str
     number: int = 1
     memory: int = 512
     disks: Sequence[Path] = ()
-    network: Network | None = None
+    network: Multicast | Switch | None = None
     suite: str = ""
+    kernel_options: str = ""
+    kind: Kind = "qemu"
     saved: Path | None = None
     devices: Sequence[str] = ()
     environ: Sequence[str] = ()
-    kernel_options: str = ""
+    cards: int = 1
+    tree: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Boot:
-    """What a machine comes up with.
+    """What a QEMU machine comes up with.
 
     Attributes:
         initrd: its first files.
@@ -117,121 +74,67 @@ class Boot:
     devices: Sequence[str]
 
 
-def host(hardware: Hardware, home: Path) -> Boot:
-    """The root file system of this machine; the directory is /out in the guest, which can write there."""
-    linux = kernel.fetch(hardware.suite)
-    (home / "begin.sh").write_text(_begin(hardware, linux))
-    shares = (
-        *("-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"),
-        *("-virtfs", f"local,path={home},mount_tag=out,security_model=none"),
-    )
-    return Boot(kernel.initrd(linux), hardware.kernel_options, shares)
+def require(programs: Mapping[str, str]) -> None:
+    """Check what both kinds need of the host, and these programs, each given with its Debian package.
+
+    Raises:
+        Unavailable: something is missing.
+    """
+    if os.uname().machine != "x86_64":
+        raise Unavailable(f"the lab boots an x86_64 kernel, and this is {os.uname().machine}")
+    if os.geteuid() != 0:
+        raise Unavailable("guests share the whole root file system of this machine, which takes root")
+    for program, package in programs.items():
+        if shutil.which(program) is None:
+            raise Unavailable(f"there is no {program} (Debian: {package})")
 
 
-class Machine:
-    """A QEMU process. It dies with the thread that made this object, also when that is killed.
+class Machine(ABC):
+    """A running machine. It dies with the thread that made this object, also when that is killed.
 
     Args:
         hardware: what it is made of.
-        home: an empty directory.
-        boot: what it comes up with; None for the root file system of this machine.
+        home: an empty directory, which is /out in the guest.
+
+    Attributes:
+        serial: the file with its console's output.
     """
 
-    def __init__(self, hardware: Hardware, home: Path, boot: Boot | None = None) -> None:
+    process: subprocess.Popen[bytes]
+
+    def __init__(self, hardware: Hardware, home: Path) -> None:
         self.hardware = hardware
         self.home = home
         self.serial = home / "serial"
-        self.agent = home / "agent.sock"
-        boot = boot or host(hardware, home)
-        command = [
-            *(QEMU, "-accel", ACCELERATION[accelerator()], "-machine", "q35", "-m", str(hardware.memory), "-smp", "1"),
-            *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
-            *("-serial", f"file:{self.serial}"),
-            *("-kernel", str(kernel.image(kernel.fetch(hardware.suite))), "-initrd", str(boot.initrd)),
-            *("-append", f"{COMMAND_LINE}{CLOCK[accelerator()]} {boot.words}"),
-            *boot.devices,
-            *hardware.devices,
-            *("-object", "rng-random,id=random,filename=/dev/urandom", "-device", "virtio-rng-pci,rng=random"),
-            *("-device", "virtio-serial-pci", "-chardev", f"socket,id=agent,path={self.agent},server=on,wait=off"),
-            *("-device", f"virtserialport,chardev=agent,name={PORT}"),
-            *("-chardev", f"socket,id=monitor,path={home / 'monitor.sock'},server=on,wait=off"),
-            *("-mon", "chardev=monitor,mode=control"),
-        ]
-        for number, disk in enumerate(hardware.disks):
-            # What a guest has written outlives its QEMU without a flush of the host's own disk.
-            drive = f"file={disk},format=raw,if=none,id=disk{number},cache=none,cache.no-flush=on,file.locking=off"
-            command += ["-drive", drive, "-device", f"virtio-blk-pci,drive=disk{number},share-rw=on"]
-        if hardware.network is not None:
-            mac = f"52:54:00:09:00:{hardware.number:02x}"
-            command += ["-netdev", f"socket,id=net,mcast={hardware.network.group},localaddr=127.0.0.1"]
-            command += ["-device", f"virtio-net-pci,netdev=net,mac={mac}"]
-        if hardware.saved is not None:
-            command += ["-incoming", f"exec:cat {shlex.quote(str(hardware.saved))}"]
-        with (home / "qemu").open("wb") as said:
-            self.process = subprocess.Popen(
-                ("setpriv", "--pdeathsig", "KILL", "--", "env", *hardware.environ, *command),
-                stdin=subprocess.DEVNULL,
-                stdout=said,
-                stderr=said,
-                start_new_session=True,  # an interrupt of the terminal is the tests' to deal with
-            )
-        self._seen = psutil.Process(self.process.pid)
 
     def lives(self) -> bool:
         """Whether it runs."""
         return self.process.poll() is None
 
+    def last_words(self) -> str:
+        """The end of its console's output."""
+        return self.serial.read_text(errors="replace")[-4000:] if self.serial.exists() else ""
+
+    def encode(self, request: bytes) -> bytes:
+        """What to send to its agent for this request."""
+        return request
+
+    @abstractmethod
+    def connect(self) -> socket.socket | None:
+        """The connection to its agent; None if there is none yet."""
+
+    @abstractmethod
     def kill(self) -> None:
-        """Cut its power."""
-        self.process.kill()
-        self.process.wait()
+        """Cut its power. When this returns, it can write nothing more."""
 
-    def ask(self, command: str, arguments: dict[str, object]) -> None:
-        """Have QEMU's monitor do something."""
-        with socket.socket(socket.AF_UNIX) as monitor, monitor.makefile() as lines:
-            monitor.connect(str(self.home / "monitor.sock"))
-            for request in ({"execute": "qmp_capabilities"}, {"execute": command, "arguments": arguments}):
-                monitor.sendall(json.dumps(request).encode())
-                answer = next(each for each in map(json.loads, lines) if each.keys() & {"return", "error"})
-                assert "return" in answer, f"{command}: {answer}\n{self.last_words()}"
+    @abstractmethod
+    def pause(self) -> None:
+        """Stop its processor, as a hypervisor does."""
 
-    def count_writes(self) -> None:
-        """From now on QEMU tells of each write to a disk."""
-        self.ask("trace-event-set-state", {"name": _WRITE, "enable": True})
+    @abstractmethod
+    def resume(self) -> None:
+        """Let it go on."""
 
-    def writes(self) -> int:
-        """How many it has told of."""
-        return (self.home / "qemu").read_text(errors="replace").count(_WRITE)
-
+    @abstractmethod
     def usage(self) -> tuple[float, float]:
         """Seconds of processor time that it has used, and megabytes of memory that it has now."""
-        times, memory = self._seen.cpu_times(), self._seen.memory_info()
-        return times.user + times.system, memory.rss / (1 << 20)
-
-    def last_words(self) -> str:
-        """The end of what its console and QEMU itself have said."""
-        said = [path.read_text(errors="replace")[-4000:] for path in (self.home / "qemu", self.serial) if path.exists()]
-        return "\n".join(text for text in said if text)
-
-
-def _begin(hardware: Hardware, linux: kernel.Kernel) -> str:
-    """The guest's second program, once it is on the host's root file system."""
-    modules = f"/lib/modules/{linux.release}"
-    return "\n".join(
-        (
-            "export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/run/tmp",
-            "mkdir -p /run/tmp /run/lock",
-            # Bound, not linked: should the host have this very kernel, then there is a directory already.
-            f"mkdir -p {modules}",
-            f"mount --bind {shlex.quote(str(linux.modules))} {modules}",
-            "hostname " + shlex.quote(hardware.name),
-            "ip link set lo up",
-            f"modprobe -a {' '.join(MODULES)}",
-            "mount -t configfs none /sys/kernel/config",
-            "mount -t debugfs none /sys/kernel/debug",
-            f"{shlex.quote(sys.executable)} -I {shlex.quote(str(AGENT))}",
-            "echo o >/proc/sysrq-trigger",
-            "sleep 60",
-            "",
-        )
-    )

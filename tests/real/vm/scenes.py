@@ -1,6 +1,5 @@
 """Scenes of a cluster on the stock kernel. Each begins and ends with volume 0 mounted on all nodes that are on."""
 
-import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -149,7 +148,7 @@ def pause(stage: Stage, victim: int) -> None:
     cluster.run(
         victim, f"for each in 1 2 3; do sync -f {disk.point}; blockdev --flushbufs {disk.device}; sleep 2; done"
     ).worked()
-    machine.process.send_signal(signal.SIGSTOP)
+    machine.pause()
     guest = cluster.guests.pop(victim)  # nobody shall wait for an answer of it
     stage.stopped(*stay)
     acknowledge(stage, stay[0], victim)
@@ -157,7 +156,7 @@ def pause(stage: Stage, victim: int) -> None:
     with stage.load():
         pass
     written = machine.writes()
-    machine.process.send_signal(signal.SIGCONT)
+    machine.resume()
     with suppress(GuestDied):
         guest.run(f"date >>{disk.point}/paused; sync", seconds=300)
     cluster.until(f"n{victim} resets", lambda: not machine.lives())

@@ -35,7 +35,7 @@ from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import FENCE, NAME, O2CB, OCFS2, TOKEN, Cluster, Driver
 from tests.real.vm.guest import Done, Guest, GuestDied, KernelComplained, complaints
 from tests.real.vm.lab import Regions, VmLab
-from tests.real.vm.machine import Hardware
+from tests.real.vm.machine import Hardware, Kind
 
 DLM: Final = Driver("dlm", Regions.STOCK, ("dlm", "ocfs2", "ocfs2_stack_user"), (O2CB, OCFS2))
 THEIRS: Final = ("dlm-controld", "libdlm3", "libdlmcontrol3")
@@ -45,6 +45,7 @@ NEWEST: Final = "trixie-backports"
 _CLOCK: Final = "/sys/devices/system/clocksource/clocksource0/current_clocksource"
 USE_TSC: Final = f"if dmesg | grep -q 'Refined TSC'; then echo tsc >{_CLOCK}; fi"
 """The TSC is read without a system call. It can be trusted where a second measurement has agreed."""
+_HUNG_TASKS: Final = "/proc/sys/kernel/hung_task_timeout_secs"
 _NOWHERE: Final = "02:00:00:00:00:00"
 _THEIR_FENCE: Final = """#!/bin/sh
 # dlm_controld names the node on the agent's input.
@@ -64,6 +65,7 @@ class Rig:
         megabytes: of each disk.
         label: of the volumes: "pcmk" or "cman".
         slots: journals of each volume.
+        kind: of the guests.
         suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
         kernel_options: further words for that kernel's command line.
         control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
@@ -86,6 +88,7 @@ class Rig:
     megabytes: int = 256
     label: str = "pcmk"
     slots: int = 4
+    kind: Kind = "qemu"
     suite: str = ""
     kernel_options: str = ""
     control: str = "ours"
@@ -198,11 +201,12 @@ class StockCluster(Cluster):
     def _hardware(self, number: int) -> Hardware:
         images = [disk.image for disk in self.disks]
         hardware = replace(self.lab.hardware(number), name=f"n{number}", disks=images)
-        return replace(hardware, suite=self.rig.suite, kernel_options=self.rig.kernel_options)
+        tree = cache.layer(*self.rig.packages) if self.rig.packages and self.rig.kind == "uml" else None
+        return replace(hardware, suite=self.rig.suite, kernel_options=self.rig.kernel_options, tree=tree)
 
     def _new_life(self, number: int) -> None:
         hardware = self._hardware(number)
-        if not self.guests and self.rig.control == "ours":
+        if not self.guests and self.rig.control == "ours" and self.rig.kind == "qemu":
             try:
                 self._saved = warm.save(hardware, DLM.modules, self.lab.home)
             except AssertionError as why:
@@ -220,7 +224,7 @@ class StockCluster(Cluster):
         script = f"""
             set -e
             modprobe -a {" ".join(DLM.modules)}
-            echo 0 >/proc/sys/kernel/hung_task_timeout_secs
+            [ ! -e {_HUNG_TASKS} ] || echo 0 >{_HUNG_TASKS}
             {USE_TSC}
             date -s @{time.time()}
             ip link set eth0 address 52:54:00:09:00:{number:02x} up
@@ -234,7 +238,7 @@ class StockCluster(Cluster):
             cat /proc/sys/kernel/random/boot_id
         """
         self._lives[number] = self.run(number, script).worked().split()[-1]
-        if rig.packages:
+        if rig.packages and guest.machine.hardware.tree is None:
             self.install(number, *rig.packages)
         if rig.control == "ours" or self._saved is not None:  # a copy polls until its manager is started
             self._manager(number)
@@ -246,13 +250,17 @@ class StockCluster(Cluster):
         self.run(number, f"{pack} | tar -C / -xm --keep-directory-symlink --skip-old-files").worked()
 
     def _corosync(self, number: int) -> None:
-        settings = Settings(NAME, self.rig.transport, self.rig.token, two_node=len(self.members) == 2)
-        text = configuration(self.members.values(), settings)
+        self._configure(number)
+        self.begin(number, "corosync -f", "corosync")
+
+    def _configure(self, number: int) -> None:
         # The 50 ms in which a node has to answer a join are too few for a guest that waits for a processor.
         family = "ipv6" if ":" in self.rig.networks[0] else "ipv4"
-        text = text.replace("totem {\n", f"totem {{\n  join: 300\n  ip_version: {family}\n")
-        self._put(number, "/etc/corosync/corosync.conf", text)
-        self.begin(number, "corosync -f", "corosync")
+        totem = ["join: 300", f"ip_version: {family}"]
+        if self.rig.kind == "uml":  # an idle token goes round 30 times before it rests, and system calls are dear
+            totem.append("seqno_unchanged_const: 2")
+        settings = Settings(NAME, self.rig.transport, self.rig.token, len(self.members) == 2, totem=tuple(totem))
+        self._put(number, "/etc/corosync/corosync.conf", configuration(self.members.values(), settings))
 
     def _manager(self, number: int) -> None:
         ready = self.guests[number].out / "manager.ready"
@@ -447,7 +455,9 @@ class StockCluster(Cluster):
         for index, life in enumerate(self.lives):
             (life.out / "kernel").write_text("\n".join(life.kernel))
             with suppress(OSError):  # a guest that runs removes files meanwhile
-                shutil.copytree(life.out, place / f"{index}-{life.name}", ignore=shutil.ignore_patterns("*.sock"))
+                shutil.copytree(
+                    life.out, place / f"{index}-{life.name}", ignore=shutil.ignore_patterns("*.sock", "uml")
+                )
         print(f"The logs of all guests are in {place}", file=sys.stderr, flush=True)
 
     def close(self) -> None:
@@ -468,7 +478,7 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -
     for program in ("corosync", "mkfs.ocfs2", "strace"):
         if shutil.which(program) is None:
             raise Unavailable(f"there is no {program}")
-    with VmLab.up() as lab:
+    with VmLab.up(rig.kind, rig.suite) as lab:
         cluster, keeps = make(lab, rig), True
         try:
             cluster.power_on(*cluster.members)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.real.vm import ping_pong
 from tests.real.vm.cache import Unavailable
-from tests.real.vm.machine import QEMU
+from tests.real.vm.qemu import QEMU
 from tests.real.vm.stock import Rig, stock
 
 pytestmark = pytest.mark.apart

@@ -11,7 +11,7 @@ import pytest
 from tests.real.vm import station
 from tests.real.vm.corosync import DEADLINE, LINKS, O2CB, OCFS2, Cluster
 from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import accelerator
+from tests.real.vm.qemu import accelerator
 from tests.real.vm.trace import audit
 
 POINT = "/run/vm"

@@ -14,7 +14,8 @@ from tests.process.node import until
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.guest import GuestDied, KernelComplained
 from tests.real.vm.lab import VmLab
-from tests.real.vm.machine import QEMU, SOURCE, accelerator, refuse
+from tests.real.vm.machine import SOURCE
+from tests.real.vm.qemu import QEMU, accelerator, refuse
 
 PATIENCE = 120.0
 NOBODY = 65534

@@ -15,7 +15,8 @@ from pathlib import Path
 
 from tests.real.vm import cache, kernel
 from tests.real.vm.guest import BOOT_SECONDS, GuestDied
-from tests.real.vm.machine import SOURCE, Hardware, Machine, host
+from tests.real.vm.machine import SOURCE, Hardware, Machine
+from tests.real.vm.qemu import QemuMachine, host
 
 
 def save(hardware: Hardware, modules: Sequence[str], within: Path) -> Path:
@@ -38,7 +39,7 @@ def save(hardware: Hardware, modules: Sequence[str], within: Path) -> Path:
     (home / "tree" / "warm.sh").write_text(head + Path(__file__).with_suffix(".sh").read_text())
     boot = host(hardware, home)
     (home / "initrd").write_bytes(boot.initrd.read_bytes() + kernel.archive(home / "tree"))
-    machine = Machine(hardware, home, replace(boot, initrd=home / "initrd"))
+    machine = QemuMachine(hardware, home, replace(boot, initrd=home / "initrd"))
     try:
         _until(machine, lambda: "vm: warm" in machine.last_words())
         machine.ask("migrate-set-parameters", {"max-bandwidth": 1 << 34})

@@ -1,22 +1,28 @@
-"""A cluster whose volumes are LUNs of an iSCSI target."""
+"""A cluster whose volumes are LUNs of an iSCSI target (lio.py), in User-Mode Linux guests."""
 
 import os
 import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from tests.real.fence.storage import PYTHON_PACKAGES, storage_agents
-from tests.real.vm import cache
+from tests.real.vm import cache, uml
 from tests.real.vm.guest import Guest
 from tests.real.vm.lab import VmLab
 from tests.real.vm.machine import Hardware
-from tests.real.vm.scsi.target import MPATHPERSIST_SHIM, SG_PERSIST_SHIM, Target
-from tests.real.vm.stock import Rig, StockCluster
+from tests.real.vm.scsi import lio
+from tests.real.vm.stock import Rig, StockCluster, stock
 from tests.unit.test_real_cluster import typed
 
 SECTOR: Final = 512
-PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES)
-MULTIPATH_PACKAGES: Final = ("multipath-tools", "liburcu8", "udev", "libsystemd-shared", "sg3-utils-udev")
+PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES, *lio.PACKAGES)
+MULTIPATH_PACKAGES: Final = (
+    *("multipath-tools", "liburcu8", "libaio1", "libdevmapper1.02.1", "dmsetup"),
+    *("udev", "libsystemd-shared", "sg3-utils-udev"),
+)
 
 _PROBE: Final = f"""
 import mmap, os, sys, time
@@ -53,16 +59,15 @@ class Storage:
     paths: int = 1
 
     def device(self, volume: int) -> str:
-        """A volume's stable name in the guests. tgt makes the identifier from the numbers of target and LUN."""
-        wwn = f"60000000000000000e0000000001{volume + 1:04x}"
-        return f"/dev/disk/by-id/{'dm-uuid-mpath-3' if self.paths > 1 else 'wwn-0x'}{wwn}"
+        """A volume's stable name in the guests."""
+        return f"/dev/disk/by-id/{'dm-uuid-mpath-3' if self.paths > 1 else 'wwn-0x'}{lio.wwn(volume)}"
 
     def rig(self, nodes: int, volumes: int, delay: float) -> Rig:
         """A rig without a fence device: `ocfs2_ctl fence setup scsi` adds it."""
         fencing = f'kind = "manual"\ndelay = {delay}\ntimeout = 300\nretry = 1'
         packages = (*PACKAGES, *(MULTIPATH_PACKAGES if self.paths > 1 else ()))
         timeouts = "grace = 600\njoin_delay = 600\njoin = 280"  # the first mount waits for the registration
-        return Rig(nodes=nodes, volumes=volumes, packages=packages, fencing=fencing, timeouts=timeouts)
+        return Rig(nodes, volumes, kind="uml", suite=uml.STABLE, packages=packages, fencing=fencing, timeouts=timeouts)
 
 
 class ScsiCluster(StockCluster):
@@ -72,8 +77,6 @@ class ScsiCluster(StockCluster):
     """How many of the LUNs are set up for fencing; None for all."""
 
     def __init__(self, storage: Storage, lab: VmLab, rig: Rig) -> None:
-        # Here and not in the threads of the nodes: two apt at once fail.
-        cache.unpacked(*rig.packages)
         self._agents = cache.compiled(storage_agents(storage.release))
         super().__init__(lab, rig)
         self.storage = storage
@@ -81,25 +84,19 @@ class ScsiCluster(StockCluster):
         self.disks = [replace(disk, device=storage.device(volume)) for volume, disk in enumerate(self.disks)]
         for disk in self.disks:
             os.truncate(disk.image, (rig.megabytes + 1) << 20)
-        self._target = Target(lab.home, [disk.image for disk in self.disks])
+        self.target = lio.Lio(lab, [disk.image for disk in self.disks], storage.paths)
 
     def _hardware(self, number: int) -> Hardware:
-        return self._target.attach(super()._hardware(number), self.storage.paths)
+        return self.target.attach(super()._hardware(number))
 
     def _prepare(self, number: int) -> None:
         super()._prepare(number)
         agents = "usr/share/fence usr/sbin/fence_scsi usr/sbin/fence_mpath"
-        script = (
-            f"""
-            set -e
+        script = f"""
+            {self.target.login(number)}
             tar -C {shlex.quote(str(self._agents))} -c {agents} | tar -C / -xm --keep-directory-symlink
-            modprobe -a virtio_scsi sd_mod
-            until [ $(ls /dev/sd? 2>/dev/null | wc -l) = {len(self.disks) * self.storage.paths} ]; do sleep 0.2; done
         """
-            + SG_PERSIST_SHIM
-        )
         if self.storage.paths > 1:
-            script += MPATHPERSIST_SHIM
             script += _MULTIPATH + "".join(f"until [ -b {it.device} ]; do sleep 0.5; done\n" for it in self.disks)
         else:  # in place of udev
             script += """
@@ -144,4 +141,12 @@ class ScsiCluster(StockCluster):
         """End the guests, and then the target."""
         self.lives += self._dismissed
         super().close()
-        self._target.close()
+        self.target.close()
+
+
+@contextmanager
+def cluster_on(storage: Storage, nodes: int = 2, luns: int = 1, delay: float = 0) -> Iterator[ScsiCluster]:
+    """A cluster that has formed. Nobody has unfenced it by hand."""
+    with stock(storage.rig(nodes, luns, delay), partial(ScsiCluster, storage)) as cluster:
+        assert isinstance(cluster, ScsiCluster)
+        yield cluster

@@ -8,25 +8,15 @@ the failure to the first fsync of every survivor.
 
 import argparse
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
 from tests.real.vm.corosync import OCFS2
-from tests.real.vm.scsi.lab import ScsiCluster, Storage
-from tests.real.vm.stock import stock
+from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
 from tests.real.vm.writers import Writers
 
 FAILURES: Final = ("cut", "heal", "power")
-
-
-@contextmanager
-def cluster_on(storage: Storage, nodes: int = 2, luns: int = 1, delay: float = 0) -> Iterator[ScsiCluster]:
-    """A cluster that has formed. Nobody has unfenced it by hand."""
-    with stock(storage.rig(nodes, luns, delay), partial(ScsiCluster, storage)) as cluster:
-        assert isinstance(cluster, ScsiCluster)
-        yield cluster
 
 
 class Series:

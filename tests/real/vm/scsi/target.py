@@ -1,7 +1,7 @@
-"""An iSCSI target for guests: tgt on 127.0.0.1, with each QEMU as an initiator.
+"""An iSCSI target for QEMU guests: tgt on 127.0.0.1, with each QEMU as an initiator. lio.py serves the other kind.
 
-One part is not real. tgt lacks PREEMPT AND ABORT, so in the guests sg_persist and mpathpersist are scripts that turn it
-into PREEMPT. The abort of commands in flight is therefore not tested.
+One part is not real. tgt lacks PREEMPT AND ABORT, so in the guests sg_persist is a script that turns it
+into PREEMPT.
 """
 
 import os
@@ -15,18 +15,16 @@ from typing import Final
 
 from tests.real.vm import cache
 from tests.real.vm.machine import Hardware
+from tests.real.vm.scsi.lio_setup import IQN
 
-IQN: Final = "iqn.2007-09.invalid.lab"
 QEMU_PACKAGES: Final = ("qemu-block-extra", "libiscsi7")
 
-_SHIM: Final = """
-mv {program} {program}.real
-printf '%s\\n' '#!/bin/sh' 'for a; do shift; [ "$a" = {abort} ] && a={preempt}; set -- "$@" "$a"; done' \\
-  'exec {program}.real "$@"' >{program}
-chmod +x {program}
+SG_PERSIST_SHIM: Final = """
+mv /usr/bin/sg_persist /usr/bin/sg_persist.real
+printf '%s\\n' '#!/bin/sh' 'for a; do shift; [ "$a" = -A ] && a=-P; set -- "$@" "$a"; done' \\
+  'exec /usr/bin/sg_persist.real "$@"' >/usr/bin/sg_persist
+chmod +x /usr/bin/sg_persist
 """
-SG_PERSIST_SHIM: Final = _SHIM.format(program="/usr/bin/sg_persist", abort="-A", preempt="-P")
-MPATHPERSIST_SHIM: Final = _SHIM.format(program="/usr/sbin/mpathpersist", abort="--preempt-abort", preempt="--preempt")
 
 
 class Target:
@@ -54,15 +52,13 @@ class Target:
         command = (self._tgt / "tgtadm", "--lld", "iscsi", "--tid", "1", *map(str, words))
         return subprocess.run(command, env=self._environ, check=False, capture_output=True).returncode == 0
 
-    def attach(self, hardware: Hardware, paths: int = 1) -> Hardware:
+    def attach(self, hardware: Hardware) -> Hardware:
         """The same machine, with the LUNs in place of its shared disks."""
         devices = ["-device", "virtio-scsi-pci,id=hba"]
         for lun in range(1, self._luns + 1):
-            for path in range(paths):
-                name = f"lun{lun}path{path}"
-                where = f"{self._portal},target={IQN}:disks,lun={lun},initiator-name={IQN}:{hardware.name}.{name}"
-                devices += ["-blockdev", f"driver=iscsi,node-name={name},transport=tcp,{where}"]
-                devices += ["-device", f"scsi-block,bus=hba.0,drive={name}"]
+            where = f"{self._portal},target={IQN}:disks,lun={lun},initiator-name={IQN}:{hardware.name}.lun{lun}"
+            devices += ["-blockdev", f"driver=iscsi,node-name=lun{lun},transport=tcp,{where}"]
+            devices += ["-device", f"scsi-block,bus=hba.0,drive=lun{lun}"]
         environ = (f"QEMU_MODULE_DIR={self._qemu}/qemu", f"LD_LIBRARY_PATH={self._qemu}")
         return replace(hardware, disks=(), devices=devices, environ=environ)
 

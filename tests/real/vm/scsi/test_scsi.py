@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.real.vm.scsi.lab import ScsiCluster, Storage
-from tests.real.vm.scsi.series import Series, cluster_on
+from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
+from tests.real.vm.scsi.series import Series
 
-pytestmark = pytest.mark.usefixtures("vms")
+pytestmark = pytest.mark.usefixtures("uml")
 
 
 @pytest.mark.long

@@ -1,0 +1,110 @@
+"""The kernel's own iSCSI target, LIO, in a User-Mode Linux guest. Its reservations are real, PREEMPT AND ABORT too.
+
+    target = Lio(lab, images, paths=2)
+    hardware = target.attach(hardware)      needs PACKAGES
+    guest.run(target.login(number))         then the LUNs are /dev/sd?, once for each path
+
+Each path is a network of its own, so a partition of the cluster's network leaves the storage alone.
+"""
+
+import shutil
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from tests.real.vm import cache
+from tests.real.vm.guest import Guest
+from tests.real.vm.lab import VmLab
+from tests.real.vm.machine import Hardware
+from tests.real.vm.scsi import lio_setup
+from tests.real.vm.scsi.lio_setup import DATABASE, IQN, TARGET
+
+PACKAGES: Final = ("open-iscsi", "libopeniscsiusr", "libisns0")
+"""What an initiator needs."""
+_NUMBER: Final = 100
+
+
+def wwn(lun: int) -> str:
+    """The identifier of a LUN, which LIO makes from its serial number."""
+    return f"6001405{lun:025x}"
+
+
+def _address(path: int, number: int) -> str:
+    return f"10.8.{path}.{number}"
+
+
+class Lio:
+    """Serves each image as a LUN to the hosts n1 to n16, until it is closed. Paths are numbered from 1."""
+
+    def __init__(self, lab: VmLab, images: Sequence[Path], paths: int = 1) -> None:
+        self._lab = lab
+        self._paths = range(1, paths + 1)
+        tools = cache.layer("dmsetup", "libdevmapper1.02.1")
+        self._hardware = replace(
+            lab.hardware(_NUMBER), name="lio", memory=192, disks=images, cards=1 + paths, tree=tools
+        )
+        self.guest = Guest(self._hardware, lab.home)
+        self._serve()
+
+    def _serve(self) -> None:
+        self.guest.ready()
+        portals = " ".join(_address(path, _NUMBER) for path in self._paths)
+        setup = f"{sys.executable} -IS {lio_setup.__file__} {portals}"
+        self.guest.run(f"{self._connect(_NUMBER)}; modprobe -a dm_mod target_core_iblock; {setup}").worked()
+
+    def _connect(self, number: int) -> str:
+        cards = (f"ip address add {_address(it, number)}/24 dev eth{it}; ip link set eth{it} up" for it in self._paths)
+        return f"set -e; {'; '.join(cards)}"
+
+    def attach(self, hardware: Hardware) -> Hardware:
+        """The same machine, with a card for each path in place of its shared disks."""
+        return replace(hardware, disks=(), cards=self._hardware.cards)
+
+    def login(self, number: int) -> str:
+        """The script with which a guest gets the LUNs. It waits for a target that is away."""
+        return f"""
+            {self._connect(number)}
+            modprobe -a iscsi_tcp sd_mod
+            mkdir -p /etc/iscsi; echo InitiatorName={IQN}:n{number} >/etc/iscsi/initiatorname.iscsi
+            setsid iscsid -f >/out/iscsid.said 2>&1 </dev/null &
+            for portal in {" ".join(_address(path, _NUMBER) for path in self._paths)}; do
+              iscsiadm -m node -T {TARGET} -p $portal -o new
+              until iscsiadm -m node -T {TARGET} -p $portal --login; do sleep 0.5; done
+            done
+            until set -- /dev/sd?; [ -b $1 -a $# = {len(self._hardware.disks) * len(self._paths)} ]; do sleep 0.2; done
+        """
+
+    def cut(self, numbers: Iterable[int], *paths: int) -> None:
+        """These guests lose these paths, or all."""
+        for path in paths or self._paths:
+            self._lab.network.move(numbers, 1, path)
+
+    def mend(self, numbers: Iterable[int]) -> None:
+        """They get all paths back."""
+        for path in self._paths:
+            self._lab.network.move(numbers, 0, path)
+
+    def hold(self, lun: int) -> None:
+        """From now on the writes and reads that a LUN has accepted stay in flight."""
+        self.guest.run(f"dmsetup suspend --nolockfs --noudevsync lun{lun}").worked()
+
+    def release(self, lun: int) -> None:
+        """They go on to the disk."""
+        self.guest.run(f"dmsetup resume --noudevsync lun{lun}").worked()
+
+    def restart(self, *, keeps_keys: bool = True) -> None:
+        """Cut its power, and boot it. Keys survive only if they were registered with APTPL."""
+        old = self.guest
+        old.power_off()
+        self.guest = Guest(self._hardware, self._lab.home)
+        if keeps_keys:
+            with suppress(FileNotFoundError):
+                shutil.copytree(old.out / DATABASE.name, self.guest.out / DATABASE.name)
+        old.close()
+        self._serve()
+
+    def close(self) -> None:
+        self.guest.close()

@@ -1,0 +1,56 @@
+"""In the guest of lio.py: exports every disk through configfs, on the addresses that are its arguments."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+IQN: Final = "iqn.2007-09.invalid.lab"
+TARGET: Final = f"{IQN}:disks"
+DATABASE: Final = Path("/out/target")
+"""Where the kernel writes the keys that are to survive a power loss."""
+_TREE: Final = Path("/sys/kernel/config/target")
+_HOSTS: Final = [f"n{number}" for number in range(1, 17)]
+
+
+def _make(directory: Path, **attributes: object) -> Path:
+    directory.mkdir(parents=True, exist_ok=True)
+    for name, value in attributes.items():
+        (directory / name).write_text(str(value))
+    return directory
+
+
+def _backstore(lun: int, disk: Path) -> Path:
+    """Device-mapper lies between the target and the disk, so that commands can be held in flight."""
+    with disk.open("rb") as file:
+        table = f"0 {file.seek(0, 2) // 512} linear {disk} 0"
+    subprocess.run(("dmsetup", "create", f"lun{lun}", "--noudevsync", "--table", table), check=True)
+    store = _make(_TREE / f"core/iblock_0/lun{lun}", control=f"udev_path=/dev/dm-{lun}", enable=1)
+    serial = f"{lun:025x}"
+    _make(store / "wwn", vpd_unit_serial=serial)
+    saved = DATABASE / "pr" / f"aptpl_{serial}"
+    for key in re.findall(r"(?s)PR_REG_START: \d+\n(.*?)PR_REG_END", saved.read_text() if saved.exists() else ""):
+        _make(store / "pr", res_aptpl_metadata=",".join(key.split()))
+    return store
+
+
+def main() -> None:
+    """Set the target up."""
+    _make(DATABASE / "pr")
+    _make(_TREE, dbroot=DATABASE)  # possible only before a fabric is loaded
+    subprocess.run(("modprobe", "iscsi_target_mod"), check=True)
+    group = _make(_TREE / "iscsi" / TARGET / "tpgt_1")
+    _make(group / "attrib", authentication=0)
+    for lun, disk in enumerate(sorted(Path("/dev").glob("vd?"))):
+        exported = _make(group / f"lun/lun_{lun}")
+        (exported / "disk").symlink_to(_backstore(lun, disk))
+        for host in _HOSTS:  # saved keys are restored only for hosts that are listed
+            (_make(group / f"acls/{IQN}:{host}/lun_{lun}") / "lun").symlink_to(exported)
+    _make(group, enable=1)
+    for address in sys.argv[1:]:
+        _make(group / f"np/{address}:3260")
+
+
+if __name__ == "__main__":
+    main()

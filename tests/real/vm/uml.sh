@@ -1,0 +1,22 @@
+#!/bin/busybox sh
+# The first program of a User-Mode Linux guest, on the host's root (read-only): puts that under a layer of memory, and
+# goes there. OUT, MODULES and TREE come from the kernel's command line.
+set -e
+b=/bin/busybox
+$b mount -t tmpfs -o size=60% tmpfs /mnt
+$b mkdir /mnt/host /mnt/tree /mnt/upper /mnt/work /mnt/new
+$b mount -t hostfs -o ro none /mnt/host
+[ -z "$TREE" ] || $b mount -t hostfs -o "ro,$TREE" none /mnt/tree
+$b insmod "$MODULES/kernel/fs/overlayfs/overlay.ko"
+$b mount -t overlay -o lowerdir=/mnt/host:/mnt/tree,upperdir=/mnt/upper,workdir=/mnt/work overlay /mnt/new
+cd /mnt/new
+$b mount -t proc proc proc
+$b mount -t sysfs sys sys
+$b mount -t devtmpfs dev dev
+$b mkdir -p out dev/pts dev/shm
+$b mount -t tmpfs tmpfs run
+$b mount -t tmpfs tmpfs dev/shm
+$b mount -t devpts devpts dev/pts
+$b mount -t hostfs -o "$OUT" none out
+$b mount --move . /
+exec $b chroot . /bin/sh /out/begin.sh
