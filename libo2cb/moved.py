@@ -15,7 +15,7 @@ from importlib import import_module
 from importlib.abc import InspectLoader, Loader
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import CodeType, ModuleType
-from typing import Final
+from typing import Any, Final
 
 _ROOMS: Final = {
     "client": "connection join manager",
@@ -28,8 +28,10 @@ MOVED: Final = {
     **{f"libo2cb.{name}": f"libo2cb.{room}.{name}" for room, names in _ROOMS.items() for name in names.split()},
     **{f"libo2cb.service.{name}": f"libo2cb.daemon.{name}" for name in _DAEMON.split()},
     "libo2cb.check.knock": "libo2cb.kernel.syn_probe",
+    "libo2cb.check.line": "libo2cb.status.check_line",
     "libo2cb.check.messages": "libo2cb.client.messages",
     "libo2cb.check.syn_probe": "libo2cb.kernel.syn_probe",
+    "libo2cb.check.two_nodes": "libo2cb.fence.race",
     "libo2cb.check.words": "libo2cb.client.messages",
     "libo2cb.config_fencing": "libo2cb.config.fencing",
     "libo2cb.config_problems": "libo2cb.config.problems",
@@ -192,9 +194,14 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "of_nodelist": "check_nodelist",
         "of_quorum": "check_quorum",
     },
-    "libo2cb.check.fencing": {"of_cut": "check_partition", "of_kind": "check_kind", "of_test": "check_device_test"},
+    "libo2cb.check.fencing": {
+        "of_cut": "check_partition",
+        "of_kind": "check_kind",
+        "of_test": "check_device_test",
+        "SBD_UNITS": "libo2cb.fence.methods.agents:SBD_UNITS",
+    },
     "libo2cb.check.kernel": {"of_kernel": "check_kernel"},
-    "libo2cb.check.line": {"EXIT_WRONG": "EXIT_FAILED", "fine": "passed", "wrong": "failed"},
+    "libo2cb.status.check_line": {"EXIT_WRONG": "EXIT_FAILED", "fine": "passed", "wrong": "failed"},
     "libo2cb.client.messages": {"CheckWord": "CheckMessage", "has_witness": "answers_peer_check"},
     "libo2cb.check.peers": {"of_peers": "check_peers"},
     "libo2cb.check.stacks": {"in_the_way": "check_other_stacks"},
@@ -209,7 +216,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.config": {
         name: f"libo2cb.config.values:{name}" for name in ("AbsolutePath", "Port", "Seconds", "SocketName")
     },
-    "libo2cb.config.fencing": {"Fencing.head_start": "survivor_delay", "Fencing.way": "mode"},
+    "libo2cb.config.fencing": {
+        "Fencing.head_start": "survivor_delay",
+        "Fencing.testable": "libo2cb.fence.methods:is_testable",
+        "Fencing.way": "mode",
+    },
     "libo2cb.config.text": {"places": "key_lines"},
     "libo2cb.config.values": {"Word": "Choice", "word": "normalize_choice"},
     "libo2cb.daemon.event_loop": {
@@ -401,7 +412,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
 }
 """Current module to {old name: new name}.
 
-A new name that is in another module is written "module:name". A method or property is written "Class.old": "new".
+A new name that is in another module is written "module:name". A method or property is written "Class.old": "new",
+and a property that became a function in another module "Class.old": "module:function".
 """
 
 
@@ -426,6 +438,15 @@ class Moved:
         return ModuleSpec(name, _AliasLoader(MOVED[name]))
 
 
+def _resolve(where: str) -> Any:
+    module, _, name = where.partition(":")
+    return getattr(import_module(module), name)
+
+
+def _as_property(where: str) -> property:
+    return property(lambda self: _resolve(where)(self))  # noqa: PLW0108 (resolved on first use)
+
+
 class _RenamingLoader(SourceFileLoader):
     """Loads a module as usual, and adds its old names."""
 
@@ -436,7 +457,7 @@ class _RenamingLoader(SourceFileLoader):
             class_name, _, member = old.rpartition(".")
             if class_name:
                 owner = getattr(module, class_name)
-                setattr(owner, member, getattr(owner, new))
+                setattr(owner, member, _as_property(new) if ":" in new else getattr(owner, new))
             else:
                 renamed[old] = new
 
@@ -444,8 +465,7 @@ class _RenamingLoader(SourceFileLoader):
             # Imported on first use: the other module may well import this one.
             if old not in renamed:
                 raise AttributeError(f"module {self.name!r} has no attribute {old!r}")
-            other, _, new = renamed[old].partition(":")
-            return getattr(import_module(other), new)
+            return _resolve(renamed[old])
 
         vars(module).update({old: getattr(module, new) for old, new in renamed.items() if ":" not in new})
         vars(module)["__getattr__"] = from_elsewhere

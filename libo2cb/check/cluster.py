@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Collection, Iterator
 
 from libo2cb import choose
-from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.client import messages
 from libo2cb.config import Config
 from libo2cb.drivers import traits
@@ -13,6 +12,7 @@ from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import bad_cluster_name, check_identity, node_limits
+from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.facts import Facts
 from libo2cb.status.findings_nodes import engine_findings, unreachable_findings
 from libo2cb.status.verdict import Verdict, findings

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from libo2cb.check.line import CheckLine, failed, passed
 from libo2cb.config import Kernel
 from libo2cb.drivers import traits
 from libo2cb.kernel.modules import disk_heartbeat, listed
+from libo2cb.status.check_line import CheckLine, failed, passed
 
 _DEVICES: Final = ("dlm-control", "dlm-monitor", "dlm_plock")
 _RULES: Final = "install the udev rules 60-ocfs2-controld.rules, then: udevadm trigger --subsystem-match=misc"

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.check.fstab import FstabLine
-from libo2cb.check.line import CheckLine, failed, note, passed
+from libo2cb.status.check_line import CheckLine, failed, note, passed
 
 CONTROL_OPTIONS: Final = ("_netdev", "x-systemd.after=o2cb.service", "x-systemd.before=o2cb_controld.service")
 """The daemons keep the volume busy, so a shutdown has to stop them before it unmounts it."""

@@ -8,13 +8,13 @@ from contextlib import ExitStack, closing, suppress
 import psutil
 
 from libo2cb import choose
-from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.client import messages
 from libo2cb.client.messages import CheckMessage
 from libo2cb.config import Config
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
 from libo2cb.kernel.syn_probe import SynProbe
+from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.wording import os_error_text
 
 

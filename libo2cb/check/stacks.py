@@ -9,8 +9,8 @@ from xml.etree import ElementTree as ET
 
 import psutil
 
-from libo2cb.check.line import EXIT_FAILED, CheckLine, failed
 from libo2cb.drivers import traits
+from libo2cb.status.check_line import EXIT_FAILED, CheckLine, failed
 
 _ENABLE_DAEMONS: Final = "systemctl enable --now o2cb_controld ocfs2_controld"
 

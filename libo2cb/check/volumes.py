@@ -14,7 +14,6 @@ from uuid import UUID
 
 from libo2cb.check import fstab as fstab_rules
 from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
-from libo2cb.check.line import CheckLine, failed, note, passed
 from libo2cb.drivers import traits
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
 from libo2cb.kernel.superblock import (
@@ -27,6 +26,7 @@ from libo2cb.kernel.superblock import (
     read_superblock,
     relabel_offline_command,
 )
+from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.human import counted
 from libo2cb.threads import in_thread
 from protocol.frozen import EMPTY

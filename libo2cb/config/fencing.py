@@ -140,11 +140,6 @@ class Fencing(ConfigTable):
         return "none" if self.kind == "none" else "manual" if self.kind == "manual" else "command"
 
     @property
-    def testable(self) -> bool:
-        """Whether the method can be tested without fencing a node."""
-        return self.kind in {"agents", "pacemaker"}
-
-    @property
     def survivor_delay(self) -> float:
         """The effective delay. A command has none by default: it may have its own delay, favoring the other node."""
         if self.mode != "command":

@@ -17,7 +17,6 @@ from typing import Final
 
 from libo2cb.check import cluster, fencing, fstab, o2cb, volumes
 from libo2cb.check.kernel import check_kernel
-from libo2cb.check.line import CheckLine, Grade, failed, passed, skipped
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.choose import in_sandbox
@@ -32,6 +31,8 @@ from libo2cb.engine.corosync.quorum_device import nodes_with_vote
 from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
+from libo2cb.fence.methods import is_testable
+from libo2cb.status.check_line import CheckLine, Grade, failed, passed, skipped
 from libo2cb.status.facts import Facts
 from libo2cb.tools import common
 
@@ -104,7 +105,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
     else:
         yield from fencing.check_kind(config.fencing)
-        yield from fence_test.device_lines(config, known) if config.fencing.testable else ()
+        yield from fence_test.device_lines(config, known) if is_testable(config.fencing) else ()
         yield from fencing.check_reservations(config.fencing)
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from _check_volumes(config, engine)

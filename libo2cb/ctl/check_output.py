@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict
 
-from libo2cb.check.line import EXIT_FAILED, CheckLine, Grade
+from libo2cb.status.check_line import EXIT_FAILED, CheckLine, Grade
 from libo2cb.tools import common
 
 

@@ -14,7 +14,6 @@ from statistics import mode
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.line import CheckLine
 from libo2cb.check.volumes import FSTAB_OPTIONS
 from libo2cb.cluster_conf import MAX_BYTES, OldCluster, parse_cluster_conf
 from libo2cb.config import Config, Engine, Kernel
@@ -26,6 +25,7 @@ from libo2cb.dlm_conf import is_dlm_conf, parse_dlm_conf
 from libo2cb.engine.advice import TWO
 from libo2cb.engine.corosync.nodelist import MAX_RING_MEMBERS
 from libo2cb.kernel.superblock import relabel_offline_command
+from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
 
 EXAMPLES: Final = "ocfs2_ctl convert /etc/ocfs2/cluster.conf\nocfs2_ctl convert /etc/dlm/dlm.conf"

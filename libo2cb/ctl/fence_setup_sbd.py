@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.line import CheckLine
 from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
@@ -23,6 +22,7 @@ from libo2cb.ctl.setup import changes, sbd
 from libo2cb.fence import pacemaker
 from libo2cb.fence.sbd import PROGRAM
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure

@@ -13,11 +13,11 @@ import shlex
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.line import CheckLine
 from libo2cb.config import find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
 from libo2cb.ctl.setup import changes, scsi
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
 from libo2cb.tools import common
 

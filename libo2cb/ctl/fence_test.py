@@ -12,15 +12,15 @@ from typing import Final
 
 from libo2cb.check.cluster import ask_engine
 from libo2cb.check.fencing import check_device_test
-from libo2cb.check.line import CheckLine, note
 from libo2cb.config import Config, Fencing
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.parser import add_json, nonempty
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
-from libo2cb.fence.methods import method_for
+from libo2cb.fence.methods import METHODS, is_testable, method_for
 from libo2cb.fence.secret_file import DeviceError, lines_with_comment
 from libo2cb.fence.tester import SOCKET
+from libo2cb.status.check_line import CheckLine, note
 from libo2cb.status.schema import FenceTest
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
@@ -67,7 +67,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         engine, members = cluster
         context = FenceContext.of(config, engine.local, engine.nodes, members.members)
         # This node's devices are tested by the others, but a missing one is reported here too.
-        lacks = config.fencing.kind == "agents" and not config.fencing.devices_of(context.local)
+        lacks = not method_for(config.fencing).covers(context.local)
         names = [n.name for n in engine.nodes if n.name != context.local or lacks]
         only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
     method = method_for(config.fencing, context)
@@ -111,7 +111,6 @@ def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:
 
 def require_devices(config: Config) -> None:
     """Raise Failure unless the configured method has devices."""
-    if not config.fencing.testable:
-        raise Failure(
-            f'fencing.kind is "{config.fencing.kind}", and only "agents" and "pacemaker" have devices that can be asked'
-        )
+    if not is_testable(config.fencing):
+        kinds = " and ".join(f'"{kind}"' for kind, method in METHODS.items() if method.testable)
+        raise Failure(f'fencing.kind is "{config.fencing.kind}", and only {kinds} have devices that can be asked')

@@ -13,13 +13,13 @@ import asyncio
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.line import CheckLine
 from libo2cb.config import Config
 from libo2cb.ctl.fence_test import require_devices
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi.request import ask_to_register
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.check_line import CheckLine
 from libo2cb.tools import common
 from libo2cb.tools.common import Failure
 

@@ -1,21 +1,25 @@
 """The interface of a fence method.
 
 To add one, write a subclass in methods/, list it in methods/__init__.py, and allow its name as `Fencing.kind` in
-libo2cb/config/fencing.py.
+libo2cb/config/fencing.py. The check, status, `fence test` and the daemon ask the method, never which kind it is.
 
 Every call may block, so the daemon makes it in a thread. An object lives for one call: what must last is kept in files.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Self
+from typing import ClassVar, Final, Self
 
 from libo2cb.choose import in_sandbox
 from libo2cb.config import STATE_DIR, Config, Fencing
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.fence.runner import FenceResult
+from libo2cb.status import schema
+from libo2cb.status.check_line import CheckLine, note, passed
 from libo2cb.status.schema import FenceTest
 from protocol.frozen import frozen
+
+USE_AGENTS: Final = 'set fencing.kind = "agents" in controld.toml, with a [[fencing.device]] for each node'
 
 
 @frozen
@@ -71,16 +75,34 @@ class FenceContext:
 
 
 class FenceMethod:
-    """One way to fence. The defaults are those of manual fencing: it does nothing, and needs nothing.
+    """One way to fence. By default it does nothing, and needs nothing.
 
     Args:
         fencing: the table [fencing].
         context: the cluster.
+
+    Attributes:
+        description: what status says about the method.
+        testable: it implements `test`. The daemon then tests the other nodes' devices, and so does the check.
+        observes: it implements `observe`, which the daemon then calls every few seconds.
     """
+
+    description: ClassVar[schema.Fencing]
+    testable: ClassVar[bool] = False
+    observes: ClassVar[bool] = False
 
     def __init__(self, fencing: Fencing, context: FenceContext) -> None:
         self.fencing = fencing
         self.context = context
+
+    @property
+    def needs_readiness(self) -> bool:
+        """Whether mounts wait for `check_ready`. By default they do if the method overrides it."""
+        return type(self).check_ready is not FenceMethod.check_ready
+
+    def covers(self, node: str) -> bool:  # noqa: ARG002 (for subclasses)
+        """Whether the configuration has what it takes to fence this node."""
+        return True
 
     def fence(self, target: Target) -> FenceResult:
         """Make sure that a node can write no more. An exception counts as a failed attempt."""
@@ -104,3 +126,23 @@ class FenceMethod:
         Raises:
             DeviceError: they could not.
         """
+
+    def observe(self, boots: Mapping[str, str]) -> None:
+        """Note what a later fence needs to know about the nodes that are alive, given as name and boot id.
+
+        Raises:
+            OSError: it cannot be written.
+        """
+
+    def check_setup(self) -> Iterator[CheckLine]:
+        """The lines of `ocfs2_ctl check` about what the method means, and what is unwise in its setup."""
+        yield from ()
+
+    def check_race(self, survivor: str, other: str) -> Iterator[CheckLine]:  # noqa: ARG002 (for subclasses)
+        """The lines of `ocfs2_ctl check` about who survives when two nodes with quorum fence each other."""
+        if delay := self.fencing.survivor_delay:
+            what = f"two nodes: {survivor} survives a partition, the other waits {delay:g} s to fence it"
+            yield passed("fencing", what)
+        else:
+            what = "two nodes: after a partition each powers the other off, unless the device waits for one of them"
+            yield note("fencing", what, "set fencing.delay = 20 in controld.toml on both")

@@ -115,16 +115,15 @@ def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple
     if facts.ocfs2 and not facts.ocfs2.engine.quorate:
         # Nothing starts, so nobody needs a fence yet.
         return [("why", "fencing waits for quorum")]
-    kind = facts.ocfs2.fencing.kind if facts.ocfs2 else "manual"
     off = facts.setup.switch_off(lost.name, unseen=unseen)
-    if kind == "manual":
+    if facts.ocfs2 is None or not facts.ocfs2.fencing.alone:
         return [("why", f"fencing is manual: an operator must confirm that {lost.name} is off"), ("do", off)]
-    on = f" on {lost.by}" if lost.by else ""
+    attempt = f"{facts.ocfs2.fencing.attempt} for {lost.name}" + (f" on {lost.by}" if lost.by else "")
     if lost.last_error is None:
         state = f"attempt {lost.attempts} is in progress" if lost.attempts else "the first attempt is due"
-        return [("why", f"fence {kind} for {lost.name}{on}: {state}"), ("do", "nothing yet: fencing is in progress")]
+        return [("why", f"{attempt}: {state}"), ("do", "nothing yet: fencing is in progress")]
     coming = "" if lost.next_try is None else f"; next attempt in {until(lost.next_try)}"
-    why = f'fence {kind} for {lost.name}{on}: attempt {lost.attempts} failed, "{lost.last_error}"{coming}'
+    why = f'{attempt}: attempt {lost.attempts} failed, "{lost.last_error}"{coming}'
     return [("why", why), ("do", off)]
 
 

@@ -37,6 +37,8 @@ class Fencing(Part):
         tests: the last test of each fence device.
         pacemaker: whether Pacemaker fences; kind is then "command".
         heartbeat: whether O2CB's disk heartbeat proves that a node has reset itself; kind is then "command".
+        title: the method's name in the headline of status; empty from a daemon of release 0.2 or older.
+        attempt: what status calls one run of the method, as in "fence agent for n3".
     """
 
     kind: Literal["none", "manual", "command"]
@@ -46,6 +48,8 @@ class Fencing(Part):
     tests: tuple[FenceTest, ...] = ()
     pacemaker: bool = False
     heartbeat: bool = False
+    title: Text = ""
+    attempt: Text = "fence command"
 
 
 class Member(Part):

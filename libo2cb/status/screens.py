@@ -215,6 +215,9 @@ def _summary(facts: Facts) -> str:
 
 
 def _fencing(report: Ocfs2Report) -> str:
+    if report.fencing.title:
+        return clean(report.fencing.title)
+    # An older daemon sends no title.
     if report.fencing.agents:
         return "agents"
     if report.fencing.pacemaker:

@@ -40,6 +40,7 @@ class Settings:
         fence_delay_seconds: how long the other one waits before it fences it.
         restart_seconds: how long a fence waits for a corosync that may only be restarting.
         stagger_seconds: how long a lockspace's lowest node delays its START: half of the kernel's shortest poll.
+        fence_attempt: what messages call one run of the fence method.
     """
 
     boot: str
@@ -62,3 +63,4 @@ class Settings:
     fence_delay_seconds: float = 0.0
     restart_seconds: float = 0.0
     stagger_seconds: float = 0.01
+    fence_attempt: str = "fence command"

@@ -12,7 +12,7 @@ from libo2cb.events import Event, log
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.tester import SOCKET
-from libo2cb.status.schema import FenceTest, Fencing, Ocfs2Report
+from libo2cb.status.schema import FenceTest, Ocfs2Report
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.cluster import Engine, FencePhase
 from ocfs2_controld.core.plugin import Plugin, PluginContext
@@ -72,12 +72,7 @@ class FenceMonitor(Plugin):
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """Add the latest test results to the report."""
         tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
-        agents = self.context.config.fencing.kind == "agents"
-        sentence = "a failed node is powered off by fence agents" if agents else "a failed node is fenced by Pacemaker"
-        fencing = Fencing(
-            kind="command", alone=True, sentence=sentence, agents=agents, tests=tests, pacemaker=not agents
-        )
-        return report.model_copy(update={"fencing": fencing})
+        return report.model_copy(update={"fencing": report.fencing.model_copy(update={"tests": tests})})
 
     def _on_connection(self, _: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:
         self._clients.append(asker)

@@ -1,4 +1,4 @@
-"""Reads Pacemaker's fence history while nodes are alive; libo2cb.fence.methods.pacemaker says why."""
+"""Lets the fence method observe the nodes while they are alive; libo2cb.fence.methods.pacemaker says why."""
 
 import asyncio
 from contextlib import suppress
@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from libo2cb.fence.method import FenceContext
-from libo2cb.fence.methods.pacemaker import PacemakerMethod
+from libo2cb.fence.methods import method_for
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
@@ -15,7 +15,7 @@ INTERVAL_SECONDS: Final = 5.0
 
 
 class HistoryWatch(Plugin):
-    """Repeats PacemakerMethod.observe."""
+    """Repeats the fence method's `observe`."""
 
     def __init__(self, context: PluginContext) -> None:
         super().__init__(context)
@@ -31,7 +31,7 @@ class HistoryWatch(Plugin):
 
     async def _watch(self) -> None:
         config = self.context.config
-        method = PacemakerMethod(config.fencing, FenceContext(run_dir=config.sockets.run))
+        method = method_for(config.fencing, FenceContext(run_dir=config.sockets.run))
         while True:
             await asyncio.sleep(INTERVAL_SECONDS)
             if (state := self._state) is not None and state.complete:

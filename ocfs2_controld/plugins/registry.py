@@ -7,6 +7,7 @@ from libo2cb.client.messages import answers_peer_check
 from libo2cb.config import Config
 from libo2cb.drivers import traits
 from libo2cb.engine.kinds import engine_kind
+from libo2cb.fence.methods import method_for
 from ocfs2_controld.core.plugin import PluginSpec
 
 
@@ -28,19 +29,19 @@ def _serves_dlm_tool(config: Config) -> bool:
 
 
 def _tests_fencing(config: Config) -> bool:
-    return config.fencing.testable
+    return method_for(config.fencing).testable
 
 
-def _has_fence_agents(config: Config) -> bool:
-    return config.fencing.kind == "agents"
+def _has_fence_devices(config: Config) -> bool:
+    return bool(config.fencing.device)
 
 
-def _fences_by_sbd(config: Config) -> bool:
-    return any(device.is_sbd for device in config.fencing.device)
+def _needs_readiness(config: Config) -> bool:
+    return method_for(config.fencing).needs_readiness
 
 
-def _fences_by_pacemaker(config: Config) -> bool:
-    return config.fencing.kind == "pacemaker"
+def _observes(config: Config) -> bool:
+    return method_for(config.fencing).observes
 
 
 PLUGINS: Final = (
@@ -69,10 +70,17 @@ PLUGINS: Final = (
     PluginSpec("fence_monitor", "fence.monitor:FenceMonitor", _tests_fencing, "fence devices are not tested"),
     # After fence_monitor, to whose part of the report it adds.
     PluginSpec(
-        "reservations", "plugins.reservations.plugin:Reservations", _has_fence_agents, "SCSI keys are not watched"
+        "reservations", "plugins.reservations.plugin:Reservations", _has_fence_devices, "SCSI keys are not watched"
     ),
-    PluginSpec("sbd", "fence.readiness:ReadinessWatch", _fences_by_sbd, "sbd is not watched", blocks_joins=True),
-    PluginSpec("pacemaker", "fence.pacemaker_history:HistoryWatch", _fences_by_pacemaker, "a node may be fenced twice"),
+    # These two serve any fence method. Status and logs know them by the first method that used them.
+    PluginSpec(
+        "sbd",
+        "fence.readiness:ReadinessWatch",
+        _needs_readiness,
+        "it is not known whether the other nodes could fence this one",
+        blocks_joins=True,
+    ),
+    PluginSpec("pacemaker", "fence.pacemaker_history:HistoryWatch", _observes, "a node may be fenced twice"),
     PluginSpec(
         "peer_check", "plugins.peer_check:PeerCheck", answers_peer_check, "the cluster check gets no answer from here"
     ),

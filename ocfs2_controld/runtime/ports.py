@@ -8,6 +8,7 @@ from libo2cb.config import Config
 from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
 from libo2cb.engine.port import ChannelPort, MembershipPort
+from libo2cb.fence.methods import method_for
 from libo2cb.kernel.locks import LockDirectory
 from ocfs2_controld.core.driver import Driver
 from ocfs2_controld.core.port import DriverPort
@@ -60,4 +61,5 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         join_seconds=config.timeouts.join,
         survivor=config.fencing.survivor or "",
         fence_delay_seconds=config.fencing.survivor_delay,
+        fence_attempt=method_for(config.fencing).description.attempt,
     )

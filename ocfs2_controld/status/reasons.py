@@ -137,19 +137,21 @@ def fence_wait(state: State, life: Life, now: float) -> str:
     fence = state.fences.get(life)
     if fence is None:
         return f"{unseen}, and is not fenced yet"
-    return _own_fence_wait(fence, life, name, unseen, now)
+    return _own_fence_wait(state, fence, life, unseen, now)
 
 
-def _own_fence_wait(fence: Fence, life: Life, name: str, unseen: str, now: float) -> str:
+def _own_fence_wait(state: State, fence: Fence, life: Life, unseen: str, now: float) -> str:
+    name = state.engine.name(life.node)
+    attempt = f"{state.settings.fence_attempt} for {name}"
     match fence.phase:
         case FencePhase.ANNOUNCED:
             return f"{unseen}; fencing begins once the other nodes have been notified"
         case FencePhase.RUNNING:
-            return f"fence command for {name}: attempt {fence.attempts} is running"
+            return f"{attempt}: attempt {fence.attempts} is running"
         case FencePhase.FAILED:
             left = max(0.0, fence.due - now)
             failure = f'attempt {fence.attempts} failed, "{fence.text}"'
-            return f"fence command for {name}: {failure}; next attempt in {left:.0f} s"
+            return f"{attempt}: {failure}; next attempt in {left:.0f} s"
         case FencePhase.WAITING:
             suspended = "ocfs2_controld starts there" if life.unknown else "it comes back"
             return f"{unseen}; it is fenced in {max(0.0, fence.due - now):.0f} s unless {suspended} first"

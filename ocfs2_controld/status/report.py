@@ -6,13 +6,13 @@ from typing import Final, Literal, TypeAlias
 
 from libo2cb.drivers import traits
 from libo2cb.engine.advice import critical_nodes
+from libo2cb.fence.methods import METHODS
 from libo2cb.status.process import DaemonRun
 from libo2cb.status.schema import (
     Admission,
     Change,
     Condition,
     EngineState,
-    Fencing,
     ForgottenCondition,
     Group,
     Holder,
@@ -45,22 +45,6 @@ from protocol.identity import Life
 MemberPhase: TypeAlias = Literal["running", "stopping", "stopped", "started", "away"]
 GroupState: TypeAlias = Literal["joining", "running", "stopped", "starting", "leaving"]
 
-_FENCING: Final = {
-    FencingKind.NONE: Fencing(
-        kind="none",
-        alone=True,
-        sentence="a failed node is assumed to be off without any check: UNSAFE, because it may still write",
-    ),
-    FencingKind.MANUAL: Fencing(
-        kind="manual",
-        alone=False,
-        sentence="an operator powers a failed node off and confirms that with ocfs2_ctl fence ack NODE",
-    ),
-    FencingKind.COMMAND: Fencing(kind="command", alone=True, sentence="a failed node is powered off by a command"),
-}
-_BY_HEARTBEAT: Final = Fencing(
-    kind="command", alone=True, heartbeat=True, sentence="a failed node is trusted to reset itself once it is silent"
-)
 _CONDITIONS: Final[dict[str, Literal["ring", "quorum", "fencing", "stopped", "locks"]]] = {
     "ring": "ring",
     "quorum": "quorum",
@@ -127,7 +111,7 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         notes=(*facts.notes, *state.driver.warnings(state)),
         driver=facts.driver,
         freezes=traits(facts.driver).stop_freezes,
-        fencing=_BY_HEARTBEAT if facts.fence_method == "heartbeat" else _FENCING[state.settings.fencing],
+        fencing=METHODS[facts.fence_method or state.settings.fencing.name.lower()].description,
         o2cb=state.locks.connected,
         survives_corosync_restart=_survives_restart(state),
         groups=_groups(state, now, facts),

@@ -1,17 +1,49 @@
 """Fencing by ClusterLabs fence agents, as the tables [[fencing.device]] describe them."""
 
+import re
+from collections.abc import Iterator
+from contextlib import suppress
 from functools import cached_property
+from pathlib import Path
 
+from libo2cb.config import Fencing
+from libo2cb.config.fencing import VERBOSE_OPTIONS
+from libo2cb.config.values import PASSWORD_LIKE
 from libo2cb.fence import levels
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.method import FenceMethod, Target
+from libo2cb.fence.race import check_fence_race
 from libo2cb.fence.runner import FenceResult
+from libo2cb.fence.secret_file import DeviceError, read_secrets
 from libo2cb.fence.tester import FenceTester
+from libo2cb.status import schema
+from libo2cb.status.check_line import CheckLine, failed, note
 from libo2cb.status.schema import FenceTest
+
+SBD_UNITS = (Path("/etc/systemd/system/sbd.service"), Path("/lib/systemd/system/sbd.service"))
 
 
 class AgentsMethod(FenceMethod):
     """Hands each call to the node's devices; devices/ says what each kind does with it."""
+
+    description = schema.Fencing(
+        kind="command",
+        alone=True,
+        agents=True,
+        title="agents",
+        attempt="fence agent",
+        sentence="a failed node is powered off by fence agents",
+    )
+    testable = True
+
+    @property
+    def needs_readiness(self) -> bool:
+        """Only sbd needs something on the node that is to be fenced. The reservations plugin watches SCSI keys."""
+        return any(device.is_sbd for device in self.fencing.device)
+
+    def covers(self, node: str) -> bool:
+        """Whether the node has a device."""
+        return bool(self.fencing.devices_of(node))
 
     def fence(self, target: Target) -> FenceResult:
         """Try the node's levels in order."""
@@ -40,3 +72,35 @@ class AgentsMethod(FenceMethod):
         for table in self.fencing.devices_of(self.context.local):
             if table.is_sbd:
                 device_for(table, self.fencing, self.context).check_ready()
+
+    def check_setup(self) -> Iterator[CheckLine]:
+        """Look for exposed passwords, and for an sbd that stops too early."""
+        yield from dict.fromkeys(_check_secrets(self.fencing))
+        if any(device.is_sbd for device in self.fencing.device):
+            yield from _check_sbd_unit()
+
+    def check_race(self, survivor: str, other: str) -> Iterator[CheckLine]:
+        """Compare the delay with the time that the devices need."""
+        yield check_fence_race(self.fencing, self.context, survivor, other)
+
+
+def _check_secrets(fencing: Fencing) -> Iterator[CheckLine]:
+    """Only notes: releases have accepted these files."""
+    for device in fencing.device:
+        for name, _ in device.options:
+            if PASSWORD_LIKE.fullmatch(name):
+                what = f"{name} in the options of {device.agent} is a password, and every user can read controld.toml"
+                yield note("fencing", what, 'move it to a file of mode 600, named by secrets = "FILE"')
+        with suppress(DeviceError):  # the device's test reports it
+            for secret in read_secrets(device.secrets) if device.secrets else ():
+                if secret.name in VERBOSE_OPTIONS:
+                    what = f"{device.secrets} line {secret.line}: {secret.name} is ignored, as it would log the secrets"
+                    yield note("fencing", what, "remove the line")
+
+
+def _check_sbd_unit() -> Iterator[CheckLine]:
+    with suppress(OSError):
+        unit = next((path for path in SBD_UNITS if path.exists()), SBD_UNITS[0])
+        if re.search(r"(?m)^PartOf=.*corosync", unit.read_text(errors="replace")):
+            what = f"{unit} stops sbd with corosync, and a node that still has a mount then cannot be fenced"
+            yield failed("fencing", what, "ocfs2_ctl fence setup sbd DEVICE")

@@ -7,14 +7,22 @@ The node's name is the command's last argument. These variables are added to its
 """
 
 import os
+from collections.abc import Iterator
 from dataclasses import replace
 
+from libo2cb.daemon.program import why_not_runnable
 from libo2cb.fence.method import FenceMethod, Target
 from libo2cb.fence.runner import FenceResult, execute
+from libo2cb.status import schema
+from libo2cb.status.check_line import CheckLine, failed, note
 
 
 class CommandMethod(FenceMethod):
     """Runs fencing.command. It cannot be tested without fencing a node."""
+
+    description = schema.Fencing(
+        kind="command", alone=True, title="command", sentence="a failed node is powered off by a command"
+    )
 
     def fence(self, target: Target) -> FenceResult:
         """Run the command to its end. We cannot mask its secrets, so its output goes to the log alone."""
@@ -28,3 +36,11 @@ class CommandMethod(FenceMethod):
         command = (*self.fencing.command, target.name)
         result = execute("the fence command", command, self.fencing.timeout, environment=environment)
         return replace(result, private=True)
+
+    def check_setup(self) -> Iterator[CheckLine]:
+        """Verify that the program can be run."""
+        command = self.fencing.command
+        if why := why_not_runnable("fencing.command", command):
+            yield failed("fencing", why, "install it, or correct controld.toml")
+        else:
+            yield note("fencing", f"{command[0]} exists; a command cannot be tested without fencing a node")

@@ -5,17 +5,29 @@ a paused virtual machine or a stuck kernel defeats it, as it does for classic OC
 """
 
 import time
+from collections.abc import Iterator
 from typing import Final
 
 from libo2cb.engine.o2cb.roster import is_disarmed, why_no_fence
-from libo2cb.fence.method import FenceMethod, Target
+from libo2cb.fence.method import USE_AGENTS, FenceMethod, Target
 from libo2cb.fence.runner import FenceResult
+from libo2cb.status import schema
+from libo2cb.status.check_line import CheckLine, note
 
 POLL_SECONDS: Final = 0.2
 
 
 class HeartbeatMethod(FenceMethod):
     """Waits until the log says that the node has no lockspace."""
+
+    description = schema.Fencing(
+        kind="command",
+        alone=True,
+        heartbeat=True,
+        title="heartbeat",
+        attempt="heartbeat fencing",
+        sentence="a failed node is trusted to reset itself once it is silent",
+    )
 
     def fence(self, target: Target) -> FenceResult:
         """Wait for fencing.timeout, or for as long as a proof can take if that is longer."""
@@ -34,3 +46,8 @@ class HeartbeatMethod(FenceMethod):
                 return FenceResult(None, "", waited, f"{target.name} has not been silent for long enough: {why}")
             time.sleep(POLL_SECONDS)
         return FenceResult(0, "it has reset itself, or left without a lockspace", time.monotonic() - began)
+
+    def check_setup(self) -> Iterator[CheckLine]:
+        """Name what defeats the method."""
+        what = "heartbeat: a failed node is trusted to reset itself, which a paused guest or a stuck kernel does not"
+        yield note("fencing", what, f"to power it off, {USE_AGENTS}")

@@ -7,7 +7,7 @@ exist while a boot is alive, and later count only one that was not among them. I
 
 import json
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -16,6 +16,8 @@ from libo2cb.fence.method import FenceMethod, Target
 from libo2cb.fence.runner import FenceResult
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
+from libo2cb.status import schema
+from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.schema import FenceTest
 
 MIN_DEVICE_TIMEOUT: Final = 120.0
@@ -56,6 +58,17 @@ def has_ended(baseline: Baseline | None, boot: str, history: pacemaker.History) 
 
 class PacemakerMethod(FenceMethod):
     """Asks Pacemaker to reboot the node, as dlm_controld does."""
+
+    description = schema.Fencing(
+        kind="command",
+        alone=True,
+        pacemaker=True,
+        title="Pacemaker",
+        attempt="Pacemaker fencing",
+        sentence="a failed node is fenced by Pacemaker",
+    )
+    testable = True
+    observes = True
 
     def fence(self, target: Target) -> FenceResult:
         """Look in the history, and else ask. Pacemaker merges our request with one of its own that is under way."""
@@ -99,6 +112,33 @@ class PacemakerMethod(FenceMethod):
             # No reader is misled by half a file, and on a full disk the old baselines go too.
             plain = {name: (it.boot, sorted(it.fences), it.settled) for name, it in baselines.items()}
             (self.context.run_dir / BASELINES).write_text(json.dumps(plain))
+
+    def check_setup(self) -> Iterator[CheckLine]:
+        """Verify that Pacemaker fences, and warn of its storage devices."""
+        try:
+            setup = pacemaker.fence_setup(self.fencing.timeout)
+        except DeviceError as why:
+            yield failed("fencing", str(why), why.do)
+            return
+        if not setup.enabled:
+            do = "crm_attribute --name stonith-enabled --update true"
+            yield failed("fencing", "Pacemaker's fencing is disabled", do)
+        for device in setup.storage_devices:
+            what = (
+                f"Pacemaker's device {device} fences at the storage: its result is not verified on the disk, and a"
+                " fenced node may be able to fence back, which loses data"
+            )
+            yield note("fencing", what, "give Pacemaker a power device or sbd")
+
+    def check_race(self, survivor: str, other: str) -> Iterator[CheckLine]:  # noqa: ARG002 (Pacemaker chooses)
+        """Look for a delay in Pacemaker's devices."""
+        with suppress(DeviceError):  # check_setup reports it
+            if pacemaker.fence_setup(self.fencing.timeout).delayed:
+                yield passed("fencing", "two nodes: the delay of Pacemaker's devices decides who survives a partition")
+            else:
+                what = "two nodes: no device of Pacemaker has a delay, so after a partition each may fence the other"
+                do = "set pcmk_delay_base for the survivor; priority-fencing-delay is not enough"
+                yield note("fencing", what, do)
 
     def _baselines(self) -> dict[str, Baseline]:
         if self.context.run_dir is not None:

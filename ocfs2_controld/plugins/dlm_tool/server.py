@@ -222,7 +222,7 @@ def _head(lines: Iterable[str]) -> bytes:
 
 def _options(config: Config) -> bytes:
     """Return the options of dlm_controld that have a meaning here."""
-    fencing = int(config.fencing.kind != "none")
+    fencing = int(config.fencing.mode != "none")
     return (
         f"protocol=tcp\nport={config.cluster.port}\nenable_plock=1\npost_join_delay={config.timeouts.join_delay:g}\n"
         f"enable_fencing={fencing}\nenable_startup_fencing={fencing}\nenable_quorum_fencing=1\n"

@@ -6,7 +6,6 @@ import stat
 import pytest
 
 from libo2cb.check.fencing import check_kind, check_partition
-from libo2cb.check.line import Grade
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence import sbd
 from libo2cb.fence.agent import FenceAgent
@@ -14,6 +13,7 @@ from libo2cb.fence.devices import device_for
 from libo2cb.fence.method import FenceContext, Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.status.check_line import Grade
 from tests.real.fence.agents import agent, device, plug, script
 from tests.real.fence.test_agents import fencing, secrets
 

@@ -17,12 +17,13 @@ from protocol.identity import Life, Ring
 A, B, C = (ChannelMember(node, 100 + node) for node in (1, 2, 3))
 
 
-def host_of(specs, run, hub="/nowhere", node=1, post=print):
+def host_of(specs, run, hub="/nowhere", node=1, post=print, *, fencing=None):
     """A plugin host on a sandbox node. Its log is in `host.logged`."""
     config = parse(
         f'[engine]\nkind="sandbox"\nhub="{hub}"\nnode="n{node}"\n[kernel]\ndriver="dlm"\nroot="{run}/kernel"\n'
         f'[sockets]\nordering="{run}/o"\nclients="{run}/c"\nrun="{run}"\n[fencing]\ncommand=["/bin/true"]\n'
     )
+    config = config.model_copy(update={"fencing": fencing or config.fencing})
     logged = []
     logger = Logger(Origin("ocfs2_controld", "run", "boot"), hear=logged.append)
     logger.close()  # no thread is left behind; `hear` and the log buffer still work

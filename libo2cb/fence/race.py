@@ -4,13 +4,13 @@ import math
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from libo2cb.check.line import CheckLine, failed, note, passed, skipped
 from libo2cb.config import Fencing
 from libo2cb.fence.devices import device_for
 from libo2cb.fence.devices.base import Device
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.timing import Timing
+from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 
 SWITCHING_SECONDS: Final = 5.0
 """What we allow a working device for logging in and acting, besides its configured waits."""

@@ -1,4 +1,4 @@
-from libo2cb.check.line import failed
+from libo2cb.status.check_line import failed
 
 
 def test_a_line_keeps_the_blanks_of_a_path_and_loses_its_line_breaks():
