@@ -17,11 +17,11 @@ from array import array
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from libo2cb.kernel.tcp import ACK, HEADER, RST, SYN, segment
+
 TRIES: Final = 10
 PAUSE: Final = 0.5
 """Seconds between two SYNs."""
-_SYN, _RST, _ACK = 0x02, 0x04, 0x10
-_HEADER: Final = struct.Struct("!HHIIBBHHH")
 _SO_ATTACH_FILTER: Final = 26
 _TCP_OFFSET: Final = {
     socket.AF_INET: (0xB1, 0, 0, 0),  # x = length of the IP header
@@ -29,7 +29,7 @@ _TCP_OFFSET: Final = {
 }
 _SYN_OR_RST: Final = (
     (0x50, 0, 0, 13),  # a = the TCP flags after it
-    (0x45, 0, 1, _SYN | _RST),
+    (0x45, 0, 1, SYN | RST),
     (0x06, 0, 0, 128),  # keep the headers
     (0x06, 0, 0, 0),
 )
@@ -84,7 +84,8 @@ class SynProbe:
 
     async def send(self, tries: int = TRIES, *, listening: bool = False) -> bool:
         """Whether anything answers: the peer, or a firewall on its behalf. With `listening`, a reset does not count."""
-        syn, answer = self._syn(), self._accepted if listening else self._answered
+        syn = segment(self._addresses, self._source, self._port, int.from_bytes(os.urandom(4)), SYN)
+        answer = self._accepted if listening else self._answered
         for _ in range(tries):
             with suppress(OSError):  # the local firewall gives EPERM
                 self._raw.send(syn)
@@ -93,21 +94,15 @@ class SynProbe:
         self._read()  # the answer may have come while this process was not scheduled
         return answer.is_set()
 
-    def _syn(self) -> bytes:
-        fields = (self._source, self._port, int.from_bytes(os.urandom(4)), 0, _HEADER.size << 2, _SYN, 1024)
-        # The pseudo-header of IPv6 has wider fields in another order, which gives the same sum.
-        summed = self._addresses + struct.pack("!HH", socket.IPPROTO_TCP, _HEADER.size) + _HEADER.pack(*fields, 0, 0)
-        return _HEADER.pack(*fields, -int.from_bytes(summed) % 0xFFFF, 0)  # the checksum of RFC 1071
-
     def _read(self) -> None:
         with suppress(OSError, struct.error):
             for _ in range(64):
                 packet = self._raw.recv(128)
                 offset = (packet[0] & 0x0F) * 4 if self._raw.family == socket.AF_INET else 0
-                source, target, _, _, _, flags, *_ = _HEADER.unpack_from(packet, offset)
+                source, target, _, _, _, flags, *_ = HEADER.unpack_from(packet, offset)
                 if (source, target) == (self._port, self._source):
                     self._answered.set()
-                    if flags & _SYN:
+                    if flags & SYN:
                         self._accepted.set()
-                elif target == self._port and flags & (_SYN | _ACK) == _SYN:
+                elif target == self._port and flags & (SYN | ACK) == SYN:
                     self._heard = True

@@ -4,9 +4,12 @@ import errno
 import os
 import re
 import socket
+from contextlib import nullcontext
 from typing import Final
 
 from libo2cb.kernel.configfs import RealFs
+from libo2cb.kernel.dlm import connects
+from libo2cb.kernel.dlm.calls import COMMS, Calls
 from libo2cb.kernel.dlm.tracker import WITHDRAW
 
 SYS: Final = "/sys"
@@ -34,6 +37,19 @@ class RealDlm(RealFs):
 
     def __init__(self, root: str = SYS) -> None:
         super().__init__(root)
+
+    def rmdir(self, path: str) -> None:
+        """Remove a directory. That of a node does not wait for a connect to the node."""
+        *parents, name = path.split("/")
+        is_node = tuple(parents) == COMMS and name.isdecimal()
+        with connects.removing(Calls(self), int(name)) if is_node else nullcontext():
+            super().rmdir(path)
+
+    def write(self, path: str, value: bytes) -> None:
+        """Write an attribute. A STOP does not wait for a connect."""
+        is_stop = path.endswith("/control") and value == b"0"
+        with connects.stopping(Calls(self)) if is_stop else nullcontext():
+            super().write(path, value)
 
     def open_monitor(self) -> int:
         """Open /dev/dlm-monitor and return the descriptor."""

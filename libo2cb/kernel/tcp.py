@@ -1,0 +1,97 @@
+"""TCP below the socket interface: single segments, and ending a connect that the kernel itself has begun."""
+
+import errno
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+SYN, RST, ACK = 0x02, 0x04, 0x10
+HEADER: Final = struct.Struct("!HHIIBBHHH")
+
+# See sock_diag(7). The socket module defines none of these.
+_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _SOCK_DESTROY = 4, 20, 21
+_REQUEST, _ACKNOWLEDGE, _DUMP = 0x001, 0x004, 0x300
+_MESSAGE: Final = struct.Struct("=IHHII")
+_QUERY: Final = struct.Struct("=BBxxI48s")
+_SOCKET_ID: Final = struct.Struct("!HH16s16s12x")
+"""Local port, remote port, local address and remote address; then the interface and a cookie."""
+_SYN_SENT: Final = 1 << 2
+_TRANSPARENT: Final = {socket.AF_INET: (socket.IPPROTO_IP, 19), socket.AF_INET6: (socket.IPPROTO_IPV6, 75)}
+
+
+def segment(addresses: bytes, source: int, target: int, sequence: int, flags: int) -> bytes:
+    """Return a segment without data, for a raw socket.
+
+    Args:
+        addresses: the packed addresses of sender and receiver, for the checksum.
+        source: the sender's port.
+        target: the receiver's port.
+        sequence: its sequence number.
+        flags: such as SYN.
+    """
+    fields = (source, target, sequence, 0, HEADER.size << 2, flags, 1024)
+    # The pseudo-header of IPv6 has wider fields in another order, which gives the same sum.
+    summed = addresses + struct.pack("!HH", socket.IPPROTO_TCP, HEADER.size) + HEADER.pack(*fields, 0, 0)
+    return HEADER.pack(*fields, -int.from_bytes(summed) % 0xFFFF, 0)  # the checksum of RFC 1071
+
+
+def abort_connects(address: str, port: int) -> None:
+    """Make every connect to this address and port that still waits for an answer fail now. Nothing is left behind.
+
+    Raises:
+        OSError: not root, or the kernel cannot list its sockets.
+    """
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    packed = socket.inet_pton(family, address)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
+        for answer in list(_ask(kernel, _SOCK_DIAG_BY_FAMILY, _DUMP, family, b"")):
+            socket_id = answer[4 : 4 + _SOCKET_ID.size]
+            local_port, remote_port, local, remote = _SOCKET_ID.unpack(socket_id)
+            if remote_port == port and remote.startswith(packed) and not _destroy(kernel, family, socket_id):
+                _reset(family, local[: len(packed)], local_port, packed, port)
+
+
+def _destroy(kernel: socket.socket, family: int, socket_id: bytes) -> bool:
+    """Do what `ss --kill` does. Return False if the kernel was built without CONFIG_INET_DIAG_DESTROY."""
+    try:
+        with suppress(FileNotFoundError):  # the connect has ended meanwhile
+            list(_ask(kernel, _SOCK_DESTROY, _ACKNOWLEDGE, family, socket_id))
+    except OSError as error:
+        if error.errno != errno.EOPNOTSUPP:
+            raise
+        return False
+    return True
+
+
+def _reset(family: int, local: bytes, local_port: int, remote: bytes, remote_port: int) -> None:
+    """Give a connecting socket the reset that its peer does not send. The segments stay on the loopback device.
+
+    A reset alone would need the socket's secret sequence number. After a SYN, which the socket takes for a simultaneous
+    open (RFC 9293, section 3.5), it needs only the number that follows the SYN's.
+    """
+    with socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_TCP) as raw:
+        raw.setsockopt(*_TRANSPARENT[family], 1)
+        raw.bind((socket.inet_ntop(family, remote), 0))
+        for sequence, flags in enumerate((SYN, RST)):
+            data = segment(remote + local, remote_port, local_port, sequence, flags)
+            raw.sendto(data, (socket.inet_ntop(family, local), 0))
+
+
+def _ask(kernel: socket.socket, kind: int, flags: int, family: int, socket_id: bytes) -> Iterator[bytes]:
+    """Send a request about connecting sockets, and yield the answers. The last message has only an error number."""
+    query = _QUERY.pack(family, socket.IPPROTO_TCP, _SYN_SENT, socket_id)
+    kernel.send(_MESSAGE.pack(_MESSAGE.size + len(query), kind, _REQUEST | flags, 0, 0) + query)
+    while True:
+        data = kernel.recv(1 << 16)
+        while data:
+            length, answer_kind, *_ = _MESSAGE.unpack_from(data)
+            body, data = data[_MESSAGE.size : length], data[length + -length % 4 :]
+            if answer_kind == _SOCK_DIAG_BY_FAMILY:
+                yield body
+            elif code := -struct.unpack_from("=i", body)[0]:
+                raise OSError(code, os.strerror(code))
+            else:
+                return
