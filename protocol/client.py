@@ -22,6 +22,28 @@ from protocol import framing
 from protocol.framing import BadMessage, command, join_words, read, shown, to_bytes
 from protocol.frozen import frozen
 
+__all__ = [
+    "MOUNT_SERVICE",
+    "ClientMessage",
+    "Dump",
+    "Fence",
+    "Fenced",
+    "Item",
+    "ItemCount",
+    "ListClusters",
+    "ListFs",
+    "ListMounts",
+    "Mount",
+    "MountResult",
+    "Replace",
+    "Report",
+    "Status",
+    "Unmount",
+    "encode",
+    "parse",
+    "status",
+]
+
 MOUNT_SERVICE: Final = "ocfs2"
 """The service name that mount.ocfs2, and ocfs2_hb_ctl when the kernel runs it, use for a mount."""
 

@@ -24,6 +24,8 @@ from libo2cb.wording import shown
 from protocol import client
 from protocol.framing import BadMessage, TextTooLong
 
+__all__ = ["DaemonRefused", "GroupJoin", "JoinState", "begin_group_join", "complete_group_join", "group_leave"]
+
 CLIENT_SOCKET = "@ocfs2_controld_sock"
 FSTYPE = "ocfs2"
 ANSWER_TIMEOUT = 60.0

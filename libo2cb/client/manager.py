@@ -29,6 +29,8 @@ from libo2cb.status.schema import Group, Ocfs2Report
 from libo2cb.status.setup import Setup
 from protocol.client import MOUNT_SERVICE
 
+__all__ = ["node_down", "node_up"]
+
 MANAGER: Final = "external manager"
 """The service name of a manager's reference to a region."""
 _COMMAND: Final = "ocfs2_ctl"

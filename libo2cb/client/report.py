@@ -19,6 +19,8 @@ from libo2cb.status.schema import O2cbReport, Ocfs2Report, ReportError, parse
 from protocol import client, lists
 from protocol.framing import RECORD
 
+__all__ = ["Unanswered", "ask", "ask_dump", "ask_report", "server_uids"]
+
 TIMEOUT: Final = 10.0
 """Seconds until a daemon counts as not responding. It always answers REPORT, even while corosync hangs."""
 MAX_REPORT: Final = 64 << 20

@@ -1,9 +1,11 @@
 """The import rule: daemons -> libo2cb -> protocol, no daemon imports the other, and what decides is pure."""
 
 import ast
+import re
 from collections.abc import Iterable, Iterator
 from functools import cache
 from graphlib import TopologicalSorter
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -343,3 +345,10 @@ def test_the_rule_follows_imports_through_our_own_modules() -> None:
 def test_relative_imports_are_followed() -> None:
     assert set(imported("from . import a\nfrom ..b import c", "p.q.r")) == {"p.q", "p.q.a", "p.b", "p.b.c"}
     assert set(imported("from . import a", "p.q", is_package=True)) == {"p.q", "p.q.a"}
+
+
+def test_the_supported_modules_list_their_names() -> None:
+    supported = re.findall(r"(?m)^\| `((?:libo2cb|protocol)\.[\w.]+)` \|", (ROOT / "CONTRIBUTING.md").read_text())
+    assert "libo2cb.config" in supported
+    for module in map(import_module, supported):
+        assert [name for name in module.__all__ if not hasattr(module, name)] == []

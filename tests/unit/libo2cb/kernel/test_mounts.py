@@ -21,10 +21,10 @@ from libo2cb.kernel.mounts import (
     Mount,
     MountTable,
     NoDevice,
-    SandboxMounts,
     identify,
     parse_mountinfo,
 )
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
 ROOT = Path(__file__).parents[4]
 

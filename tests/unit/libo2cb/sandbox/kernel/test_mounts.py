@@ -17,9 +17,9 @@ from libo2cb.kernel.mounts import (
     Busy,
     Mount,
     NoDevice,
-    SandboxMounts,
     identify,
 )
+from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
 ROOT = Path(__file__).parents[5]
 DEADLINE = 120.0
