@@ -19,7 +19,10 @@ _QUERY: Final = struct.Struct("=BBxxI48s")
 _SOCKET_ID: Final = struct.Struct("!HH16s16s12x")
 """Local port, remote port, local address and remote address; then the interface and a cookie."""
 _SYN_SENT: Final = 1 << 2
-_TRANSPARENT: Final = {socket.AF_INET: (socket.IPPROTO_IP, 19), socket.AF_INET6: (socket.IPPROTO_IPV6, 75)}
+_TRANSPARENT: Final[dict[int, tuple[int, int]]] = {
+    socket.AF_INET: (socket.IPPROTO_IP, 19),
+    socket.AF_INET6: (socket.IPPROTO_IPV6, 75),
+}
 
 
 def segment(addresses: bytes, source: int, target: int, sequence: int, flags: int) -> bytes:
