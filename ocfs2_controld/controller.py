@@ -27,6 +27,7 @@ from ocfs2_controld.core.events import (
     ClientClosed,
     ClientOpened,
     ClientRequest,
+    DisksTested,
     Event,
     FenceDone,
     FencingReadiness,
@@ -128,6 +129,8 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             storage.readiness_reported(s, event)
         case KeysRead():
             storage.keys_read(s, event)
+        case DisksTested():
+            storage.disks_tested(s, event.join)
         case Acknowledged():
             clients.acknowledged(s, event)
         case JoinBlock():

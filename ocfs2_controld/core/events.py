@@ -312,6 +312,19 @@ class KeysRead:
 
 
 @frozen
+class DisksTested:
+    """This node's connections to the shared disks have been tested. From the first such event on, joins wait for one.
+
+    A FencingReadiness with the result comes first.
+
+    Attributes:
+        join: the test is valid for the joins that began at this time or earlier.
+    """
+
+    join: float
+
+
+@frozen
 class Acknowledged:
     """Root has confirmed with `dlm_tool fence_ack` that a node is off."""
 
@@ -389,6 +402,7 @@ Event: TypeAlias = (
     | SelfFenced
     | FencingReadiness
     | KeysRead
+    | DisksTested
     | Acknowledged
     | JoinBlock
     | PortTestsOffered

@@ -36,6 +36,7 @@ class FencingState:
         unready: the reports of fence methods that are not ready, by method.
         blocked_since: since when one of these two keeps the node from joining mount groups.
         keyless: nodes whose reservation key was gone at the last read, while ours was there. None without reservations.
+        disks_tested: the start of the last join for which the disks' connections were tested. None if nobody tests.
         unable: members of the current change that have sent CanFence(False).
         older_peers: nodes whose last Statement came from a version that fences a node while its corosync restarts.
         forced_quorum: this minority gained quorum without a membership change, so an operator must have forced it.
@@ -46,6 +47,7 @@ class FencingState:
     unready: FrozenMap[str, FencingReadiness] = EMPTY
     blocked_since: float = 0.0
     keyless: frozenset[int] | None = None
+    disks_tested: float | None = None
     unable: frozenset[int] = frozenset()
     older_peers: frozenset[int] = frozenset()
     forced_quorum: bool = False
@@ -58,6 +60,10 @@ class FencingState:
             return FencingReadiness("", f"this node is fenced: {self.self_fenced}", do)
         # One that forbids fencing too comes first.
         return min(self.unready.values(), key=lambda report: (report.may_fence, report.method), default=None)
+
+    def awaits_disk_test(self, since: float) -> bool:
+        """Whether a join that began at this time still waits for the test of the connections to the shared disks."""
+        return self.disks_tested is not None and self.disks_tested < since
 
     @property
     def fence_obstacle(self) -> FencingReadiness | None:

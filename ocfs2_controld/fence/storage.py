@@ -45,6 +45,14 @@ def keys_read(s: Step, keys: KeysRead) -> None:
         s.state.fencing = replace(s.state.fencing, keyless=keyless)
 
 
+def disks_tested(s: Step, join: float) -> None:
+    """Let the joins go ahead that have waited for the test of the connections."""
+    tested = s.state.fencing.disks_tested
+    if tested is None or tested < join:
+        s.state.fencing = replace(s.state.fencing, disks_tested=join)
+        s.dirty.update(s.state.locals)
+
+
 def fence_begins(s: Step, node: int) -> None:
     """Forget what an earlier read has shown of the target: it may have registered since."""
     if keyless := s.state.fencing.keyless:

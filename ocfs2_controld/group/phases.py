@@ -129,7 +129,8 @@ def _send_join_or_leave(s: Step, fs: str, local: Local, g: Group) -> None:
     waits = me in g.queue or (g.joiner == me and g.phase is not Phase.RECOVER)
     match local.usage:
         case Usage.JOINING if not known and not local.region and state.service is True:
-            if state.fencing.join_obstacle is None and Withdraw(fs) not in state.in_flight and s.send(Join(fs)):
+            ready = state.fencing.join_obstacle is None and not state.fencing.awaits_disk_test(local.since)
+            if ready and Withdraw(fs) not in state.in_flight and s.send(Join(fs)):
                 s.do(log(Event.JOIN_ASKED, fs=fs))
         case Usage.WITHDRAWING if waits or Join(fs) in state.in_flight:
             s.send(Withdraw(fs))

@@ -303,6 +303,8 @@ def why_mount_waits(state: State, fs: str, now: float) -> str:
         return "o2cb_controld: its service lock"
     if why := _cluster_wait(state, now):
         return why
+    if state.fencing.awaits_disk_test(local.since) and local.usage is Usage.JOINING:
+        return "the test of this node's connection to the shared disks"
     if g.joiner is not None and g.joiner != state.me:
         return f"{name_of(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'in progress'}"
     return group_wait(state, fs, now) or "its turn to join"

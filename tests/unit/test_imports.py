@@ -73,6 +73,7 @@ SHELLS = {
     "ocfs2_controld.fence.readiness",
     "ocfs2_controld.plugins.grow.lvm",
     "ocfs2_controld.plugins.grow.plugin",
+    "ocfs2_controld.plugins.reservations.connections",
     "ocfs2_controld.plugins.reservations.exchange",
     "ocfs2_controld.plugins.reservations.plugin",
     "ocfs2_controld.plugins.reservations.survey",

@@ -1,5 +1,7 @@
 """One shared disk: reading its reservation, and changing it through fence_scsi or fence_mpath. Every call blocks.
 
+A registration belongs to one connection, and the list of keys does not say to which. So `Disk.test_connection` asks.
+
 The agents do more than they are asked to. `on` also reserves the disk, and in fence-agents 4.16 `off` of
 fence_scsi first registers the caller, which lets a fenced node back in. So an agent never gets the real sg_persist or
 mpathpersist, but a guard that passes on only the commands that the step needs.
@@ -9,9 +11,10 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
@@ -24,6 +27,13 @@ from protocol.frozen import frozen
 
 MAX_ATTEMPTS: Final = 4
 """Of a command. After a change by another node, a disk fails one command for each unit attention that it has queued."""
+_NOT_READY: Final = 2
+"""The exit code of both tools for the sense key NOT READY."""
+_CONFLICT: Final = 24
+"""The exit code of sg_persist for RESERVATION CONFLICT."""
+SAVE_KEYS: Final = "if the storage is Linux's own target (LIO), run there: mkdir /etc/rtslib-fb-target/pr"
+"""Debian's packages do not create that directory. Without it LIO registers a key, and then answers NOT READY."""
+_HOLDER: Final = re.compile(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", re.MULTILINE)
 
 
 @frozen
@@ -36,7 +46,7 @@ class Tool:
         read: its arguments for reading; -k or -r follows.
         register: its arguments for registering a key, whichever was registered before.
         reserve: its arguments for a reservation of type 5, "write exclusive, registrants only".
-        registering: the arguments that mark the agent's commands for registering.
+        registering: the arguments that mark the agent's commands for registering, which the guard never passes on.
         preempting: the argument that marks its command for removing a key.
     """
 
@@ -95,7 +105,7 @@ def _words(program: str) -> list[str]:
 
 def parse(disk: str, reservation: str, keys: str) -> Reading:
     """The reading in the answers to READ RESERVATION and READ KEYS, as either tool prints them."""
-    holder = re.search(r"^\s+Key\s*=\s*0x([0-9a-f]+)\s*$", reservation, re.MULTILINE)
+    holder = _HOLDER.search(reservation)
     found = [int(key, 16) for key in re.findall(r"^\s+0x([0-9a-f]+)\s*$", keys, re.MULTILINE)]
     count = re.search(r"(\d{1,9}) registered reservation key", keys)
     kind = re.search(r"scope.*type\s*[:=]\s*(.*\S)", reservation)
@@ -131,18 +141,59 @@ def send(path: str, program: str, tool: Tool, arguments: str, timeout: float) ->
     Raises:
         DeviceError: it failed.
     """
+    result = _run(path, program, arguments, timeout)
+    if not result.ok:
+        raise _failure(path, program, tool, result)
+    return result.output
+
+
+def _run(path: str, program: str, arguments: str, timeout: float) -> FenceResult:
     command = (*_words(program), *arguments.split(), "-d", path)
     result = FenceResult(None, "", 0.0)
     for _ in range(MAX_ATTEMPTS):
         result = execute(Path(command[0]).name, command, timeout, kept=OUTPUT_BYTES)
-        if result.ok:
-            return result.output
-        if result.code in {None, 126, 127} or not Path(path).exists():
+        if result.code in {0, None, 126, 127} or not Path(path).exists():
             break
+    return result
+
+
+def _failure(path: str, program: str, tool: Tool, result: FenceResult) -> DeviceError:
     if result.code in {126, 127}:
-        raise DeviceError(f"{command[0]} is not installed (package {tool.package})", f"apt-get install {tool.package}")
+        why = f"{_words(program)[0]} is not installed (package {tool.package})"
+        return DeviceError(why, f"apt-get install {tool.package}")
     why = result.text if Path(path).exists() else "there is no such device"
-    raise DeviceError(why, "check this node's connection to the disk")
+    return DeviceError(why, "check this node's connection to the disk")
+
+
+@frozen
+class Persistence:
+    """Whether a disk keeps its keys over a restart of the storage (APTPL).
+
+    Attributes:
+        capable: it could.
+        active: it does. The last registration of any node decides that for all keys.
+    """
+
+    capable: bool
+    active: bool
+
+    @classmethod
+    def of(cls, capabilities: str) -> Self:
+        """From sg_persist's answer to REPORT CAPABILITIES."""
+        return cls("(PTPL_C): 1" in capabilities, "(PTPL_A): 1" in capabilities)
+
+
+@frozen
+class Connection:
+    """What a disk has answered to the test of this node's connection.
+
+    Attributes:
+        refused: the key is not registered for this connection, or for one of its paths.
+        complaint: the key is registered, but the disk answers with this error; empty if it does not.
+    """
+
+    refused: bool = False
+    complaint: str = ""
 
 
 @frozen
@@ -171,24 +222,81 @@ class Disk:
         """Read it now."""
         return read(self.path, self._program, self.tool, self.timeout)
 
-    def register(self, key: int, *, present: bool) -> None:
-        """Register a key without reserving the disk.
+    def _direct(self) -> tuple[str, list[str]]:
+        """The program sg_persist, and the paths on which it reaches the disk now.
+
+        mpathpersist will not do. After a conflict on one path it removes the key from all the others, and version
+        0.9.4 misreads the capabilities.
+        """
+        paths = topology.live_paths(self.path)
+        if self.tool is SG_PERSIST:
+            return self._program, paths
+        return "sg_persist", [path for path in paths if path != self.path]
+
+    def persistence(self) -> Persistence | None:
+        """Ask the disk; None if it does not answer."""
+        program, paths = self._direct()
+        for path in paths:
+            with suppress(DeviceError):
+                return Persistence.of(send(path, program, SG_PERSIST, f"{SG_PERSIST.read} -c", self.timeout))
+        return None
+
+    def _aptpl(self) -> str:
+        """The flag for a registration. One without it would make the storage forget the keys of all nodes."""
+        if self.agent.option("aptpl"):
+            return " -Z"
+        found = self.persistence()
+        # fence_mpath has no option with which an administrator could ask for it.
+        return " -Z" if found and (found.active or (found.capable and self.tool is MPATHPERSIST)) else ""
+
+    def test_connection(self, key: int) -> Connection:
+        """Send a plain REGISTER with our key as both old and new key, which can never add a registration."""
+        program, paths = self._direct()
+        arguments = f"-n -y -o -G -K {key:x} -S {key:x}{self._aptpl()}"
+        results = [_run(path, program, arguments, self.timeout) for path in paths]
+        if any(result.code == _CONFLICT for result in results):
+            return Connection(refused=True)
+        # Any other error proves nothing: a path may be down, and the readings show whether the disk is.
+        unsaved = results and all(result.code == _NOT_READY for result in results)
+        return Connection(complaint=results[0].text if unsaved else "")
+
+    def register(self, key: int, *, present: bool) -> str:
+        """Register a key for this connection, without reserving the disk.
+
+        The command is our own. The agents take a listed key for success, and fence_mpath cannot replace the key that
+        multipathd has stored, for instance from before this node was renamed.
 
         Args:
             key: this node's.
-            present: the disk lists it already, perhaps for a connection of the previous boot.
+            present: the disk lists it already, perhaps for an earlier connection.
+
+        Returns:
+            The error with which the disk has answered although it has registered the key; empty if there was none.
 
         Raises:
             DeviceError: it failed.
         """
-        failure = self._call(self.agent, "on", key, self.tool.registering)
-        if present:
-            # The agents take the listed key for success, and fence_scsi 4.12 does not even try if it holds the disk.
-            arguments = self.tool.register.format(key=key) + (" -Z" if self.agent.option("aptpl") else "")
-            for path in topology.paths(self.path) if self.tool is SG_PERSIST else [self.path]:
-                send(path, self._program, self.tool, arguments, self.timeout)
-        elif failure and key not in self.read().keys:  # the agent also fails because the guard has refused to reserve
-            raise failure
+        paths = topology.paths(self.path) if self.tool is SG_PERSIST else [self.path]
+        moved = present and self.tool is SG_PERSIST and len(paths) == 1 and self.test_connection(key).refused
+        arguments = self.tool.register.format(key=key) + self._aptpl()
+        results = {path: _run(path, self._program, arguments, self.timeout) for path in paths}
+        failed = {path: result for path, result in results.items() if not result.ok}
+        for path, result in failed.items():
+            if (present and result.code != _NOT_READY) or key not in self.read().keys:
+                raise _failure(path, self._program, self.tool, result)
+        if moved:
+            self._take_over(key)
+        self.adopt(key)
+        return next((result.text for result in failed.values()), "")
+
+    def _take_over(self, key: int) -> None:
+        """Move the reservation here if an earlier connection of this node holds it: LIO lets no other one write.
+
+        The disk refuses this from a node that has been fenced meanwhile.
+        """
+        holder = _HOLDER.search(send(self.path, self._program, self.tool, f"{self.tool.read} -r", self.timeout))
+        if holder and int(holder[1], 16) == key:
+            send(self.path, self._program, self.tool, f"-n -o -P -T 5 -K {key:x} -S {key:x}", self.timeout)
 
     def adopt(self, key: int) -> None:
         """Have the agent note the key in its own files, which its `off` needs. Nothing is written to the disk."""

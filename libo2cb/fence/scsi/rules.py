@@ -11,6 +11,7 @@ the disk would let it register again. Hence the rules:
    for any other reason calls for the operator, and the node fences nobody.
 4. A node registers only with quorum, and never by itself in a boot that has lost its key.
 5. A disk is reserved only after every node with a mount has registered.
+6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
 
 The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
 reads again.
@@ -35,12 +36,14 @@ class Reading:
         keys: the registered keys.
         reserved: whether there is a reservation. Every type of it keeps unregistered nodes from writing.
         error: why it could not be read; the other fields then mean nothing.
+        refused: a test before this reading has shown that our key is not registered for our connection.
     """
 
     disk: str
     keys: frozenset[int] = frozenset()
     reserved: bool = False
     error: str = ""
+    refused: bool = False
 
 
 @frozen
@@ -211,9 +214,27 @@ def unfence_step(
     if missing := [each for each in readings if each.disk not in own.disks or each.disk in own.lost]:
         refusal = _unsafe(own, missing, cluster) or (None if operator else _needs_operator(own, readings, cluster))
         return refusal or Register(tuple(each.disk for each in missing))
+    if refused := [each for each in readings if each.refused]:
+        return _register_anew(own, refused, readings, cluster, operator=operator)
     if unreserved := [each for each in readings if not each.reserved]:
         return _too_early(unreserved, cluster) or Reserve(tuple(each.disk for each in unreserved))
     return Done()
+
+
+def _register_anew(
+    own: Registration, refused: Sequence[Reading], readings: Sequence[Reading], cluster: Cluster, *, operator: bool
+) -> UnfenceStep:
+    """The disks list our key for another connection, as after a logout and login or the migration of a guest.
+
+    A has read its key, and B then fences A and recovers its volume. If A registered now, it would write again.
+    """
+    if cluster.mounted:
+        # Another node should fence if there is one. Otherwise a further level may still work.
+        alone = not any(node.member for node in cluster.nodes if node.number != cluster.local)
+        why = f"{refused[0].disk} lists this node's key, but for an earlier connection, so writes to it can fail"
+        return Blocked(why, "reboot this node, or unmount its volumes", may_fence=alone)
+    refusal = _unsafe(own, (), cluster) or (None if operator else _needs_operator(own, readings, cluster))
+    return refusal or Register(tuple(each.disk for each in refused))
 
 
 def _disk_problem(own: Registration, readings: Sequence[Reading]) -> Fenced | Blocked | None:

@@ -67,6 +67,19 @@ def paths(path: str) -> list[str]:
     return [f"/dev/{leaf.name}" for leaf in leaves(device)] if device and below(device) else [path]
 
 
+def live_paths(path: str) -> list[str]:
+    """Those of `paths` on which the kernel does not hold commands back, as it does while it reconnects."""
+    states = ((each, attribute(device, "device/state") if (device := in_sysfs(each)) else "") for each in paths(path))
+    return [each for each, state in states if state in {"", "running"}]
+
+
+def connection(path: str) -> tuple[object, ...]:
+    """Changes when the kernel finds a path to the disk anew, as after an iSCSI logout and login."""
+    device = in_sysfs(path)
+    found = leaves(device) if device else ()
+    return tuple((str(leaf), attribute(leaf, "diskseq"), attribute(leaf, "device/state")) for leaf in found)
+
+
 def identity(path: str) -> str:
     """A disk's world-wide identifier; empty if it has none or is not there."""
     device = in_sysfs(path)

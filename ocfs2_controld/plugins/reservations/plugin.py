@@ -5,7 +5,7 @@ record up to date, from which fences take the keys.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -19,11 +19,12 @@ from libo2cb.fence.secret_file import DeviceError
 from libo2cb.fence.tester import outcome
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.threads import Worker, in_thread
-from ocfs2_controld.core.events import FencingReadiness, KeysRead, SelfFenced
+from ocfs2_controld.core.events import DisksTested, FencingReadiness, KeysRead, SelfFenced
 from ocfs2_controld.core.plugin import Plugin, PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.plugins.reservations import view
+from ocfs2_controld.plugins.reservations.connections import Connections
 from ocfs2_controld.plugins.reservations.exchange import KeyExchange
 from ocfs2_controld.plugins.reservations.survey import Survey, inputs, survey
 from protocol.frozen import replace
@@ -37,6 +38,7 @@ URGENT_READ_SECONDS: Final = 1.0
 SURVEY_SECONDS: Final = 60.0
 """A disk can be added to a volume group without any event here."""
 STARTING: Final = rules.Blocked("the reservations of the shared disks have not been read yet")
+RECONNECTED: Final = rules.Blocked("this node registers its new connection with the shared disks")
 
 
 class Reservations(Plugin):
@@ -47,6 +49,7 @@ class Reservations(Plugin):
         self._fencing = context.config.fencing
         self._run = context.config.sockets.run
         self._exchange = KeyExchange(context, self._follow)
+        self._connections = Connections()
         self._writer = Worker("reservations")
         self._wake = asyncio.Event()
         self._server: asyncio.Server | None = None
@@ -73,13 +76,16 @@ class Reservations(Plugin):
             self._follow()
 
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
-        """Show a volume that the reservations do not cover."""
-        if not (self._survey and self._survey.uncovered):
-            return report
-        why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
-        test = outcome(report.local_name or "", METHOD, why, "run on every node: ocfs2_ctl fence setup scsi DEVICE")
-        fencing = report.fencing.model_copy(update={"tests": (*report.fencing.tests, test)})
+        """Show what is wrong with the disks, although mounts go ahead."""
+        tests = tuple(outcome(report.local_name or "", METHOD, why, do) for why, do in self._faults())
+        fencing = report.fencing.model_copy(update={"tests": (*report.fencing.tests, *tests)})
         return report.model_copy(update={"fencing": fencing})
+
+    def _faults(self) -> Iterator[tuple[str, str]]:
+        if self._survey and self._survey.uncovered:
+            why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
+            yield why, "run on every node: ocfs2_ctl fence setup scsi DEVICE"
+        yield from self._connections.faults()
 
     async def on_failure(self) -> None:
         """Nobody would notice any more that this node is fenced, so it must not mount. A fence reads for itself."""
@@ -110,7 +116,8 @@ class Reservations(Plugin):
             return
         if self._survey is not None and self._own.key:
             self._save().add_done_callback(lambda saving: saving.cancelled() or saving.exception())
-        seen = (inputs(self._state), self._state.kernel_read, self._survey and self._cluster())
+        state = self._state
+        seen = (inputs(state), state.kernel_read, view.last_join(state), self._survey and self._cluster())
         if seen != self._seen:
             self._seen = seen
             self._wake.set()
@@ -126,6 +133,11 @@ class Reservations(Plugin):
     @property
     def _boot(self) -> str:
         return self.context.logger.origin.boot
+
+    @property
+    def _registered(self) -> bool:
+        on_all = self._survey is not None and self._own.disks >= self._survey.disks.keys()
+        return on_all and not self._own.lost and not self._connections.refused
 
     async def _restore(self) -> None:
         """Take over from the previous daemon of this boot."""
@@ -144,8 +156,12 @@ class Reservations(Plugin):
             self._wake.clear()
             state, requests = self._state, dict(self._requests)
             if state is not None and state.kernel_read and state.engine.known(state.engine.local):
+                join = view.last_join(state)
+                self._connections.begin_pass(join, requested=bool(requests))
                 step = await self._attempt(state, operator=any(requests.values()))
                 self._report(step)
+                if self._survey is not None:
+                    self.context.post(DisksTested(join))
                 self._answer(list(requests), step)
                 if self._survey is None and isinstance(step, rules.Done):
                     self._writer.end()
@@ -195,17 +211,22 @@ class Reservations(Plugin):
             if step in tried:
                 raise tried[step] or DeviceError(f"{step.disks[0]} ignores our key", "see the log of the storage")
             disks = [(found.disks[each.disk], each) for each in readings if each.disk in step.disks]
+            if any(each.refused for each in readings):
+                self._report(RECONNECTED)
             tried[step] = await self._carry_out(step, disks)
 
     async def _read(self, found: Survey) -> list[rules.Reading]:
-        readings = await in_thread(lambda: [disk.read() for disk in found.disks.values()], "reservations")
+        readings = await self._connections.read(found.disks.values(), self._own)
         self._own = rules.observe(self._own, readings)
         if self._own.fenced:  # before anything that could fail or wait
             self._report(rules.unfence_step(self._own, readings, self._cluster()))
-        for each in rules.adoptable(self._own, readings, self._cluster()):
+        adopted = rules.adoptable(self._own, readings, self._cluster())
+        for each in adopted:
             await in_thread(partial(found.disks[each.disk].adopt, self._own.key), "reservations")
             self._own = rules.registered(self._own, [each])
-        registering = bool(self._own.lost or found.disks.keys() - self._own.disks)
+        if adopted:  # again, with a test of their connections
+            return await self._read(found)
+        registering = not self._registered
         identities = tuple(sorted(disk.identity for disk in found.disks.values() if disk.identity))
         ours = Announcement(self._own.key, registering, identities, found.uncovered)
         await self._exchange.announce(self._cluster().local, ours)
@@ -223,7 +244,7 @@ class Reservations(Plugin):
                 if isinstance(step, rules.Reserve):
                     await in_thread(partial(disk.reserve, key), "reservations")
                 else:
-                    await in_thread(partial(disk.register, key, present=key in reading.keys), "reservations")
+                    await self._connections.register(disk, key, present=key in reading.keys)
                     self._own = rules.registered(self._own, [await in_thread(disk.read, "reservations")])
             except DeviceError as trouble:
                 return DeviceError(f"cannot {verb} {disk.path}: {trouble}", trouble.do)
@@ -255,10 +276,9 @@ class Reservations(Plugin):
 
     def _answer(self, askers: Sequence[asyncio.StreamWriter], step: rules.UnfenceStep) -> None:
         answer = request.answer()
-        registered = self._survey and self._own.disks >= self._survey.disks.keys() and not self._own.lost
         if isinstance(step, rules.Fenced):
             answer = request.answer(f"this node has been fenced: {step.why}", "reboot it")
-        elif isinstance(step, rules.Blocked) and not registered:
+        elif isinstance(step, rules.Blocked) and not self._registered:
             answer = request.answer(step.why, step.do)
         for asker in askers:
             del self._requests[asker]

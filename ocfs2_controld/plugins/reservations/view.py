@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from libo2cb.fence.scsi.rules import Cluster, Node
+from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.votes import votes_lowered
 from protocol.reservations import Announcement
@@ -55,6 +56,11 @@ def cluster(
 def lockspaces(state: State) -> frozenset[str]:
     """Those that this node's kernel has."""
     return frozenset(name for name, local in state.locals.items() if local.region)
+
+
+def last_join(state: State) -> float:
+    """When the newest of this node's waiting joins began, by the controller's clock; 0 if none waits."""
+    return max((local.since for local in state.locals.values() if local.usage is Usage.JOINING), default=0.0)
 
 
 def _mounted(state: State) -> frozenset[int]:

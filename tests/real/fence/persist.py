@@ -2,6 +2,7 @@
 
 It follows SPC-4 for reservations of type 5, and prints what Debian's tools print. A preempted initiator gets a unit
 attention. If the script DISK.INITIATOR.ACTION exists, it is removed and run before that command is carried out.
+With "cannot_save" the disk answers as LIO does without its directory pr/. "prkey" is multipathd's stored key.
 """
 
 # It starts very often, so it does without pathlib and subprocess.
@@ -12,11 +13,12 @@ import json
 import os
 import sys
 
-UNIT_ATTENTION, CONFLICT, NO_DEVICE = 6, 24, 15
+NOT_READY, SYNTAX_ERROR, UNIT_ATTENTION, CONFLICT, NO_DEVICE = 2, 1, 6, 24, 15
 ACTIONS = {
     "-k": "keys",
     "-r": "reservation",
     "-c": "capabilities",
+    "-G": "register",
     "--register": "register",
     "-I": "ignore",
     "--register-ignore": "ignore",
@@ -35,7 +37,9 @@ def empty():
 def show(tool, action, disk):
     keys, head = list(disk["keys"].values()), f"  PR generation={len(disk['log']):#x}, "
     if action == "capabilities":
-        print("Report capabilities response:\n  Persist Through Power Loss Capable(PTPL_C): 1")
+        print("Report capabilities response:")
+        print(f"  Persist Through Power Loss Capable(PTPL_C): {int(disk.get('capable', True))}")
+        print(f"  Persist Through Power Loss Active(PTPL_A): {int(disk['aptpl'])}")
         print(f"      Write Exclusive, registrants only: {int(disk.get('type5', True))}")
     elif action == "keys":
         count = (
@@ -62,6 +66,8 @@ def change(disk, me, action, own, other):
     keys = disk["keys"]
     if action != "ignore" and keys.get(me, 0) != own:
         return False
+    if action == "register" and own == other:  # the test of a connection, which changes nothing
+        return True
     if action in {"ignore", "register"}:
         keys[me] = other
     elif me not in keys or (action == "reserve" and disk["holder"] not in {None, me}):
@@ -97,19 +103,25 @@ def main(tool, me, *arguments):
         return NO_DEVICE
     with open(path, "r+") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        disk, code = json.load(file), 0
+        disk, code, new = json.load(file), 0, int(value("-S", "--param-sark"), 16)
         if me in disk["attention"] and tool == "sg":  # mpathpersist retries by itself
             disk["attention"].remove(me)
             code = UNIT_ATTENTION
         elif "-i" in words:
             show(tool, action, disk)
-        elif not change(disk, me, action, int(value("-K", "--param-rk"), 16), int(value("-S", "--param-sark"), 16)):
+        elif tool == "mpath" and action == "register" and disk.get("prkey", new) != new:
+            print("configured reservation key doesn't match", file=sys.stderr)
+            code = SYNTAX_ERROR
+        elif not change(disk, me, action, int(value("-K", "--param-rk"), 16), new):
             print("PR out: Reservation conflict", file=sys.stderr)
             code = CONFLICT
-        disk["aptpl"] |= "-Z" in words
-        file.seek(0)
-        file.truncate()
-        json.dump(disk, file)
+        elif action in {"ignore", "register"} and disk.get("cannot_save"):
+            print("PR out (Register): Device not ready", file=sys.stderr)
+            code = NOT_READY
+        elif action in {"ignore", "register"}:
+            disk["aptpl"] = "-Z" in words
+        # In one write, so that a node that is powered off just now leaves a whole file.
+        os.pwrite(file.fileno(), json.dumps(disk).ljust(file.tell()).encode(), 0)
     return code
 
 

@@ -54,6 +54,12 @@ class Lun:
             fcntl.flock(file, fcntl.LOCK_SH)
             return json.load(file)[field]
 
+    def log_in_again(self, node):
+        """The node's key, and the reservation if it holds it, stay with a connection that is gone."""
+        old = f"{node} before {len(self['log'])}"
+        keys = {old if each == node else each: key for each, key in self["keys"].items()}
+        self.set(keys=keys, holder=old if self["holder"] == node else self["holder"])
+
     def writers(self, nodes):
         """Those of these initiators that can write."""
         return [node for node in nodes if self["holder"] is None or node in self["keys"]]

@@ -186,3 +186,36 @@ def test_a_disk_that_comes_late_is_waited_for_and_a_fenced_node_without_a_mount_
         restart(n2)
         assert "reboot it" in typed(n2, "--unfence", code=1)
         assert (storage.writers(lab.nodes), lab.is_on("n2")) == ([["n1"]], True)
+
+
+def test_a_new_connection_is_registered_before_a_mount_but_never_under_one(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    with cluster(storage, 1) as lab:
+        n1 = lab["n1"]
+        until("the disk is reserved", lambda: lun["holder"])
+        lun.log_in_again("n1")
+        n1.mount(lab.volume("vm"), "/vm")
+        assert (list(lun["keys"]), lun["holder"]) == (["n1"], "n1")
+
+        lun.log_in_again("n1")
+        log = lun["log"]
+        assert "reboot this node, or unmount" in typed(n1, "--unfence", code=1)
+        until_action(n1, "for an earlier connection")
+        assert lun["log"] == log
+
+
+@pytest.mark.long
+def test_a_target_that_cannot_save_its_keys_is_reported_in_each_boot_and_keeps_no_node_out(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    lun.set(cannot_save=True)
+    for boot in (1, 2):
+        with cluster(storage, 1, aptpl=True) as lab:
+            mounted(lab)
+            until_action(lab["n1"], "mkdir /etc/rtslib-fb-target/pr")
+            if boot == 2:
+                lun.set(cannot_save=False)
+                typed(lab["n1"], "--unfence")
+                assert lun["aptpl"]
+                typed(lab["n1"], "-I")

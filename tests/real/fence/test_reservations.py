@@ -19,6 +19,7 @@ from libo2cb.fence.scsi.rules import Cluster, Node, Registration
 from libo2cb.fence.secret_file import DeviceError
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Storage
+from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 NODES = ("n1", "n2")
 HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\nkind = "agents"\n'
@@ -159,3 +160,42 @@ def test_an_existing_configuration_keeps_the_key_that_its_agent_registers(tmp_pa
     except DeviceError:
         assert "key" in options  # the agent compares keys as text, and does not find one in capitals
     assert storage.luns[0]["keys"] == {"n1": Keys(agent, "", 60).of([agent])}
+
+
+def test_the_test_of_a_connection_keeps_aptpl_and_never_lets_a_fenced_node_back_in(tmp_path):
+    storage = Storage(tmp_path)
+    (lun,) = storage.luns
+    lun.set(keys={"n1": 1}, holder="n1", aptpl=True)
+    assert not Machine(storage, 1).disks[0].test_connection(1).refused
+    assert Machine(storage, 2).disks[0].test_connection(2).refused
+    assert (lun["keys"], lun["aptpl"]) == ({"n1": 1}, True)
+
+
+def test_a_refused_registration_does_not_pass_because_an_old_connection_has_the_key(tmp_path):
+    storage = Storage(tmp_path)
+    storage.luns[0].set(keys={"old": 1})
+    disk = Machine(storage, 1).disks[0]
+    refusing = script(
+        tmp_path / "tool", f'case $* in *-I*) echo Illegal request; exit 5;; esac; {storage.tool("n1")} "$@"'
+    )
+    disk.agent.options["sg_persist_path"] = str(refusing)
+    with pytest.raises(DeviceError, match="Illegal request"):
+        disk.register(1, present=True)
+
+
+def test_on_multipath_a_new_key_replaces_the_stored_one_and_each_path_is_tested_alone(tmp_path, monkeypatch):
+    storage = Storage(tmp_path, "fence_mpath")
+    (lun,) = storage.luns
+    lun.set(prkey=0x77)
+    sysfs = Sysfs(tmp_path, monkeypatch)
+    sysfs.disk("sda", "1"), sysfs.disk("sdb", "1"), sysfs.mapped(lun.path.name, "mpath-31", "sda", "sdb")
+    # The first path is the connection through which the stand-in for mpathpersist registers.
+    by_path = f"case $* in *sda) me=n1;; *) me=late;; esac; exec {storage.tool('$me').replace(' mpath ', ' sg ')}"
+    script(tmp_path / "sg_persist", f'{by_path} -d {lun.path} "$@"')
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    disk = Machine(storage, 1).disks[0]
+    disk.register(1, present=False)
+    assert disk.test_connection(1).refused
+    assert (lun["keys"], lun["aptpl"]) == ({"n1": 1}, True)
+    (sysfs.sys / "sdb" / "device" / "state").write_text("blocked\n")
+    assert not disk.test_connection(1).refused

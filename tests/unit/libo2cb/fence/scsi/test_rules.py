@@ -201,3 +201,17 @@ def test_a_key_lost_with_the_target_is_no_fence_for_a_node_without_a_mount():
     assert "fence unfence" in unfence(own, disks({2}), cluster()).do
     assert unfence(own, disks({2}), cluster(), operator=True) == Register(("a", "b"))
     assert isinstance(unfence(own, disks({2}), cluster(n1={"mounted": True}), operator=True), Fenced)
+
+
+def test_a_new_connection_is_registered_only_without_a_lockspace_and_a_fence():
+    def refused(keys):
+        first, second = disks(keys)
+        return [first, replace(second, refused=True)]
+
+    assert unfence(OWN, refused({1, 2}), cluster()) == Register(("b",))
+    assert isinstance(unfence(OWN, refused({2}), cluster(), operator=True), Fenced)
+    for view in (cluster(n1={"mounted": True}), cluster(quorate=False), cluster(being_fenced=True)):
+        assert isinstance(unfence(OWN, refused({1, 2}), view, operator=True), Blocked)
+    assert "n2 is absent" in unfence(OWN, refused({1, 2}), cluster(n2=LOST, contested=True)).why
+    assert not unfence(OWN, refused({1, 2}), cluster(n1={"mounted": True}, n2=LOST)).may_fence
+    assert unfence(OWN, refused({1, 2}), cluster(n1={"mounted": True}, n2=LOST, n3=LOST)).may_fence
