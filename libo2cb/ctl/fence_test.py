@@ -76,6 +76,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         found = method.test(name)
         tests += found
         yield from map(check_device_test, found)
+    yield from _found_by_daemon(config)
     yield from comment_notes(config.fencing)
     if not tests:
         yield note("fencing", "there is no other node to fence" if cluster else "the nodes' names need corosync")
@@ -98,6 +99,12 @@ def comment_notes(fencing: Fencing) -> Iterator[CheckLine]:
                 yield note(
                     "fencing", what, "give a comment a line of its own; if it is intended, put the value in quotes"
                 )
+
+
+def _found_by_daemon(config: Config) -> Iterator[CheckLine]:
+    """What only ocfs2_controld can know about this node's disks, for instance that another node has different ones."""
+    if report := common.group_facts(config, common.REPORT_TIMEOUT).ocfs2:
+        yield from (check_device_test(test) for test in report.fencing.tests if test.node == report.local_name)
 
 
 def _daemon_differs(config: Config, tests: list[FenceTest]) -> bool:

@@ -22,10 +22,12 @@ class KeyExchange:
 
     Attributes:
         announced: by node id. That of a lost node stays, because its fence needs it.
+        present: the nodes whose announcement is from the daemon that runs there now.
     """
 
     def __init__(self, context: PluginContext, changed: Callable[[], None]) -> None:
         self.announced: dict[int, Announcement] = {}
+        self.present: set[int] = set()
         self._context = context
         self._changed = changed
         self._channel = context.channel(CHANNEL)
@@ -57,9 +59,9 @@ class KeyExchange:
     def _receive(self, event: ChannelEvent) -> None:
         match event:
             case ChannelDown():
-                self._awaited = None
+                self._awaited, self.present = None, set()
             case ChannelMembers() if self._ours is not None:
-                self._awaited = set(event.members)
+                self._awaited, self.present = set(event.members), set()
                 self._channel.send(encode(self._ours))
             case Delivered(sender, payload) if self._awaited is not None:
                 self._awaited.discard(sender)
@@ -78,3 +80,4 @@ class KeyExchange:
             self._delivered = announcement
         else:
             self.announced[node] = announcement
+            self.present.add(node)

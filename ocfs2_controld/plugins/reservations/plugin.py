@@ -12,7 +12,7 @@ from typing import Final
 
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, log
-from libo2cb.fence.scsi import record, request, rules
+from libo2cb.fence.scsi import record, request, rules, sharing
 from libo2cb.fence.scsi.disk import Disk
 from libo2cb.fence.scsi.topology import names_reservations
 from libo2cb.fence.secret_file import DeviceError
@@ -37,6 +37,8 @@ URGENT_READ_SECONDS: Final = 1.0
 """Between two readings while a node is lost: it may be fencing us."""
 SURVEY_SECONDS: Final = 60.0
 """A disk can be added to a volume group without any event here."""
+MISSING_KEY_SECONDS: Final = 3 * READ_SECONDS
+"""By then another node has noticed that its key is gone from a disk that we share."""
 STARTING: Final = rules.Blocked("the reservations of the shared disks have not been read yet")
 RECONNECTED: Final = rules.Blocked("this node registers its new connection with the shared disks")
 
@@ -58,6 +60,7 @@ class Reservations(Plugin):
         self._survey: Survey | None = None
         self._surveyed: tuple[object, float] = (None, 0.0)  # from which inputs, and when
         self._own = rules.Registration(0)
+        self._missing_keys: dict[str, float] = {}  # since when each has been missing
         self._seen: object = None
         self._saved: record.Record | None = None
         self._reported: rules.UnfenceStep = rules.Done()
@@ -86,6 +89,11 @@ class Reservations(Plugin):
             why = f"the reservations do not cover {self._survey.uncovered}, so no fence of this node can be proved"
             yield why, "run on every node: ocfs2_ctl fence setup scsi DEVICE"
         yield from self._connections.faults()
+        if self._survey is not None:
+            overdue = asyncio.get_running_loop().time() - MISSING_KEY_SECONDS
+            missing = (why for why, since in self._missing_keys.items() if since <= overdue)
+            for why in list(sharing.differences(self._cluster(), self._exchange.present)) or missing:
+                yield why, sharing.SAME_DISKS
 
     async def on_failure(self) -> None:
         """Nobody would notice any more that this node is fenced, so it must not mount. A fence reads for itself."""
@@ -230,6 +238,9 @@ class Reservations(Plugin):
         identities = tuple(sorted(disk.identity for disk in found.disks.values() if disk.identity))
         ours = Announcement(self._own.key, registering, identities, found.uncovered)
         await self._exchange.announce(self._cluster().local, ours)
+        now, missing = asyncio.get_running_loop().time(), self._missing_keys
+        absent = sharing.missing_keys(readings, self._cluster(), self._exchange.present)
+        self._missing_keys = {why: missing.get(why, now) for why in absent}
         if not rules.unreadable(readings):
             self.context.post(KeysRead(*rules.presence(readings, self._cluster())))
         await self._save()

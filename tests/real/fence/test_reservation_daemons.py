@@ -219,3 +219,18 @@ def test_a_target_that_cannot_save_its_keys_is_reported_in_each_boot_and_keeps_n
                 typed(lab["n1"], "--unfence")
                 assert lun["aptpl"]
                 typed(lab["n1"], "-I")
+
+
+@pytest.mark.long
+def test_nodes_that_each_reserve_a_disk_of_their_own_say_so_before_one_fails(tmp_path):
+    """These disks have no identifier, so only the missing key shows it."""
+    with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
+        for node in lab.nodes.values():
+            (tmp_path / node.name).mkdir()
+            reserve(Storage(tmp_path / node.name), node)
+            node.start("o2cb_controld")
+            node.start(OCFS2)
+        lab["n1"].ready()
+        until_action(lab["n1"], "n2 has registered its key, but")
+        for command in ("--fence-test", "--check"):
+            assert "another disk there" in typed(lab["n1"], command, code=2)

@@ -1,0 +1,55 @@
+"""A registration belongs to one iSCSI session. What LIO and open-iscsi really do when a node gets another one."""
+
+import pytest
+
+from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
+from tests.real.vm.scsi.lio_setup import DATABASE
+
+pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
+
+STATUS = "ours ocfs2_ctl status"
+
+
+def log_in_again(cluster: ScsiCluster, number: int) -> None:
+    link = cluster.disks[0].device
+    cluster.run(
+        number,
+        f"""set -e; iscsiadm -m node --logout; iscsiadm -m node --login
+        until set -- /sys/block/sd?; [ -b /dev/${{1##*/}} ]; do sleep 0.2; done
+        ln -sf /dev/${{1##*/}} {link}""",
+    ).worked()
+
+
+def writes(cluster: ScsiCluster, number: int) -> None:
+    cluster.mount(number).worked()
+    cluster.run(number, f"dd if=/dev/zero of=/mnt/0/n{number} bs=4k count=4 conv=fsync").worked()
+
+
+def test_after_a_new_login_a_node_registers_again_before_it_mounts() -> None:
+    with cluster_on(Storage(), nodes=2) as cluster:
+        for number in (1, 2):  # one of them holds the reservation, which LIO ties to its old session
+            writes(cluster, number)
+            cluster.umount(number).worked()
+            log_in_again(cluster, number)
+            writes(cluster, number)
+        disk = cluster.disks[0].device
+        assert "(PTPL_A): 1" in cluster.run(1, f"sg_persist -n -i -c {disk}").worked()
+        assert "do not survive" not in cluster.run(1, "ours ocfs2_ctl check").out
+        cluster.umount_all()
+
+
+def test_a_target_without_its_directory_is_reported_and_a_node_mounts_after_a_reboot() -> None:
+    with cluster_on(Storage(), nodes=1) as cluster:
+        cluster.target.guest.run(f"rm -r {DATABASE}/pr").worked()
+        for boot in (1, 2):
+            writes(cluster, 1)
+            cluster.until("status tells", lambda: "mkdir /etc/rtslib-fb-target/pr" in cluster.run(1, STATUS).out)
+            cluster.umount_all()
+            if boot == 1:
+                cluster.power_off(1)
+                cluster.power_on(1)
+
+        cluster.target.guest.run(f"mkdir {DATABASE}/pr").worked()
+        cluster.run(1, "ours ocfs2_ctl fence unfence").worked()
+        cluster.until("status is OK", lambda: cluster.run(1, STATUS).code == 0)
+        assert "PR_REG_START" in cluster.target.guest.run(f"cat {DATABASE}/pr/*").worked()
