@@ -20,6 +20,7 @@ from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
 from libo2cb.ctl.setup import changes, sbd
 from libo2cb.fence import pacemaker
+from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
@@ -81,8 +82,11 @@ def _check_node(config: Config) -> None:
         raise Failure("a node of a sandbox has no watchdog, and sbd would reset the machine that runs it")
     if os.geteuid() != 0:
         raise Failure("only root can set up sbd")
-    if not (Path(PROGRAM).exists() and Path(PROGRAM).with_name("fence_sbd").exists()):
-        raise Failure("sbd or fence_sbd is missing: apt-get install sbd fence-agents")
+    missing = [] if Path(PROGRAM).exists() else ["sbd is missing: apt-get install sbd"]
+    if not Path(PROGRAM).with_name("fence_sbd").exists():
+        missing.append(f"fence_sbd is missing: {install_advice('fence_sbd')}")
+    if missing:
+        raise Failure("; ".join(missing))
     with suppress(DeviceError):  # Pacemaker does not run
         if pacemaker.fence_setup(config.fencing.timeout).enabled:
             raise Failure('Pacemaker fences this cluster: give sbd to Pacemaker, and set fencing.kind = "pacemaker"')

@@ -50,6 +50,13 @@ _known_metadata: dict[tuple[str, int], Metadata] = {}
 """By program and time of its last change. It spares each fence the start of an interpreter."""
 
 
+def install_advice(agent: str) -> str:
+    """How to get an agent. Debian 13 has a package for each, and its fence-agents does not bring in fence_sbd."""
+    if agent in {"fence_sbd", "fence_scsi", "fence_mpath"}:
+        return f"apt-get install fence-agents-{agent.removeprefix('fence_')} (on Debian 12: fence-agents)"
+    return "apt-get install fence-agents"
+
+
 class FenceAgent:
     """A device's agent, with its secrets read and its metadata asked for.
 
@@ -76,7 +83,7 @@ class FenceAgent:
         self._transcript = [] if transcript is None else transcript
         program = shutil.which(device.agent, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin")
         if program is None:
-            do = "apt-get install fence-agents, or correct agent in controld.toml"
+            do = f"{install_advice(self.name)}, or correct agent in controld.toml"
             raise DeviceError(f"the program {device.agent} is not installed on this node", do)
         self._program = program
         self._secrets = read_secrets(device.secrets) if device.secrets else []
@@ -188,6 +195,10 @@ class FenceAgent:
     def call(self, action: str) -> str:
         """Run one action, which must succeed; returns its output, with secrets masked."""
         return self._call(action).output
+
+    def note(self, action: str, line: str) -> None:
+        """Add a line to the transcript, for a device that carries an action out itself."""
+        self._transcript.append(f"{self.name} {action}: {line}")
 
     def ignores_action(self) -> bool:
         """Whether the program succeeds with an action that does not exist. It may act, so never use this in a test."""

@@ -17,7 +17,10 @@ from libo2cb.fence.secret_file import DeviceError
 PROGRAM: Final = "/usr/sbin/sbd"
 PROC = Path("/proc")
 _OUTPUT_BYTES: Final = 64 * 1024
-_WATCHER: Final = re.compile(r"sbd: watcher: (.+?) - slot: (\d+)")
+_UUID: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+_WATCHER: Final = re.compile(rf"sbd: watcher: (.+?) - slot: (\d+)(?: - uuid: ({_UUID}))?")
+_STALE_SECONDS: Final = 4
+"""sbd goes on feeding the watchdog for its I/O time-out of 3 s plus one loop after a good read; 1 s is for rounding."""
 _WATCHDOG: Final = re.compile(r"/dev/watchdog\d*")
 
 
@@ -26,6 +29,43 @@ class Header(NamedTuple):
 
     watchdog: int
     msgwait: int
+
+
+class Slot(NamedTuple):
+    """What one disk says about one node.
+
+    Attributes:
+        disk: its path.
+        identity: the UUID in its header, which is the same on every node. Empty in a header of version 2.0.
+        message: in the node's slot, such as "clear" or "off".
+        header: its time-outs.
+        safe_seconds: see the function.
+    """
+
+    disk: str
+    identity: str
+    message: str
+    header: Header
+    safe_seconds: int
+
+
+def safe_seconds(header: Header, loop: int = 1) -> int:
+    """How long after a message a node is down even if it hangs. sbd itself waits for msgwait, however short that is.
+
+    Args:
+        header: the disk's. sbd(8) asks for a msgwait of twice the watchdog's time-out.
+        loop: the seconds between two reads of the slot.
+    """
+    return max(header.msgwait, 2 * header.watchdog, header.watchdog + loop + _STALE_SECONDS)
+
+
+def _parse_dump(disk: str, dump: str) -> tuple[Header, str, int]:
+    """The time-outs, the UUID and the loop time."""
+    found = dict(re.findall(r"Timeout \((\w+)\) *: *(\d{1,10})\b", dump))
+    if not found.keys() >= {"watchdog", "msgwait"}:
+        raise DeviceError(f"{disk} has no sbd header", "run ocfs2_ctl fence setup sbd")
+    uuid = re.search(rf"(?m)^UUID *: *({_UUID})", dump)
+    return Header(int(found["watchdog"]), int(found["msgwait"])), uuid[1] if uuid else "", int(found.get("loop", 1))
 
 
 class Sbd(NamedTuple):
@@ -41,10 +81,20 @@ class Sbd(NamedTuple):
 
     def header(self, disk: str) -> Header:
         """Read a disk's header."""
-        found = dict(re.findall(r"Timeout \((\w+)\) *: *(\d{1,10})\b", self.run([disk], "dump")))
-        if not found.keys() >= {"watchdog", "msgwait"}:
-            raise DeviceError(f"{disk} has no sbd header", "run ocfs2_ctl fence setup sbd")
-        return Header(int(found["watchdog"]), int(found["msgwait"]))
+        return _parse_dump(disk, self.run([disk], "dump"))[0]
+
+    def identity(self, disk: str) -> str:
+        """Read the UUID in a disk's header; see `Slot`."""
+        return _parse_dump(disk, self.run([disk], "dump"))[1]
+
+    def slot(self, disk: str, node: str) -> Slot:
+        """Read a node's slot on one disk. sbd reads past the page cache."""
+        header, identity, loop = _parse_dump(disk, self.run([disk], "dump"))
+        for name, message in re.findall(r"(?m)^\d+[ \t]+(\S+)[ \t]+(\S+)", self.run([disk], "list")):
+            if name.casefold() == node.casefold():
+                return Slot(disk, identity, message, header, safe_seconds(header, loop))
+        why = f"{node} has no slot on {disk}: its sbd has never run, or it watches another disk"
+        raise DeviceError(why, f"run on {node}, with a disk that all nodes share: ocfs2_ctl fence setup sbd DEVICE")
 
     def slots(self, disk: str) -> dict[int, str]:
         """The node name of each allocated slot."""
@@ -76,6 +126,18 @@ def watchers() -> list[Watcher]:
     """This node's, by their process titles."""
     found = ((pid, _WATCHER.match(title)) for pid, title in _processes())
     return [Watcher(pid, os.path.realpath(match[1]), int(match[2])) for pid, match in found if match]
+
+
+def watched_identities() -> frozenset[str]:
+    """The identities (see `Slot`) of the disks that this node's sbd reads just now; empty if it does not run.
+
+    The watcher of a disk that fails exits, so that disk is missing until sbd has started a new one.
+    """
+    found = set()
+    for match in filter(None, (_WATCHER.match(title) for _, title in _processes())):
+        with suppress(DeviceError):  # a title is cut short if sbd was started with a small environment
+            found.add(match[3] or Sbd(PROGRAM).identity(match[1]))
+    return frozenset(found)
 
 
 def feeds_watchdog() -> bool:

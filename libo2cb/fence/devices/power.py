@@ -53,7 +53,7 @@ class PowerDevice(Device):
             raise agent.contradicted("off", status)
         return Proof.OFF
 
-    def wait_until_down(self, *, ordered: bool, output: str, seconds: float) -> None:  # noqa: ARG002 (for sbd)
+    def wait_until_down(self, *, ordered: bool, output: str, seconds: float) -> None:  # noqa: ARG002 (for subclasses)
         """Wait for what the agent has not: an earlier call, perhaps of another node, may have been cut short.
 
         Args:

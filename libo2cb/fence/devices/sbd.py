@@ -1,24 +1,30 @@
-"""fence_sbd. Its status reads back the message in the node's slot, and says nothing of the node itself.
+"""fence_sbd. A message in a node's slot says nothing of the node itself.
 
-So "off" counts only once msgwait has passed, and only if the node runs sbd with a watchdog. The node sees to the
-second part itself: it mounts nothing until `check_ready` passes.
+So "off" counts only once the node's watchdog must have fired, and only if the node runs sbd with a watchdog. The node
+sees to the second part itself: it mounts nothing until `check_ready` passes. It keeps running as long as it reads a
+majority of the disks, so the message has to be on a majority.
+
+The agent only supplies the options; we call sbd for each disk ourselves. sbd takes a failed write for a delivery, and
+the agent reports the slot of the last disk alone, or fails if one disk is missing.
 """
 
 import os
+import threading
 import time
+from collections.abc import Callable
 from functools import cached_property
+from queue import SimpleQueue
 from typing import Final
 
 from libo2cb.fence import sbd
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices.power import PowerDevice
+from libo2cb.fence.evidence import Trust
 from libo2cb.fence.proof import Proof
 from libo2cb.fence.secret_file import DeviceError
-from libo2cb.fence.timing import MARGIN_SECONDS
 
 _SET_UP: Final = "systemctl start sbd; if that does not help: ocfs2_ctl fence setup sbd DEVICE"
-_NOT_DELIVERED: Final = "sending message to sbd device(s)"
-"""How fence_sbd's complaint begins. It goes on to report success if the first disk has the message."""
+_FENCED: Final = frozenset({"off", "reset", "crashdump"})
 
 _verified: set[tuple[sbd.Watcher, str]] = set()
 """Watchers that were seen to read the slot of this name. A watcher never changes its slot."""
@@ -46,63 +52,104 @@ class SbdDevice(PowerDevice):
         disks = [disk.strip() for disk in self.agent.option("devices").split(",") if disk.strip()]
         if not disks:
             raise DeviceError(f"{self.agent.name} has no disk", "set devices in its options in controld.toml")
-        return disks
+        return list({os.path.realpath(disk): disk for disk in disks}.values())  # a disk has one vote
 
-    @cached_property
-    def _msgwait(self) -> int:
-        """The longest on the disks that can be read; sbd itself insists on a majority."""
-        headers, troubles = [], []
-        for disk in self._disks:
+    def _read(self, disk: str) -> sbd.Slot:
+        """Every reading goes through here. A disk for which this raises does not count towards the majority."""
+        return self._sbd.slot(disk, self.agent.option("plug"))
+
+    def _on_majority(
+        self, call: Callable[[str], sbd.Slot], *, wait_for_all: bool = False
+    ) -> tuple[list[sbd.Slot], list[DeviceError]]:
+        """The results and the failures of a call for each disk. They run at once, so a hung disk delays nothing.
+
+        Raises:
+            DeviceError: the call has not succeeded on a majority.
+        """
+        answers: SimpleQueue[sbd.Slot | DeviceError] = SimpleQueue()
+
+        def ask(disk: str) -> None:
             try:
-                headers.append(self._sbd.header(disk))
-            except DeviceError as trouble:
-                troubles.append(trouble)
-        if not headers:
-            raise troubles[0]
-        msgwait, watchdog = max(each.msgwait for each in headers), max(each.watchdog for each in headers)
-        if msgwait <= watchdog:
-            why = f"sbd's msgwait, {msgwait} s, ends before its watchdog of {watchdog} s has reset a hung node"
-            raise DeviceError(why, "create the sbd disk again, with a msgwait of twice the watchdog's time-out")
-        return msgwait
+                answers.put(call(disk))
+            except Exception as error:  # noqa: BLE001 (the caller waits for an answer)
+                answers.put(error if isinstance(error, DeviceError) else DeviceError(f"{disk}: {error}", "try again"))
 
-    def _raise_power_timeout(self) -> None:
-        """The agent kills sbd after power_timeout, 30 s by default. Each call warns if that is within msgwait."""
-        needed = self._msgwait + MARGIN_SECONDS
-        given = self.agent.option("power_timeout")
-        self.agent.options["power_timeout"] = str(max(int(needed), int(given) if given.isdecimal() else 0))
+        for disk in self._disks:
+            threading.Thread(target=ask, args=(disk,), name="sbd", daemon=True).start()
+        slots: list[sbd.Slot] = []
+        troubles: list[DeviceError] = []
+        count, needed = len(self._disks), len(self._disks) // 2 + 1
+        while len(slots) + len(troubles) < count and (wait_for_all or len(slots) < needed):
+            if isinstance(answer := answers.get(), DeviceError):
+                troubles.append(answer)
+            else:
+                slots.append(answer)
+        if len(slots) < needed:
+            lead = f"sbd needs {needed} of its {count} disks: " if count > 1 else ""
+            raise DeviceError(lead + "; ".join(sorted(map(str, troubles))), troubles[0].do)
+        return slots, troubles
 
     def fence(self) -> Proof:
-        """Give sbd the time to wait for msgwait."""
-        self._raise_power_timeout()
-        return super().fence()
+        """Write "off" to each disk, read it back from a majority, and wait until the watchdog must have fired."""
+        before, _ = self._on_majority(self._read)
+        if any(slot.message not in _FENCED for slot in before):
+            self.evidence.saw_on(forgive=True)
+        elif self.evidence.read() is not Trust.SEEN_ON:
+            raise self._unproven()
+        time.sleep(self.agent.timing.delay)
+        # Even if the slots say off already: an earlier call may have been cut short.
+        slots, troubles = self._on_majority(self._deliver)
+        for line in (*(f"{slot.disk} says off" for slot in slots), *map(str, troubles)):
+            self.agent.note("off", line)
+        beyond_msgwait = max(slot.safe_seconds - slot.header.msgwait for slot in slots)
+        time.sleep(beyond_msgwait + self.agent.timing.power_wait)
+        return Proof.OFF
 
-    def wait_until_down(self, *, ordered: bool, output: str, seconds: float) -> None:
-        """Send the message again unless this call has delivered it: an earlier one may have missed some disks."""
-        if ordered and _NOT_DELIVERED not in output and seconds - self.agent.timing.delay >= self._msgwait:
-            return
-        begun = time.monotonic()
-        self._sbd.run(self._disks, "message", self.agent.option("plug"), "off", waits=self._msgwait)
-        time.sleep(max(0.0, begun + self._msgwait - time.monotonic()))
+    def _deliver(self, disk: str) -> sbd.Slot:
+        """Returns msgwait after the message was written."""
+        msgwait, begun = self._read(disk).header.msgwait, time.monotonic()
+        self._sbd.run([disk], "message", self.agent.option("plug"), "off", waits=msgwait)
+        time.sleep(max(0.0, begun + msgwait - time.monotonic()))
+        if (slot := self._read(disk)).message != "off":
+            why = f"the slot of {self.agent.node} on {disk} says {slot.message}, although sbd has written off"
+            raise DeviceError(why, "check that this node can write to the disk")
+        return slot
 
     def test(self, *, runs: bool) -> str:
-        """Also reads the time-outs on the disks."""
-        self._raise_power_timeout()
-        return f"{super().test(runs=runs)} (msgwait {self._msgwait} s)"
+        """Read the node's slot and the time-outs on every disk."""
+        name, node = self.agent.name, self.agent.node
+        slots, troubles = self._on_majority(self._read, wait_for_all=True)
+        off = 2 * sum(slot.message in _FENCED for slot in slots) > len(self._disks)
+        if off and runs:
+            self.evidence.saw_off_while_running()
+            why = f"{name} reports that {node} is off, but it is running: a fence would not stop it"
+            raise DeviceError(why, self.off_while_running())
+        error = "" if off else self.evidence.saw_on(forgive=True)
+        if troubles:
+            why = f"{troubles[0]}; a fence still works with the other disks, but not if one more fails"
+            raise DeviceError(why, troubles[0].do)
+        msgwait, safe = max(slot.header.msgwait for slot in slots), max(slot.safe_seconds for slot in slots)
+        longer = f" is too short for the watchdog, so a fence waits {safe} s" if safe > msgwait else ""
+        answer = f"{name} answers: {node} is {'off' if off else 'on'} (msgwait {msgwait} s{longer})"
+        if error:
+            return f"{answer}; that cannot be recorded ({error}), so an interrupted fence of {node} needs fence ack"
+        return answer
 
     def off_while_running(self) -> str:
         """Starting sbd clears the slot."""
         return f"on {self.agent.node}: systemctl start sbd"
 
     def fence_seconds(self) -> float:
-        """A fence lasts msgwait."""
-        return self._msgwait + self.agent.timing.waits
+        """A fence lasts msgwait, or longer if that is too short."""
+        slots, _ = self._on_majority(self._read)
+        return max(slot.safe_seconds for slot in slots) + self.agent.timing.power_wait
 
     def check_ready(self) -> None:
         """Verify that sbd feeds a watchdog, and reads the slot that the other nodes would write to."""
         name = self.agent.option("plug")
         unfenceable = "so the other nodes could not fence this one"
         if self.context.simulated:  # no watchdog and no processes of its own; the slot is all there is to see
-            if self.agent.status() != "on":
+            if any(slot.message in _FENCED for slot in self._on_majority(self._read)[0]):
                 raise DeviceError(f"sbd has not cleared the slot of {name}, {unfenceable}", _SET_UP)
             return
         watchers = {watcher.disk: watcher for watcher in sbd.watchers()}

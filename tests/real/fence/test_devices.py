@@ -1,8 +1,5 @@
 """What the answers of each kind of device prove. The agents are Debian's; the hardware behind them is a script."""
 
-import os
-import stat
-
 import pytest
 
 from libo2cb.check.fencing import check_kind, check_partition
@@ -19,6 +16,7 @@ from tests.real.fence.test_agents import fencing, secrets
 
 pytestmark = pytest.mark.slow
 
+UUID = "5f0c6a52-0d7b-4c1e-9a3f-1b2c3d4e5f60"
 NODES = (ConfiguredNode(1, "n1", "10.0.0.1"), ConfiguredNode(2, "n2", "10.0.0.2"))
 
 
@@ -184,44 +182,18 @@ def test_the_check_verifies_that_one_of_two_nodes_survives(agents, *, keys, of_n
 
 @pytest.fixture
 def sbd_table(agents, tmp_path):
-    """One table for all nodes. Its sbd has a msgwait of 2 s, and notes when it has delivered a message."""
-    plug(tmp_path / "n2", "clear")
-    text = f"""cd {tmp_path}
-        case $3 in
-        dump) echo "Timeout (watchdog) : 1"; echo "Timeout (msgwait)  : 2" ;;
-        list) echo "0 n1 clear"; echo "1 n2 $(cat n2)" ;;
-        message) echo $5 >$4; [ -e minority ] && exit 1; sleep 2; echo >>delivered ;;
+    """One table for all nodes. test_sbd_disk.py has the fences, with the real sbd."""
+    text = """case $3 in
+        dump) echo "Timeout (watchdog) : 10"; echo "Timeout (msgwait)  : 12" ;;
+        list) echo "0 n1 clear"; echo "1 n2 clear" ;;
         esac"""
-    program = script(tmp_path / "sbd", text)
-    return device("*", agents["sbd"], devices=tmp_path / "disk", sbd_path=program, power_timeout=1)
+    return device("*", agents["sbd"], devices=tmp_path / "disk", sbd_path=script(tmp_path / "sbd", text))
 
 
-@pytest.fixture
-def sbd_disk(tmp_path):
-    """What fence_sbd takes for a block device. No device has the numbers 0:0."""
-    try:
-        os.mknod(tmp_path / "disk", stat.S_IFBLK | 0o600, 0)
-    except PermissionError:
-        pytest.skip("only root can make a device file")
-
-
-@pytest.mark.usefixtures("sbd_disk")
-def test_with_sbd_msgwait_passes_after_every_off(sbd_table, tmp_path):
-    (tmp_path / "minority").touch()
-    assert not fence(tmp_path, sbd_table).ok, "the agent reports success, as the slot that it reads says off"
-    (tmp_path / "minority").unlink()
-    assert fence(tmp_path, sbd_table).ok
-    assert (tmp_path / "delivered").read_text() == "\n", "although the slot said off"
-    plug(tmp_path / "n2", "clear")
-    assert fence(tmp_path, sbd_table).ok
-    assert (tmp_path / "delivered").read_text() == "\n\n", "once, and power_timeout did not cut it short"
-
-
-@pytest.mark.usefixtures("sbd_disk")
-def test_a_test_of_sbd_does_not_warn_of_a_time_out_that_a_fence_raises(sbd_table, tmp_path):
-    table, transcript = fencing(sbd_table), []
-    device_for(table.devices_of("n2")[0], table, context(tmp_path), transcript).test(runs=True)
-    assert transcript == ["fence_sbd status: Status: ON"]
+def test_a_msgwait_that_is_too_short_is_lengthened_and_counts_in_the_race(sbd_table, tmp_path):
+    assert "msgwait 12 s is too short for the watchdog, so a fence waits 20 s" in trial(tmp_path, sbd_table).text
+    table = fencing(sbd_table)
+    assert device_for(table.devices_of("n2")[0], table, context(tmp_path)).fence_seconds() == 20
 
 
 def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_table, tmp_path, monkeypatch):
@@ -238,6 +210,8 @@ def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_
         with pytest.raises(DeviceError, match=said):
             ours.check_ready()
 
+    sbd.PROC.mkdir()
+    assert not sbd.watched_identities()
     process(7, "sbd: inquisitor")
     process(8, "sbd: watcher: /dev/other - slot: 0")
     refused("sbd is not watching")
@@ -245,5 +219,6 @@ def test_a_node_is_ready_only_while_sbd_reads_its_slot_and_feeds_a_watchdog(sbd_
     refused("without a watchdog")
     (sbd.PROC / "7" / "fd" / "4").symlink_to("/dev/watchdog")
     refused("the slot of n2, not of n1")
-    process(8, f"sbd: watcher: {tmp_path}/disk - slot: 0 - uuid: 1")
+    process(8, f"sbd: watcher: {tmp_path}/disk - slot: 0 - uuid: {UUID}")
     ours.check_ready()
+    assert sbd.watched_identities() == {UUID}

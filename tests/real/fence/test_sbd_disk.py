@@ -1,4 +1,4 @@
-"""Debian's sbd and fence_sbd on a loop device. The daemon is never started here: it would reset this machine."""
+"""Debian's sbd on loop devices. The daemon is never started here: it would reset this machine."""
 
 import os
 import subprocess
@@ -14,18 +14,30 @@ from tests.real.fence.agents import PACKAGES, agent, device, script
 from tests.real.fence.test_devices import fence, trial
 from tests.real.vm import cache
 
-pytestmark = pytest.mark.apart
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture
-def disk(tmp_path):
-    (tmp_path / "image").write_bytes(bytes(8 << 20))
-    try:
-        path = cache.run("losetup", "--find", "--show", str(tmp_path / "image")).strip()
-    except cache.Unavailable as why:
-        pytest.skip(str(why))
-    yield path
-    cache.run("losetup", "--detach", path)
+def new_disk(tmp_path):
+    paths = []
+
+    def attach():
+        (image := tmp_path / f"image{len(paths) or ''}").write_bytes(bytes(8 << 20))
+        try:
+            paths.append(cache.run("losetup", "--find", "--show", str(image)).strip())
+        except cache.Unavailable as why:
+            pytest.skip(str(why))
+        return paths[-1]
+
+    yield attach
+    for path in paths:
+        cache.run("blockdev", "--setrw", path)
+        cache.run("losetup", "--detach", path)
+
+
+@pytest.fixture
+def disk(new_disk):
+    return new_disk()
 
 
 @pytest.fixture
@@ -60,6 +72,7 @@ def test_a_disk_that_holds_data_is_not_overwritten(tmp_path, disk):
         creations(tmp_path, str(tmp_path / "image"))
 
 
+@pytest.mark.apart
 def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk, program):
     (create,) = creations(tmp_path, disk)
     subprocess.run(create, check=True, capture_output=True)
@@ -71,10 +84,33 @@ def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk,
     tool.run([disk], "allocate", "n2")
     assert (tool.header(disk), tool.slots(disk)) == ((1, 7), {0: "n2"})
     assert trial(tmp_path, table).text == "fence_sbd answers: n2 is on (msgwait 7 s)"
-    for said in ("Powered OFF", "Already OFF"):
+    for _ in ("clear", "off already"):
         result = fence(tmp_path, table)
-        assert (result.ok, said in result.output, result.seconds >= 7) == (True, True, True)
+        assert (result.ok, f"{disk} says off" in result.output, result.seconds >= 7) == (True, True, True)
 
     script(program, "exit 127")
     with pytest.raises(Failure, match="has an sbd header, but sbd cannot read it"):
         creations(tmp_path, disk)
+
+
+def test_of_three_disks_a_fence_needs_two_and_outlasts_the_watchdog(tmp_path, new_disk, program):
+    tool, links = sbd.Sbd(str(program)), [tmp_path / name for name in "abc"]
+    for link in links:
+        link.symlink_to(new_disk())
+        tool.run([str(link)], "-1", "1", "-4", "2", "create")
+        tool.run([str(link)], "allocate", "n2")
+    table = device("*", agent("fence_sbd", tmp_path), devices=",".join(map(str, links)), sbd_path=program)
+    assert len({tool.slot(str(link), "N2").identity for link in links} - {""}) == 3
+    assert trial(tmp_path, table).ok
+
+    # sbd can open these two, and calls its failed writes a delivery. The agent's status is that of the third.
+    for link in links[:2]:
+        cache.run("blockdev", "--setro", str(link))
+    assert "sbd needs 2 of its 3 disks" in fence(tmp_path, table).text
+    assert [tool.slot(str(link), "n2").message for link in links] == ["clear", "clear", "off"]
+
+    cache.run("blockdev", "--setrw", str(links[1]))
+    links[0].unlink()
+    assert "a fence still works with the other disks" in trial(tmp_path, table).text
+    result = fence(tmp_path, table)
+    assert (result.ok, result.seconds >= 6) == (True, True)
