@@ -1,6 +1,5 @@
 """Other cluster stacks that would drive the same kernel. As a program it needs no configuration: for an installer."""
 
-import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,6 +8,7 @@ from xml.etree import ElementTree as ET
 
 import psutil
 
+from libo2cb.config import ConfigError, system_files
 from libo2cb.drivers import traits
 from libo2cb.status.check_line import EXIT_FAILED, CheckLine, failed
 
@@ -25,20 +25,33 @@ def check_other_stacks(
         root: the directory that has /etc, /sys and /var.
         classic_volumes: the engine runs on O2CB, so the service o2cb is needed instead.
     """
-    found = [*_o2cb(driver, root)] if not classic_volumes else []
-    if classic_volumes and not _o2cb_is_enabled(root):
-        do = "set O2CB_ENABLED=true in /etc/default/o2cb; systemctl enable o2cb"
-        found.append(
-            failed("stacks", "the service o2cb is not enabled, so the daemons have no cluster after a boot", do)
-        )
+    try:
+        found = [*(_o2cb_at_boot(root) if classic_volumes else _o2cb(driver, root))]
+    except ConfigError as error:
+        found = [failed("stacks", str(error), f"repair {error.path}")]
     if traits(driver).lockspaces:
         found += [*_pacemaker(root)] or _dlm_controld()  # Pacemaker would start its dlm_controld again
     return found
 
 
+def o2cb_defaults(root: Path = Path("/")) -> dict[str, str]:
+    """The settings that O2CB's init script will use at its next start.
+
+    Raises:
+        ConfigError: /etc/default/o2cb cannot be read.
+    """
+    return system_files.shell_values(system_files.read(root / "etc/default/o2cb"))
+
+
 def _o2cb_is_enabled(root: Path) -> bool:
-    wanted = re.search(r"""^\s*O2CB_ENABLED=["']?true""", _text(root / "etc/default/o2cb"), re.MULTILINE)
+    wanted = o2cb_defaults(root).get("O2CB_ENABLED") == "true"
     return bool(wanted and [*root.glob("etc/systemd/system/*.wants/o2cb.*"), *root.glob("etc/rc[2-5S].d/S*o2cb")])
+
+
+def _o2cb_at_boot(root: Path) -> Iterator[CheckLine]:
+    if not _o2cb_is_enabled(root):
+        do = "set O2CB_ENABLED=true in /etc/default/o2cb; systemctl enable o2cb"
+        yield failed("stacks", "the service o2cb is not enabled, so the daemons have no cluster after a boot", do)
 
 
 def _o2cb(driver: str, root: Path) -> Iterator[CheckLine]:

@@ -317,7 +317,7 @@ def parse(text: str, path: Path = DEFAULT_PATH) -> Config:
     Raises:
         ConfigError: it is not valid TOML, or has invalid settings.
     """
-    data = parse_toml(text, path)
+    data = parse_toml(text, path, Config)
     try:
         return Config.model_validate(data)
     except ValidationError as error:

@@ -6,11 +6,11 @@ import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final, get_args
+from typing import Any, Final, get_args, get_origin
 
 from pydantic import BaseModel, ValidationError
 
-from libo2cb.config.syntax import diagnosis
+from libo2cb.config.syntax import Kind, diagnosis
 from libo2cb.config.text import Key, lines_of
 from libo2cb.config.values import PASSWORD_LIKE, AtKey
 from libo2cb.wording import shown
@@ -99,7 +99,8 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
             return f"must be a list: write  {key[-1]} = {_list(found)}"
         case "int_type" | "float_type" if isinstance(found, str):
             number = re.sub(r"\s*(s|secs?|seconds?)$", "", found.strip())
-            meant = f"write  {key[-1]} = {number}" if re.fullmatch(r"\d+(\.\d+)?", number) else f"not {found!r}"
+            number = re.sub(r"^0+(?=\d)", "", number)
+            meant = f"write  {key[-1]} = {number}" if re.fullmatch(r"[0-9]+(\.[0-9]+)?", number) else f"not {found!r}"
             return f"must be a number, without quotes or a unit: {meant}"
         case "string_type" if isinstance(found, int | float):
             return f"must be a string in quotes, not {found!r}"
@@ -150,9 +151,30 @@ def _choices(key: tuple[str | int, ...], root: type[BaseModel]) -> str:
     return f" ({' or '.join(repr(value) for value in values)})"
 
 
-def syntax_problem(message: str, text: str) -> Problem:
+def _kind(key: Key, root: type[BaseModel]) -> Kind | None:
+    """What the value of a key has to be; None if the key is unknown."""
+    names = [part for part in key if isinstance(part, str)]
+    if names[:3] == ["fencing", "device", "options"]:
+        return "option" if names[3:] else "options"
+    types: list[Any] = [root]
+    for name in names:
+        tables = (it for it in types if isinstance(it, type) and issubclass(it, BaseModel))
+        if (field := next((it.model_fields.get(name) for it in tables), None)) is None:
+            return None
+        types = [*_types(field.annotation)]
+    kinds: dict[type, Kind] = {tuple: "list", bool: "truth", int: "number", float: "number"}
+    return next((kind for wanted, kind in kinds.items() if wanted in types), "string")
+
+
+def _types(annotation: Any) -> Iterator[Any]:
+    yield get_origin(annotation) or annotation
+    for argument in get_args(annotation):
+        yield from _types(argument)
+
+
+def syntax_problem(message: str, text: str, root: type[BaseModel] | None = None) -> Problem:
     """Convert the TOML parser's error message into a Problem with a suggested correction."""
-    what, line = diagnosis(message, text)
+    what, line = diagnosis(message, text, lambda key: _kind(key, root) if root else None)
     return Problem("", f"is not valid TOML: {_masked(what)}", line)
 
 

@@ -5,6 +5,8 @@ import tomllib
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
+from pydantic import BaseModel
+
 from libo2cb.config.problems import ConfigError, Problem, syntax_problem
 from libo2cb.config.text import decode, exceeded_limit, plain, stray_byte
 
@@ -17,8 +19,8 @@ def refuse(path: Path, why: str, line: int | None = None) -> NoReturn:
     raise ConfigError(path, (Problem("", why, line),))
 
 
-def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
-    """Read and decode a file, which may be a pipe.
+def read_bytes(path: Path, max_bytes: int) -> bytes:
+    """Read a file, which may be a pipe.
 
     Raises:
         ConfigError: it cannot be read, or is too large.
@@ -32,14 +34,23 @@ def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
         refuse(path, f"cannot be read: {error.strerror}")
     if len(raw) > max_bytes:
         refuse(path, f"is larger than {max_bytes} bytes: is it the right file?")
+    return raw
+
+
+def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
+    """Read and decode a file, which may be a pipe.
+
+    Raises:
+        ConfigError: it cannot be read, or is too large.
+    """
     try:
-        return decode(raw)
+        return decode(read_bytes(path, max_bytes))
     except UnicodeDecodeError:
         refuse(path, "is truncated UTF-16: save it again as UTF-8")
 
 
-def parse_toml(text: str, path: Path) -> dict[str, Any]:
-    """Parse TOML. `path` is used in error messages.
+def parse_toml(text: str, path: Path, root: type[BaseModel] | None = None) -> dict[str, Any]:
+    """Parse TOML. `path` and the model `root` are used in error messages.
 
     Raises:
         ConfigError: it is not valid TOML, or exceeds the limits.
@@ -52,4 +63,4 @@ def parse_toml(text: str, path: Path) -> dict[str, Any]:
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise ConfigError(path, (syntax_problem(str(error), text),)) from error
+        raise ConfigError(path, (syntax_problem(str(error), text, root),)) from error

@@ -34,6 +34,7 @@ _PART: Final = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+_NUMBER: Final = re.compile(r"(=[ \t]*+)([+-]?(?:\d|inf|nan)[\w.+-]*+)")
 _TOKEN: Final = re.compile(r"(?P<word>[\w+-]+)|[\[\]{}=,.]|\n\s*")
 
 
@@ -132,6 +133,20 @@ def statements(text: str) -> Iterator[tuple[int, str]]:
             line += text.count("\n", begin, part.end())
             begin = part.end()
     yield line, text[begin:]
+
+
+def without_comments(text: str) -> str:
+    """Return the text without its comments."""
+    return _PART.sub(lambda part: "" if part["comment"] else part[0], text)
+
+
+def with_numbers_quoted(text: str) -> str:
+    """Return valid TOML in which each number that is the value of a key is a string, spelled as it was typed."""
+    pieces, end = [], 0
+    for part in (*(it for it in _PART.finditer(text) if it["comment"] or it["string"]), None):
+        pieces += [_NUMBER.sub(r'\1"\2"', text[end : part.start() if part else None]), part[0] if part else ""]
+        end = part.end() if part else end
+    return "".join(pieces)
 
 
 def stray_byte(text: str) -> int | None:
