@@ -51,10 +51,22 @@ class OldDevice:
 
 @dataclass(slots=True)
 class DlmConf:
-    """The file's contents, in order. Devices are keyed by name."""
+    """The file's contents, in order.
+
+    Attributes:
+        settings: those that are in force.
+        devices: by name. A further device of the same name has its line in the key too.
+        ignored: for each line that dlm_controld does not use, the line that it uses instead.
+    """
 
     settings: list[Setting] = field(default_factory=list)
     devices: dict[str, OldDevice] = field(default_factory=dict)
+    ignored: dict[int, int] = field(default_factory=dict)
+
+
+def is_off(value: str) -> bool:
+    """Whether dlm_controld takes a value for "off". It reads a number, so "yes" is off too."""
+    return not re.match(r"[+-]?0*[1-9]", value)
 
 
 def is_dlm_conf(path: Path, text: str) -> bool:
@@ -81,7 +93,19 @@ def parse_dlm_conf(text: str, path: Path) -> DlmConf:
             _read_line(conf, number, re.split(r"\s#", line, maxsplit=1)[0].rstrip())
         except ValueError as error:
             refuse(path, str(error), number)
+    _drop_overridden(conf)
     return conf
+
+
+def _drop_overridden(conf: DlmConf) -> None:
+    """Of a setting the last line counts. dlm_controld reads no device after a fence_all."""
+    last = {setting.name: setting.line for setting in conf.settings if setting.name not in _SECTIONS}
+    conf.ignored |= {it.line: last[it.name] for it in conf.settings if last.get(it.name, it.line) != it.line}
+    conf.settings = [setting for setting in conf.settings if setting.line not in conf.ignored]
+    if for_all := conf.devices.get(""):
+        others = (device for device in conf.devices.values() if device is not for_all)
+        conf.ignored |= {device.arguments.line: for_all.arguments.line for device in others}
+        conf.devices = {"": for_all}
 
 
 def _read_line(conf: DlmConf, number: int, line: str) -> None:
@@ -93,10 +117,7 @@ def _read_line(conf: DlmConf, number: int, line: str) -> None:
         case ["device", name, agent, *words] if "=" not in name + agent:
             _add(conf, OldDevice(name, agent, _arguments(number, words)))
         case ["connect", name, *words] if "=" not in name:
-            arguments = _arguments(number, words)
-            if not re.fullmatch(r"[0-9]{1,10}", node := arguments.values.pop("node", "")):
-                raise ValueError("connect needs node=NODEID")
-            _device(conf, name).nodes[int(node)] = arguments
+            _connect(conf, name, _arguments(number, words))
         case ["unfence", name]:
             _device(conf, name).unfence = True
         case ["unfence_all" | "unfence_all=1"]:
@@ -118,16 +139,24 @@ def _arguments(number: int, words: list[str]) -> Arguments:
     return Arguments(number, {key: value for key, _, value in pairs})
 
 
+def _connect(conf: DlmConf, name: str, arguments: Arguments) -> None:
+    """Of two lines for one node, the first counts."""
+    if not re.fullmatch(r"[0-9]{1,10}", node := arguments.values.pop("node", "")):
+        raise ValueError("connect needs node=NODEID")
+    if (first := _device(conf, name).nodes.setdefault(int(node), arguments)) is not arguments:
+        conf.ignored[arguments.line] = first.line
+
+
 def _add(conf: DlmConf, device: OldDevice) -> None:
-    if earlier := conf.devices.get(device.name):
-        raise ValueError(f"{shown(device.name) or 'fence_all'} is also defined in line {earlier.arguments.line}")
-    if conf.devices and (not device.name or "" in conf.devices):
+    if conf.devices and not device.name and "" not in conf.devices:
         raise ValueError("fence_all and device lines are mutually exclusive: remove one kind")
-    conf.devices[device.name] = device
+    conf.devices[f"{device.name} {device.arguments.line}" if device.name in conf.devices else device.name] = device
 
 
 def _device(conf: DlmConf, name: str) -> OldDevice:
-    if name not in conf.devices:
-        wanted = f"device {shown(name)}" if name else "fence_all"
-        raise ValueError(f'no line "{wanted} AGENT" comes before it')
-    return conf.devices[name]
+    """The latest of this name."""
+    for device in reversed(conf.devices.values()):
+        if device.name == name:
+            return device
+    wanted = f"device {shown(name)}" if name else "fence_all"
+    raise ValueError(f'no line "{wanted} AGENT" comes before it')

@@ -14,9 +14,10 @@ from statistics import mode
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
+from libo2cb.check.stacks import o2cb_defaults
 from libo2cb.check.volumes import FSTAB_OPTIONS
 from libo2cb.cluster_conf import MAX_BYTES, OldCluster, parse_cluster_conf
-from libo2cb.config import Config, Engine, Kernel
+from libo2cb.config import Config, Engine, Kernel, system_files
 from libo2cb.config.reading import read_text
 from libo2cb.config.text import plain
 from libo2cb.ctl.convert_dlm import translate
@@ -30,6 +31,7 @@ from libo2cb.tools import common
 
 EXAMPLES: Final = "ocfs2_ctl convert /etc/ocfs2/cluster.conf\nocfs2_ctl convert /etc/dlm/dlm.conf"
 DEFAULTS: Final = (Path("/etc/ocfs2/cluster.conf"), Path("/etc/dlm/dlm.conf"))
+DLM_DEFAULTS: Final = Path("/etc/default/dlm")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,7 +50,10 @@ def convert(path: Path) -> int:
     text = plain(read_text(path, MAX_BYTES))
     if is_dlm_conf(path, text):
         conf = parse_dlm_conf(text, path)
-        common.print_result(translate(conf, _node_names() if any(d.nodes for d in conf.devices.values()) else {}))
+        names = _node_names() if any(d.nodes for d in conf.devices.values()) else {}
+        defaults = system_files.systemd_values(system_files.systemd_assignments(system_files.read(DLM_DEFAULTS)))
+        options = defaults.get("DLM_CONTROLD_OPTS")
+        common.print_result(translate(conf, names, options.value if options else ""))
         return 0
     clusters = parse_cluster_conf(text, path)
     for cluster in clusters:
@@ -114,7 +119,8 @@ kind = "corosync"
 [kernel]
 driver = "dlm"
 
-# A failed node no longer resets itself. Its volumes wait for you, until you set up fence agents.
+# A failed node no longer resets itself. Its volumes wait for you, until you set up fencing:
+# see `ocfs2_ctl fence setup --help`.
 [fencing]
 kind = "manual"
 
@@ -144,5 +150,13 @@ def _remarks(cluster: OldCluster, port: int) -> Iterator[str]:
         yield f"node_count is {cluster.counted}, but the file has {len(cluster.nodes)}: check that no node is missing."
     if any(node.port != port for node in cluster.nodes):
         yield f"The nodes have different ports. From now on all use {port}."
+    idle = o2cb_defaults().get("O2CB_IDLE_TIMEOUT_MS", "")
+    yield (
+        f"O2CB waited {idle if idle.isdecimal() else 30000} ms for a silent node, and corosync waits about 3000. If"
+        " your network can stall for longer, set totem.token."
+    )
+    yield "There is no disk heartbeat any more: a node that loses the storage gets I/O errors, and is not reset for it."
+    if len(cluster.nodes) == TWO:
+        yield "With two_node, a cold start needs both nodes."
     if cluster.global_heartbeat:
         yield "Devices that hold nothing but the global heartbeat are no longer needed."

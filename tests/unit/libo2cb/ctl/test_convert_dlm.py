@@ -54,7 +54,7 @@ def test_settings_and_devices_are_carried_over():
 
 
 def test_what_has_no_equivalent_is_named():
-    assert re.findall(r"(\w+): NO EQUIVALENT", converted(CONF)) == ["protocol", "colour", "lockspace", "master"]
+    assert re.findall(r"(\w+): NO EQUIVALENT", converted(CONF)) == ["protocol", "colour", "lockspace", "master", "san"]
 
 
 @pytest.mark.parametrize("value", ["0", "1"])
@@ -62,7 +62,7 @@ def test_each_option_of_the_manual_is_known(value):
     printed = converted("".join(f"{name}={value}\n" for name in DOCUMENTED.split()))
     assert re.findall(r"^# line \d+: (\w+)", printed, re.MULTILINE) == DOCUMENTED.split()
     assert "not in dlm.conf" not in printed
-    assert parse(printed).fencing.kind == "manual", "never none, which loses data"
+    assert parse(printed).fencing.kind == ("manual" if value == "0" else "pacemaker"), "never none, which loses data"
 
 
 def test_passwords_are_not_printed():
@@ -81,7 +81,6 @@ def test_fence_all_serves_every_node():
 @pytest.mark.parametrize(
     "text",
     [
-        "fence_all dlm_stonith",
         "fence_all /usr/local/bin/cut-power",
         "device a:1 fence_apc\nconnect a:1 node=1\ndevice a:2 /root/cut\nconnect a:2 node=1",
     ],
@@ -103,7 +102,6 @@ def test_a_value_beyond_our_limits_is_named():
         ("device a fence_x\nconnect a port=1", "line 2: connect needs node=NODEID"),
         ("device a fence_x password=my s3cret", "line 1: agent arguments"),
         ("device fence_x password=s3cret", "line 1: is neither NAME=VALUE"),
-        ("device a fence_x\ndevice a fence_y", "line 2: a is also defined in line 1"),
         ("device a fence_x\nfence_all fence_y", "line 2: fence_all and device lines are mutually exclusive"),
     ],
 )
@@ -118,3 +116,63 @@ def test_the_command_tells_the_file_from_a_cluster_conf(tmp_path, capsys, name, 
     (tmp_path / name).write_text(text, "utf-16")
     assert main(["convert", str(tmp_path / name)]) == 0
     assert parse(capsys.readouterr().out).timeouts.join_delay == (7 if "7" in text else 30)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "log_debug=1\nfence_all dlm_stonith",
+        "fence_all /usr/sbin/dlm_stonith",
+        "post_join_delay=10\nprotocol=tcp",
+        "enable_fencing=0\nenable_fencing=1",
+        "device a fence_apc\nconnect a node=1\n\ndevice b dlm_stonith\nconnect b node=1",
+    ],
+)
+def test_fencing_through_pacemaker_stays_with_pacemaker(text):
+    assert parse(converted(text)).fencing.kind == "pacemaker"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "fence_all /bin/true",
+        "fence_all /bin/false",
+        "device a true\nconnect a node=1",
+        "enable_fencing=0\ndevice a fence_apc\nconnect a node=1",
+    ],
+)
+def test_what_fenced_nothing_becomes_manual_fencing_and_never_a_command(text):
+    printed = converted(text)
+    assert parse(printed).fencing.kind == "manual"
+    assert "fencing.command" not in printed
+
+
+def plugs(text):
+    return [(d.level, dict(d.options)["plug"]) for d in parse(converted(text, {1: "n1"})).fencing.devices_of("n1")]
+
+
+def test_duplicate_lines_mean_what_they_mean_to_dlm_controld():
+    twice = "device p fence_apc\nconnect p node=1 port=1\nconnect p node=1 port=2\n"
+    assert plugs(twice) == [(1, "1")]
+    assert "line 3: left out: dlm_controld uses line 2 instead" in converted(twice)
+    assert plugs(f"{twice}\ndevice p fence_apc\nconnect p node=1 port=3") == [(1, "1"), (2, "3")]
+    assert plugs(f"fence_all fence_apc port=7\nfence_all fence_apc port=8\n{twice}") == [(1, "7")]
+    assert parse(converted("daemon_debug=1\ndaemon_debug=0")).log.level == "info"
+
+
+def test_only_neighbours_with_a_colon_are_switched_together():
+    names = ("a", "a:1", "a:2", "b", "a:3")
+    text = "".join(f"device {name} fence_apc\nconnect {name} node=1 port={n}\n\n" for n, name in enumerate(names))
+    assert [level for level, _ in plugs(text)] == [1, 2, 2, 3, 4]
+
+
+def test_the_result_is_what_the_manual_recommends_and_losses_are_named():
+    text = "device p fence_apc\nconnect p node=1 port=1\nconnect p node=2 port=2 delay=15\nunfence p"
+    printed = converted(text, {1: "n1", 2: "n2"})
+    fencing = parse(printed).fencing
+    assert (fencing.survivor, fencing.delay, fencing.devices_of("n2")[0].options) == ("n2", 20, (("plug", "2"),))
+    assert "fence unfence` after each boot" in printed
+    assert "Add a device for n3" in converted(text, {1: "n1", 2: "n2", 3: "n3"})
+    assert "key_value" in dict(parse(converted("fence_all fence_scsi")).fencing.device[0].options)
+    assert "key_value =" not in converted("device s fence_scsi\nconnect s node=1 port=n1"), "that changes its key"
+    assert "DLM_CONTROLD_OPTS" in translate(parse_dlm_conf("", Path("dlm.conf")), {}, "-f0")
