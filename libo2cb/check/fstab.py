@@ -7,6 +7,7 @@ from typing import Final
 
 from libo2cb.drivers import traits
 from libo2cb.tools import mount_options
+from libo2cb.wording import describe_invisible
 from protocol.frozen import frozen
 
 CLUSTER_TYPES: Final = ("ocfs2", "gfs2")
@@ -40,6 +41,8 @@ class FstabLine:
         fstype: the third field.
         mount_point: the second field.
         numbers: the remaining fields, which should be the dump frequency and the fsck pass.
+        garbled: why its fields are not where its author means them to be; None if they are.
+        group: the volume group of its device, where that is known otherwise than by the source's spelling.
     """
 
     number: int
@@ -48,6 +51,8 @@ class FstabLine:
     fstype: str = "ocfs2"
     mount_point: str = "/mnt"
     numbers: tuple[str, ...] = ()
+    garbled: Mistake | None = None
+    group: str = ""
 
     def values(self, *names: str) -> list[str]:
         """The values of all options NAME=VALUE with one of these names."""
@@ -70,11 +75,8 @@ class FstabLine:
 
     @property
     def volume_group(self) -> str:
-        """The volume group that the source names; empty if it is not the path of a logical volume."""
-        if found := re.fullmatch(r"/dev/mapper/((?:[^-/]|--)+)-(?:[^-/]|--)+", self.source):
-            return found[1].replace("--", "-")
-        found = re.fullmatch(r"/dev/(?!mapper/|disk/|md/|block/)([^/]+)/[^/]+", self.source)
-        return found[1] if found else ""
+        """The volume group of its device; empty if that is not known to be a logical volume."""
+        return self.group or group_of(self.source)
 
     @property
     def automatic(self) -> bool:
@@ -85,7 +87,7 @@ class FstabLine:
     def names_the_cluster(self) -> bool:
         """Whether its type or its options show that it needs the cluster."""
         by_type = any(fstype in CLUSTER_TYPES for fstype in self.fstype.lower().split(","))
-        return by_type or any(map(_CLUSTER_UNIT_PREFIX.match, self.named_units))
+        return by_type or bool(self.garbled) or any(map(_CLUSTER_UNIT_PREFIX.match, self.named_units))
 
     @property
     def is_remote(self) -> bool:
@@ -99,17 +101,60 @@ class FstabLine:
         return inside or bool(bound)
 
 
+def group_of(path: str) -> str:
+    """The volume group that a path names; empty if it is not the name of a logical volume."""
+    mapped = r"/dev/(?:mapper/|disk/by-id/dm-name-)((?:[^-/]|--)+)-(?:[^-/]|--)+"
+    if found := re.fullmatch(mapped, path):
+        return found[1].replace("--", "-")
+    found = re.fullmatch(r"/dev/(?!mapper/|disk/|md/|block/|drbd/)([^/]+)/[^/]+", path)
+    return found[1] if found else ""
+
+
+def fields_of(line: str) -> list[str]:
+    """Split a line as mount(8) and systemd do: at blanks and tabs only, whatever the quotes."""
+    return re.findall(r"[^ \t]+", line.removesuffix("\r"))
+
+
 def parse(text: str) -> list[FstabLine]:
-    """All entries."""
+    """All entries, and the lines that were meant as an entry for a cluster filesystem."""
     found = []
     for number, line in enumerate(text.split("\n"), 1):
-        source, point, fstype, options, *rest = [*line.split(), "", "", "", ""]
-        if fstype and not source.startswith("#"):
-            source = re.sub(r"""=(["'])(.*)\1$""", r"=\2", _unescaped(source))
-            source = re.sub(r"^(PARTUUID|PARTLABEL|ID)=", lambda m: f"/dev/disk/by-{m[1].lower()}/", source)
-            numbers = tuple(" ".join(rest).partition("#")[0].split())
-            found.append(FstabLine(number, source, tuple(options.split(",")), fstype, _unescaped(point), numbers))
+        fields = fields_of(line)
+        if not fields or fields[0].startswith("#"):
+            continue
+        source, point, fstype, options, *rest = [*fields, "", "", ""]
+        if (garbled := _garbled(fields)) or fstype:
+            source = re.sub(r"""^(\w+=)(["'])(.*)\2$""", r"\1\3", _unescaped(source))
+            source = re.sub(r"^(PARTUUID|PARTLABEL|ID)=(.*)", lambda m: udev_link(m[1], m[2]), source)
+            numbers = tuple(fields_of(" ".join(rest).partition("#")[0]))
+            found.append(
+                FstabLine(number, source, tuple(options.split(",")), fstype, _unescaped(point), numbers, garbled)
+            )
     return found
+
+
+def udev_link(tag: str, value: str) -> str:
+    """The link that systemd waits for when a source is TAG=VALUE."""
+    escaped = re.sub(r"[^\w#+.:=@\x80-\U0010ffff-]", lambda m: f"\\x{ord(m[0]):02x}", value)
+    return f"/dev/disk/by-{tag.lower()}/{escaped}"
+
+
+def _garbled(fields: list[str]) -> Mistake | None:
+    """Judge a line that has the word ocfs2 or gfs2, but not as its type."""
+    text = " ".join(fields).partition(" #")[0]
+    words = "".join(c for c in text if c.isprintable() or c.isspace()).split()
+    at = next((index for index, word in enumerate(words) if index and word.lower() in CLUSTER_TYPES), 0)
+    if not at or words[0].startswith("#") or (fields[2:3] == [words[at]] and text[0].isprintable()):
+        return None
+    if hidden := next((c for c in text if not c.isprintable()), ""):
+        name = describe_invisible(hidden) or f"U+{ord(hidden):04X}"
+        return f"it contains an invisible character, {name}, which does not separate fields", "type the line anew"
+    if at == 1:
+        return f"a field is missing before {words[at]}", "write DEVICE MOUNTPOINT TYPE OPTIONS 0 0"
+    return (
+        f"{words[at]} is field {at + 1}, and the type is field 3",
+        r"write \040 for a space, also in quotes",
+    )
 
 
 def _unescaped(field: str) -> str:

@@ -14,7 +14,9 @@ from uuid import UUID
 
 from libo2cb.check import fstab as fstab_rules
 from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
+from libo2cb.config import system_files
 from libo2cb.drivers import traits
+from libo2cb.fence.scsi import topology
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
 from libo2cb.kernel.superblock import (
     MAX_SHORT_NODE_ID,
@@ -29,7 +31,7 @@ from libo2cb.kernel.superblock import (
 from libo2cb.status.check_line import CheckLine, failed, note, passed
 from libo2cb.status.human import counted
 from libo2cb.threads import in_thread
-from protocol.frozen import EMPTY
+from protocol.frozen import EMPTY, replace
 
 __all__ = ["FSTAB_OPTIONS", "FstabLine", "block_devices", "check_volumes", "parse_fstab", "read_all"]
 
@@ -44,6 +46,32 @@ Seen: TypeAlias = Mapping[str, Volume | SuperblockError]
 def parse_fstab(text: str) -> list[FstabLine]:
     """The entries of type ocfs2."""
     return [line for line in fstab_rules.parse(text) if line.fstype == "ocfs2"]
+
+
+def device_path(source: str) -> str:
+    """The path of a source. That of a label or a UUID is udev's link."""
+    tag, _, value = source.partition("=")
+    return fstab_rules.udev_link(tag, value) if tag in {"LABEL", "UUID"} else source
+
+
+def read_fstab(path: Path = Path("/etc/fstab")) -> list[FstabLine]:
+    """All entries, each with the volume group that the kernel shows for its device.
+
+    Raises:
+        ConfigError: the file cannot be read.
+    """
+    found = []
+    for line in fstab_rules.parse(system_files.read(path)):
+        source = device_path(line.source)
+        device = topology.in_sysfs(source) if source.startswith("/dev/") else None
+        found.append(replace(line, group=topology.volume_group(device)) if device else line)
+    return found
+
+
+def fstab_devices(fstab: Iterable[FstabLine]) -> list[str]:
+    """The sources that may be read. Others are left alone: that of a bind mount may be on a frozen volume."""
+    paths = ((device_path(line.source), line.fstype in fstab_rules.CLUSTER_TYPES) for line in fstab)
+    return [path for path, clustered in paths if path.startswith("/" if clustered else "/dev/")]
 
 
 def block_devices() -> Iterator[str]:
@@ -201,7 +229,8 @@ def _why_unmountable(path: str, volume: Volume, driver: str, stack: str, cluster
 def _has_tag(volume: Volume, source: str) -> bool:
     """Whether a source names the volume by label or by UUID, however the UUID is spelled."""
     uuid = re.sub(r"^(UUID=|/dev/disk/by-uuid/)(.*)", lambda m: "UUID=" + m[2].replace("-", "").upper(), source)
-    return uuid == f"UUID={volume.uuid}" or source in {f"LABEL={volume.label}", f"/dev/disk/by-label/{volume.label}"}
+    labels = {f"LABEL={volume.label}", fstab_rules.udev_link("LABEL", volume.label)}
+    return uuid == f"UUID={volume.uuid}" or source in labels
 
 
 def _matching(source: str, seen: Seen) -> list[Volume]:
@@ -220,8 +249,12 @@ def _check_fstab(
     ocfs2_driver: str,
 ) -> Iterator[CheckLine]:
     clustered: list[FstabLine] = []
-    for line in fstab:
-        found = _matching(line.source, seen)
+    for typed in fstab:
+        if typed.garbled:
+            yield failed("fstab", f"/etc/fstab line {typed.number}: {typed.garbled[0]}", typed.garbled[1])
+            continue
+        found = _matching(typed.source, seen)
+        line = _with_group(typed, found, seen)
         if not (line.names_the_cluster or found or line.volume_group in shared_groups):
             continue
         volume = found[0] if found else None
@@ -238,11 +271,17 @@ def _check_fstab(
             clustered.append(line)
         yield from (failed("fstab", f"/etc/fstab line {line.number}: {what}", do) for what, do in mistakes)
     for line in fstab:
-        if mistake := next(_overlaps(line, clustered), None):
+        if not line.garbled and (mistake := next(_overlaps(line, clustered), None)):
             yield failed("fstab", f"/etc/fstab line {line.number}: {mistake[0]}", mistake[1])
     if any("nofail" in line.options and line.fstype == "ocfs2" for line in fstab):
         what = "a manual mount may fail: ocfs2-tools 1.8.7 passes nofail to the kernel, which refuses it"
         yield note("fstab", what, "mount with: systemctl start MOUNTPOINT")
+
+
+def _with_group(line: FstabLine, found: Sequence[Volume], seen: Seen) -> FstabLine:
+    """A UUID, a label or /dev/dm-3 names no volume group, but another path to the same volume does."""
+    groups = {fstab_rules.group_of(path) for path, it in seen.items() if it in found} - {""}
+    return replace(line, group=groups.pop()) if len(groups) == 1 and not line.volume_group else line
 
 
 def _type_of(volume: Volume) -> str:
@@ -251,13 +290,15 @@ def _type_of(volume: Volume) -> str:
 
 def _missing_source(line: FstabLine, seen: Seen) -> Iterator[CheckLine]:
     """Superblocks of other types than ocfs2 and gfs2 are not read, so of those only a missing device is known."""
-    error = seen.get(line.source)
+    error = seen.get(device_path(line.source))
     if line.fstype not in fstab_rules.CLUSTER_TYPES and not isinstance(error, Unreadable):
         return
     if isinstance(error, NotOcfs2):
         why = f"{line.source} contains no {line.fstype} filesystem"
+    elif isinstance(error, SuperblockError) and line.source.startswith("/"):
+        why = error.head()
     else:
-        why = error.head() if isinstance(error, SuperblockError) else f"no device here has {line.source}"
+        why = f"no device here has {line.source}"
     units = [f"ocfs2-lvm@{group}.service" for group in line.started_groups if not isinstance(error, NotOcfs2)]
     do = f"systemctl start {shlex.join(units)}" if units else "attach the storage"
     grade = failed if line.automatic and not units else note
@@ -280,9 +321,10 @@ def _source_mistakes(line: FstabLine, found: Sequence[Volume], cluster: str) -> 
 
 def _overlaps(line: FstabLine, clustered: Sequence[FstabLine]) -> Iterator[Mistake]:
     """Conflicts of any line with those that need the cluster."""
-    for other in (each for each in clustered if each is not line):
+    numbers = {each.number for each in clustered}
+    for other in (each for each in clustered if each.number != line.number):
         same_place = Path(line.mount_point) == Path(other.mount_point)
-        if same_place and (line not in clustered or other.number < line.number):
+        if same_place and (line.number not in numbers or other.number < line.number):
             yield f"line {other.number} has the same mount point, and systemd uses only the first", "remove one of them"
         elif line.automatic and not line.is_remote and line.is_below(other):
             what = f"it depends on the cluster mount {other.mount_point}, but systemd orders it before the network"

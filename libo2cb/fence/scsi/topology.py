@@ -1,6 +1,7 @@
 """Which disks lie under a volume, by sysfs and LVM. A reservation protects only the disks that it is made on."""
 
 import os
+import re
 import stat
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
@@ -32,7 +33,7 @@ def in_sysfs(path: str) -> Path | None:
     """The directory of a block device; None if the path is not one."""
     try:
         status = Path(path).stat()
-    except OSError:
+    except (OSError, ValueError):
         return None
     return by_number(status.st_rdev) if stat.S_ISBLK(status.st_mode) else None
 
@@ -47,6 +48,12 @@ def attribute(device: Path, name: str) -> str:
     with suppress(OSError):
         return (device / name).read_text(errors="replace").strip()
     return ""
+
+
+def volume_group(device: Path) -> str:
+    """That of a logical volume; empty for any other device."""
+    group = re.match(r"(?:[^-]|--)+", attribute(device, "dm/name"))
+    return group[0].replace("--", "-") if group and attribute(device, "dm/uuid").startswith("LVM-") else ""
 
 
 def below(device: Path) -> list[Path]:

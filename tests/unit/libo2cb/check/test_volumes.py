@@ -10,10 +10,11 @@ from tempfile import NamedTemporaryFile
 import pytest
 
 from libo2cb.check import fstab
-from libo2cb.check.volumes import check_volumes, identities, parse_fstab, read_all
+from libo2cb.check.volumes import check_volumes, identities, parse_fstab, read_all, read_fstab
 from libo2cb.engine.kinds import remedies_for
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import NotOcfs2, Superblock
+from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 VM = Superblock("AB" * 16, "my vm", 4096, 4096, 4, "cman", "prod", False)
 OTHER = replace(VM, uuid="CD" * 16, label="other")
@@ -155,3 +156,48 @@ def test_a_gfs2_superblock_is_recognised():
 def test_advice_to_shorten_the_clusters_name_covers_gfs2_and_lvm_only_where_they_can_be_in_use():
     assert re.search("tunegfs2.*vgchange", remedies_for("corosync", "dlm").cluster)
     assert "GFS2" not in remedies_for("corosync", "classic").cluster + remedies_for("sandbox", "dlm").cluster
+
+
+def verdict(text, seen):
+    lines = check_volumes(seen, fstab.parse(text), (), driver="dlm", cluster="prod", nodes=3, shared_groups=["my-vg"])
+    return [(line.grade, line.what, line.do) for line in lines if line.topic == "fstab"]
+
+
+@pytest.mark.parametrize("options", [GOOD, ON_LVM, ON_LVM.replace("my-vg", "other")])
+@pytest.mark.parametrize(
+    "source", [f"UUID={VM_UUID}", r"LABEL=my\040vm", r"/dev/disk/by-label/my\x20vm", "/dev/dm-3", "/dev/my-vg/vm"]
+)
+def test_the_verdict_on_a_logical_volume_does_not_depend_on_its_name(source, options):
+    seen = dict.fromkeys(("/dev/mapper/my--vg-vm", "/dev/dm-3", "/dev/my-vg/vm"), VM)
+    found = verdict(f"{source} /m ocfs2 {options}", seen)
+    assert found == verdict(f"/dev/mapper/my--vg-vm /m ocfs2 {options}", seen)
+    assert bool(found) == (options != ON_LVM)
+
+
+def test_the_kernel_tells_the_volume_group_of_any_filesystem(tmp_path, monkeypatch):
+    sysfs = Sysfs(tmp_path, monkeypatch)
+    sysfs.mapped("1234", "LVM-x")  # the made-up sysfs goes by the last part of a path
+    (sysfs.sys / "1234" / "dm" / "name").write_text("my--vg-data\n")
+    (tmp_path / "fstab").write_text("UUID=1234 /data ext4 defaults\nUUID=5678 / ext4 defaults\n")
+    assert [line.volume_group for line in read_fstab(tmp_path / "fstab")] == ["my-vg", ""]
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        (f"/dev/a\u00a0/m\u00a0ocfs2 {GOOD} 0 0", "type the line anew"),
+        (f"/dev/a\u00a0/m\u00a0ocfs2\u00a0{GOOD}", "type the line anew"),
+        (f"\ufeff/dev/a /m ocfs2 {GOOD}", "type the line anew"),
+        (f'LABEL="my vm" /m ocfs2 {GOOD} 0 0', r"\040"),
+        (f"/dev/a /srv/my vm gfs2 {GOOD} 0 0", r"\040"),
+        (f"/dev/a ocfs2 {GOOD} 0 0", "MOUNTPOINT"),
+    ],
+)
+def test_a_line_whose_fields_have_shifted_gets_one_complaint_that_names_the_cause(text, advice):
+    ((grade, _, do),) = verdict(text, {"/dev/a": VM})
+    assert (grade, advice in do) == ("wrong", True)
+
+
+def test_the_word_ocfs2_elsewhere_is_no_mistake():
+    text = f"/dev/b /ocfs2 ext4 defaults 0 0 # was ocfs2\nocfs2 /t tmpfs defaults\n/dev/a /a\u00a0b ocfs2 {GOOD}"
+    assert not verdict(text, {"/dev/a": VM})
