@@ -13,7 +13,7 @@ from tests.real.vm.machine import SOURCE
 DEBIAN = SOURCE / "debian"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
 PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
-PLACES += ("/run/ocfs2/stack", "/etc/ocfs2")
+PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2")
 
 
 class Node:
@@ -67,6 +67,16 @@ def test_a_volume_that_only_a_container_holds_is_busy(node, mounted_on_the_host)
     assert done.returncode == 1
     assert f"still busy after 0 s: {UUID}" in done.stderr
     assert node.calls("systemctl") == ["stop -- /srv/a b"] * mounted_on_the_host
+
+
+def test_a_gfs2_volume_that_was_made_local_stays_mounted(node):
+    node.file("/table", "/dev/sdb /local gfs2 rw 8:16\n/dev/sdc /shared gfs2 rw 8:160\n")
+    for name, number, protocol in (("sdb", "8:16", "lock_nolock"), ("prod:web", "8:160", "lock_dlm")):
+        node.file(f"/sys/fs/gfs2/{name}/id", f"{number}\n")
+        node.file(f"/sys/fs/gfs2/{name}/lock_module/proto_name", f"{protocol}\n")
+    node.program("findmnt", "cat table")
+    node.program("systemctl", "sed -i /shared/d table")
+    assert (node.run("unmount").returncode, node.calls("systemctl")) == (0, ["stop -- /shared"])
 
 
 def test_the_unmount_ends_when_the_lockspace_does(node):
