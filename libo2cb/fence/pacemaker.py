@@ -11,6 +11,8 @@ from libo2cb.fence.secret_file import DeviceError
 
 MAX_OUTPUT_BYTES: Final = 16 * 1024 * 1024
 _STORAGE_AGENTS: Final = frozenset({"fence_scsi", "fence_mpath"})
+_ENABLED: Final = ("fencing-enabled", "stonith-enabled")
+"""Pacemaker 3.0.2 has renamed the option, and prefers the new name."""
 
 
 class History(NamedTuple):
@@ -29,14 +31,16 @@ class FenceSetup(NamedTuple):
     """What Pacemaker's configuration says about fencing.
 
     Attributes:
-        enabled: stonith-enabled.
+        enabled: fencing is not switched off.
         storage_devices: the ids of devices that cut a node off from the storage.
         delayed: a device has pcmk_delay_base, pcmk_delay_max or delay.
+        option: the name of the cluster option that decides `enabled`.
     """
 
     enabled: bool
     storage_devices: tuple[str, ...]
     delayed: bool
+    option: str = _ENABLED[-1]
 
 
 def history(timeout: float) -> dict[str, History]:
@@ -69,7 +73,8 @@ def reboot(node: str, device_timeout: float) -> None:
 def fence_setup(timeout: float) -> FenceSetup:
     """Read the configuration."""
     cib = _xml("cibadmin", "--query", "--scope=configuration", timeout=timeout)
-    enabled = cib.find("crm_config//nvpair[@name='stonith-enabled']")
+    pairs = (cib.find(f"crm_config//nvpair[@name='{name}']") for name in _ENABLED)
+    enabled = next((pair for pair in pairs if pair is not None), None)
     storage, delayed = [], False
     for device in cib.iterfind(".//primitive[@class='stonith']"):
         values = {pair.get("name", ""): pair.get("value", "") for pair in device.iter("nvpair")}
@@ -79,7 +84,7 @@ def fence_setup(timeout: float) -> FenceSetup:
             re.search("[1-9]", values.get(key, "")) for key in ("pcmk_delay_base", "pcmk_delay_max", "delay")
         )
     off = enabled is not None and enabled.get("value", "").lower() in {"false", "no", "n", "off", "0"}
-    return FenceSetup(not off, tuple(storage), delayed)
+    return FenceSetup(not off, tuple(storage), delayed, _ENABLED[-1] if enabled is None else enabled.attrib["name"])
 
 
 def _stonith_admin(*options: str, timeout: float) -> ET.Element:

@@ -121,7 +121,7 @@ class PacemakerMethod(FenceMethod):
             yield failed("fencing", str(why), why.do)
             return
         if not setup.enabled:
-            do = "crm_attribute --name stonith-enabled --update true"
+            do = f"crm_attribute --name {setup.option} --update true"
             yield failed("fencing", "Pacemaker's fencing is disabled", do)
         for device in setup.storage_devices:
             what = (
