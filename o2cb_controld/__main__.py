@@ -13,7 +13,7 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_tree
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory, running_stack
+    from libo2cb.daemon import cli, dlm_claim, memory, running_config, running_stack
     from libo2cb.daemon.last_exit import LastExit
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.pidfile import PidFile, PidFileError
@@ -40,7 +40,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             running_stack.take_over(config)
             if traits(config.kernel.driver).disk_heartbeat:
                 load_disk_heartbeat()
-            with dlm_claim.claimed(config):
+            with dlm_claim.claimed(config), running_config.published(config, NAME, cli.overridden(options)):
                 return _serve(config, end)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())

@@ -13,7 +13,7 @@ with lean():
     from libo2cb import choose
     from libo2cb.choose import choose_kernel, choose_mounts, choose_refs
     from libo2cb.config import Config, ConfigError
-    from libo2cb.daemon import cli, dlm_claim, memory, running_stack
+    from libo2cb.daemon import cli, dlm_claim, memory, running_config, running_stack
     from libo2cb.daemon.last_exit import LastExit
     from libo2cb.daemon.logs import LineRing, Logger, Origin
     from libo2cb.daemon.notify import notify
@@ -50,7 +50,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastExit(config.sockets.run, NAME) as end:
             if refusal is not None:
                 raise refusal
-            with dlm_claim.claimed(config) as claim:
+            with dlm_claim.claimed(config) as claim, running_config.published(config, NAME, cli.overridden(options)):
                 return _serve(config, end, claim)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())

@@ -7,7 +7,7 @@ then also removed from all other files, in case a program has echoed it into a l
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -61,6 +61,10 @@ class Censor:
         text = _NAMED_SECRET.sub(rf"\1\2{MASK}\2", text)
         return _URL_PASSWORD.sub(rf"\1{MASK}", _COROSYNC_KEY.sub(rf"\1{MASK}", text))
 
+    def redacted(self, tables: Mapping[str, Any]) -> dict[str, Any]:
+        """The tables of a configuration, with MASK for each value that may be a secret."""
+        return {name: self._table(name, table) for name, table in tables.items()}
+
     def _read(self, path: Path) -> str:
         try:
             text = _text_of(path)
@@ -71,7 +75,7 @@ class Censor:
         except ConfigError:
             self._learn_from_broken(text)
             return json.dumps({"error": f"{path} is not valid TOML, so it is left out; see check.txt"})
-        return json.dumps({name: self._table(name, table) for name, table in tables.items()}, indent=2, default=str)
+        return json.dumps(self.redacted(tables), indent=2, default=str)
 
     def _table(self, name: str, table: Any) -> Any:
         if not isinstance(table, dict):
@@ -80,9 +84,11 @@ class Censor:
         return {key: self._value(key, value) if key in known else self._withhold(value) for key, value in table.items()}
 
     def _value(self, key: str, value: Any) -> Any:
+        if value == []:
+            return value
         if key == "device" and isinstance(value, list):
             return list(map(self._device, value))
-        if key == "command" and isinstance(value, list) and value and re.fullmatch(r"[\w/.+-]+", str(value[0])):
+        if key == "command" and isinstance(value, list) and re.fullmatch(r"[\w/.+-]+", str(value[0])):
             return [value[0], *map(self._withhold, value[1:])]
         return self._withhold(value) if key in {"command", "device"} or isinstance(value, dict) else value
 

@@ -15,6 +15,7 @@ from libo2cb.kernel.limits import bad_cluster_name, check_identity, node_limits
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.facts import Facts
 from libo2cb.status.findings_nodes import engine_findings, unreachable_findings
+from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.status.verdict import Verdict, findings
 from protocol.identity import NodeIdentity
 
@@ -72,14 +73,16 @@ def check_nodelist(config: Config, engine: EngineUp) -> Iterator[CheckLine]:
     yield from (note("names", text) for text in engine.notes)
 
 
-def check_quorum(config: Config, engine: EngineUp, members: Members) -> CheckLine:
-    """Whether the cluster has quorum, and all its nodes."""
+def check_quorum(config: Config, engine: EngineUp, members: Members, facts: Facts | None = None) -> CheckLine:
+    """Whether the cluster has quorum, and all its nodes. The daemons' facts tell whether a missing one may write."""
     missing = " ".join(node.name for node in engine.nodes if node.number not in members.members)
     here = f"{len(members.members)} of {len(engine.nodes)} nodes" + (f", missing: {missing}" if missing else "")
+    if members.quorate and not missing:
+        return passed("quorum", f"quorate with {here}")
     if members.quorate:
-        return (
-            failed("quorum", f"quorate with {here}", BRING_UP) if missing else passed("quorum", f"quorate with {here}")
-        )
+        absent = (node.number for node in engine.nodes if node.number not in members.members)
+        settled = facts and facts.ocfs2 and all(node_state(facts, n) is NodeState.OFFLINE for n in absent)
+        return (note if settled else failed)("quorum", f"quorate with {here}", BRING_UP)
     do = quorum_advice(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
     return (note if traits(config.kernel.driver).disk_heartbeat else failed)("quorum", f"no quorum with {here}", do)
 

@@ -87,6 +87,7 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
 
 def _check_cluster(config: Config) -> Iterator[CheckLine]:
     asked, device_votes = asyncio.run(cluster.ask_engine(config)), False
+    facts = _facts(config)
     if isinstance(asked, CheckLine):
         engine, known = None, None
         yield asked
@@ -94,13 +95,13 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
     else:
         engine, members = known = asked
         yield from cluster.check_nodelist(config, engine)
-        yield cluster.check_quorum(config, engine, members)
+        yield cluster.check_quorum(config, engine, members, facts)
         if engine_kind(config.engine.kind).real_machines:
             if engine.votes.device:
                 yield (device := cluster.check_quorum_device(engine, members, nodes_with_vote()))
                 device_votes = device.grade is Grade.FINE
             yield from asyncio.run(check_peers(config, engine, members.members))
-    yield from cluster.check_daemons(_facts(config), engine_told=known is None or not known[1].quorate)
+    yield from cluster.check_daemons(facts, engine_told=known is None or not known[1].quorate)
     if traits(config.kernel.driver).disk_heartbeat:
         yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")
     else:

@@ -19,7 +19,7 @@ from libo2cb.ctl import watch
 from libo2cb.ctl.lockspaces import with_uses
 from libo2cb.ctl.parser import COMMAND, add_json, nonempty
 from libo2cb.ctl.salvage import without_mistakes
-from libo2cb.daemon import running_stack
+from libo2cb.daemon import running_config, running_stack
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.superblock import read_superblock
@@ -117,7 +117,12 @@ def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Fa
         return lambda: replace(ask(left) if left else Facts(), mistakes=mistakes)
     if running_stack.is_switched(config) and (conflict := running_stack.conflict(config)):
         return lambda: replace(ask(running_stack.running(config)), mistakes=(conflict.sentence(),))
-    return lambda: ask(config)
+    return lambda: _with_changed_keys(config, ask(config))
+
+
+def _with_changed_keys(config: Config, facts: Facts) -> Facts:
+    keys = (key for each in facts.reports for key in running_config.differences(config, each.daemon, each.pid) or ())
+    return replace(facts, changed_keys=tuple(dict.fromkeys(keys)))
 
 
 def _ask(config: Config) -> Facts:
@@ -159,6 +164,7 @@ def document(facts: Facts, *, strict: bool = False) -> str:
             "degraded": bool(reasons),
             "degraded_reasons": reasons,
             "node_states": node_states(facts),
+            "changed_keys": facts.changed_keys,
             "findings": [asdict(finding) for finding in found],
             "silent": [asdict(silent) for silent in facts.silent],
             "o2cb": json.loads(dump(facts.o2cb)) if facts.o2cb else None,

@@ -74,6 +74,11 @@ def configure(options: Options) -> Config:
     return config
 
 
+def overridden(options: Options) -> list[str]:
+    """The keys that `configure` takes from the options instead of the file."""
+    return ["cluster.port"] * (options.port is not None) + ["log.format", "log.level"] * options.debug
+
+
 def fail(daemon: str, error: Exception | str) -> NoReturn:
     """Print why the daemon cannot start to stderr, prefixing each line with its name, and exit with code 1."""
     for line in str(error).splitlines() or [repr(error)]:

@@ -103,13 +103,15 @@ def quorum_advice(
     return "no node is missing: see what the membership layer is waiting for (corosync-quorumtool -s)"
 
 
-def critical_nodes(votes: Votes, members: Iterable[int], configured: Iterable[int], *, two_node: bool) -> set[int]:
-    """Return the members whose failure would leave the others without quorum, even with the quorum device's vote."""
+def critical_nodes(
+    votes: Votes, members: Iterable[int], configured: Iterable[int], *, two_node: bool, with_device: bool = True
+) -> set[int]:
+    """Return the members whose failure would cost the others quorum, counting a device's vote if `with_device`."""
     here = set(members)
     if two_node or len(here) < TWO:
         return set()
     counted = here if votes.shrinking else here.union(configured)
-    return {node for node in here if not votes.has_quorum(here - {node}, counted, with_device=True)}
+    return {node for node in here if not votes.has_quorum(here - {node}, counted, with_device=with_device)}
 
 
 def device_without_vote(names: Sequence[str]) -> str:

@@ -69,6 +69,7 @@ class Facts:
         mistakes: what is wrong in the configuration file, a sentence each: no daemon starts with it.
         setup: what the node runs with.
         lockspaces: with the driver dlm, what the kernel shows of each group.
+        changed_keys: the keys of the configuration file for which a running daemon has other values.
     """
 
     o2cb: O2cbReport | None = None
@@ -78,6 +79,12 @@ class Facts:
     mistakes: tuple[str, ...] = ()
     setup: Setup = DEFAULT_SETUP
     lockspaces: tuple[LockspaceUse, ...] = ()
+    changed_keys: tuple[str, ...] = ()
+
+    @property
+    def reports(self) -> list[O2cbReport | Ocfs2Report]:
+        """Those of the daemons that have answered."""
+        return [*([self.o2cb] if self.o2cb else ()), *([self.ocfs2] if self.ocfs2 else ())]
 
     @property
     def groups(self) -> tuple[Group, ...]:

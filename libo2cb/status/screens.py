@@ -377,6 +377,9 @@ def _foot(facts: Facts) -> list[str]:
         lines += [line, *replayed(facts)]
     for report in (facts.o2cb, facts.ocfs2):
         lines += [f"note: {clean(note)}" for note in (report.notes if report else ())]
+    if facts.changed_keys:
+        keys = ", ".join(facts.changed_keys)
+        lines.append(f"note: controld.toml differs from what the daemons use in {keys}; to apply it: ocfs2_ctl replace")
     for report in (facts.o2cb, facts.ocfs2):
         if report and report.signals_refused:
             counts = ", ".join(f"{clean(name)} {count}" for name, count in sorted(report.signals_refused.items()))

@@ -49,7 +49,7 @@ def with_device(text: str, device: Table, replaces: Callable[[Table], bool], set
         superseded = [*((*_FENCING, name) for name in changed), *((*_FENCING, "device", index) for index in gone)]
         lines = _edit(parts, superseded, changed) + [line for each in added for line in _device(each)]
     else:  # there is no table [fencing], or it is written with dotted keys or inline: write it anew
-        lines = [*_edit(parts, [_FENCING], {}), "", "[fencing]", *_pairs(wanted | {"device": None})]
+        lines = [*_edit(parts, [_FENCING], {}), "", "[fencing]", *toml_pairs(wanted | {"device": None})]
         lines += [line for each in wanted["device"] for line in _device(each)]
     result = "\n".join(lines) + "\n"
     if tomllib.loads(result) != data | {"fencing": wanted}:
@@ -88,23 +88,24 @@ def _edit(parts: list[tuple[Key, str]], superseded: list[Key], settings: Table) 
     for key, part in parts:
         if any(key[: len(each)] == each for each in superseded):
             lines += [f"# {line}" for line in part.split("\n")]
-            lines += _pairs({k: v for k, v in settings.items() if key == (*_FENCING, k)})
+            lines += toml_pairs({k: v for k, v in settings.items() if key == (*_FENCING, k)})
         else:
             lines.append(part)
-            lines += _pairs({k: v for k, v in settings.items() if key == _FENCING and k not in present})
+            lines += toml_pairs({k: v for k, v in settings.items() if key == _FENCING and k not in present})
     return lines
 
 
 def _device(table: Table) -> list[str]:
-    return ["", "[[fencing.device]]", *_pairs(table)]
+    return ["", "[[fencing.device]]", *toml_pairs(table)]
 
 
-def _pairs(table: Table) -> list[str]:
+def toml_pairs(table: Table) -> list[str]:
+    """A line of TOML for each key that has a value."""
     names = {name: name if re.fullmatch(r"[\w-]+", name, re.ASCII) else _value(name) for name in table}
     return [f"{names[name]} = {_value(value)}" for name, value in table.items() if value is not None]
 
 
 def _value(value: object) -> str:
     if isinstance(value, Mapping):
-        return f"{{ {', '.join(_pairs(value))} }}"
+        return f"{{ {', '.join(toml_pairs(value))} }}"
     return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")  # the rest of JSON is TOML too

@@ -1,0 +1,140 @@
+"""Say whether the other nodes would keep quorum and their volumes without a node.
+
+The question is about a clean shutdown of that node, now. It changes nothing and
+reserves nothing: of two nodes that are each safe to stop, stop only one.
+
+Exit status: 0 yes, 2 no, 3 not known because a daemon or corosync does not
+answer, 1 on an error.
+"""
+
+import argparse
+import asyncio
+import json
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from libo2cb.check.cluster import ask_engine
+from libo2cb.ctl.parser import add_json, nonempty
+from libo2cb.engine.advice import critical_nodes, device_without_vote
+from libo2cb.engine.port import EngineUp, Members
+from libo2cb.status.check_line import CheckLine
+from libo2cb.status.facts import Facts
+from libo2cb.status.human import clean, listed, names
+from libo2cb.status.redundancy import NodeState, node_state
+from libo2cb.tools import common
+from protocol.frozen import frozen
+
+EXAMPLES: Final = """\
+ocfs2_ctl ok-to-stop
+ocfs2_ctl ok-to-stop --json n2"""
+YES, NO, UNKNOWN = 0, 2, 3
+
+
+@frozen
+class Answer:
+    """Whether a node may be stopped.
+
+    Attributes:
+        node: its name; empty if it is this node, and its name is not known.
+        code: YES, NO or UNKNOWN, which is also the exit code.
+        reasons: why; never empty.
+        notes: what does not decide the answer, but is worth knowing.
+    """
+
+    node: str
+    code: int
+    reasons: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("node", metavar="NODE", nargs="?", type=nonempty, help="default: this node")
+    add_json(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print the answer, and return it as the exit code."""
+    config = common.configuration(options.config)
+    asked = asyncio.run(ask_engine(config))
+    if isinstance(asked, CheckLine):
+        answer = Answer(options.node or "", UNKNOWN, (f"{asked.what}; {asked.do}",))
+    else:
+        answer = judge(common.facts(config, common.REPORT_TIMEOUT), *asked, options.node)
+    if options.json:
+        fields = {"node": answer.node, "ok": answer.code == YES, "reasons": answer.reasons, "notes": answer.notes}
+        common.print_result(json.dumps({"schema": 1, "exit": answer.code, **fields}))
+        return answer.code
+    verdict = {
+        YES: "yes, {} can be stopped",
+        NO: "no, do not stop {} now",
+        UNKNOWN: "unknown whether {} can be stopped",
+    }
+    head = f"{verdict[answer.code].format(answer.node or 'this node')}: {'; '.join(answer.reasons)}"
+    common.print_result("\n".join(map(clean, (head, *(f"note: {note}" for note in answer.notes)))))
+    return answer.code
+
+
+def judge(facts: Facts, engine: EngineUp, members: Members, node: str | None) -> Answer:
+    """The answer for a node, by default this one. Pure.
+
+    Raises:
+        Failure: there is no such node.
+    """
+    nodes = {each.number: each.name for each in engine.nodes}
+    wanted = nodes.get(engine.local, "") if node is None else node
+    number = next((number for number, name in nodes.items() if name.casefold() == wanted.casefold()), None)
+    if number is None:
+        raise common.Failure(f"{node or 'this node'} is not in the nodelist; the nodes are {names([*nodes.values()])}")
+    name = nodes[number]
+    if facts.silent:
+        return Answer(name, UNKNOWN, tuple(f"{each.daemon} does not answer: {each.why}" for each in facts.silent))
+    if facts.classic:
+        return Answer(name, YES, ("with the disk heartbeat, volumes do not depend on quorum",))
+    if obstacles := (*_quorum_obstacles(facts, engine, members, number), *_recovery_obstacles(facts, nodes, number)):
+        return Answer(name, NO, obstacles)
+    if number not in members.members:
+        return Answer(name, YES, ("it is not a member, and the others have quorum",))
+    others = [nodes[other] for other in nodes if other in members.members and other != number]
+    alone = [facts.fs_name(g.fs) for g in facts.groups if [member.number for member in g.members] == [number]]
+    notes = (f"only {name} uses {listed(alone)}",) if alone else ()
+    return Answer(name, YES, (f"{listed(others)} would keep quorum",), notes)
+
+
+def _quorum_obstacles(facts: Facts, engine: EngineUp, members: Members, number: int) -> Iterator[str]:
+    here = {node.number for node in engine.nodes if node.number in members.members}
+    missing = [node.name for node in engine.nodes if node.number not in here]
+    also = f" (missing: {names(missing)})" if missing else ""
+    device = facts.ocfs2.quorum_device if facts.ocfs2 else None
+    unsupported: Collection[int] = (here - {number}).intersection(device.no_vote_for) if device else ()
+    configured = (node.number for node in engine.nodes)
+    if not members.quorate:
+        yield f"there is no quorum here{also}"
+    elif here == {number}:
+        yield f"it is the only member{also}"
+    elif number in critical_nodes(
+        engine.votes, here, configured, two_node=engine.two_node, with_device=not unsupported
+    ):
+        yield f"the others would lose quorum{also}"
+        if unsupported:
+            yield device_without_vote([node.name for node in engine.nodes if node.number in unsupported])
+
+
+def _recovery_obstacles(facts: Facts, nodes: dict[int, str], number: int) -> Iterator[str]:
+    """A node cannot unmount a stopped volume, so it would be fenced. And a recovery may need it."""
+    for other, name in nodes.items():
+        state = node_state(facts, other)
+        if state is NodeState.UNCLEAN:
+            yield f"{name} is not fenced yet"
+        elif state is NodeState.NO_DAEMON and (other != number or _uses_volumes(facts, other)):
+            yield f"ocfs2_controld does not run on {name}"
+    if changing := [facts.fs_name(group.fs) for group in facts.groups if group.state != "running"]:
+        yield f"a mount, unmount or recovery of {listed(changing)} is in progress"
+    if facts.ocfs2:
+        yield from (problem.what for problem in facts.ocfs2.kernel_problems if problem.node != nodes[number])
+        if any(not replay.done for replay in facts.ocfs2.journal_replays):
+            yield "a journal is being replayed"
+
+
+def _uses_volumes(facts: Facts, number: int) -> bool:
+    return any(member.number == number for group in facts.groups for member in group.members)

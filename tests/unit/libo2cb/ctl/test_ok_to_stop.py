@@ -1,0 +1,64 @@
+"""Which votes and which states of the cluster allow a node to be stopped."""
+
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.ctl.ok_to_stop import NO, YES, judge
+from libo2cb.engine.port import ConfiguredNode, EngineUp, Members
+from libo2cb.engine.votes import Votes
+from libo2cb.status.facts import Facts
+from libo2cb.status.schema import JournalReplay, QuorumDevice
+from protocol.identity import Ring
+from tests.unit import samples
+
+
+def answer(count, members, *, report=None, quorate=True, **engine):
+    """For n1, in a cluster of `count` nodes of which the first `members` are up."""
+    nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in range(1, count + 1))
+    facts = Facts(ocfs2=samples.ocfs2(engine=samples.engine(members, count), **(report or {})))
+    ring = Members(
+        ring=Ring(4, 1), members=frozenset(range(1, members + 1)), quorate=quorate, joined=frozenset(), left=frozenset()
+    )
+    return judge(facts, replace(EngineUp("prod", 1, nodes), **engine), ring, None)
+
+
+@pytest.mark.parametrize(
+    ("count", "members", "engine", "code"),
+    [
+        (3, 3, {}, YES),
+        (3, 2, {}, NO),
+        (2, 2, {}, NO),
+        (2, 2, {"two_node": True}, YES),
+        (2, 1, {"two_node": True}, NO),
+        (2, 2, {"votes": Votes(device=1)}, YES),
+        (3, 3, {"votes": Votes(uneven=((1, 2),))}, NO),
+        (3, 2, {"votes": Votes(single_partition=True)}, YES),
+        (5, 2, {"quorate": False}, NO),
+    ],
+)
+def test_the_others_must_keep_quorum(count, members, engine, code):
+    assert answer(count, members, **engine).code == code
+
+
+def test_a_quorum_device_counts_only_if_it_votes_for_the_others():
+    found = answer(2, 2, votes=Votes(device=1), report={"quorum_device": QuorumDevice(no_vote_for=(2,))})
+    assert (found.code, found.reasons[-1]) == (NO, "the quorum device gives no vote to n2")
+
+
+@pytest.mark.parametrize(
+    ("report", "reason"),
+    [
+        ({"nodes": (samples.peer(1), samples.peer(2, up=None))}, "ocfs2_controld does not run on n2"),
+        ({"groups": (samples.vm(state="starting"),)}, "a mount, unmount or recovery of vm-images is in progress"),
+        ({"journal_replays": (JournalReplay(lockspace="F", done=False, seconds=1),)}, "a journal is being replayed"),
+    ],
+)
+def test_no_node_is_stopped_during_a_change(report, reason):
+    found = answer(3, 3, report=report)
+    assert (found.code, found.reasons) == (NO, (reason,))
+
+
+def test_a_volume_that_only_this_node_uses_is_a_note():
+    found = answer(3, 3, report={"groups": (samples.vm(members=(samples.member(1),)),)})
+    assert (found.code, found.notes) == (YES, ("only n1 uses vm-images",))
