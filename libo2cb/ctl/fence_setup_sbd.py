@@ -1,9 +1,9 @@
 """Set up fencing by sbd, with a small shared disk and a watchdog.
 
 Prepares the disk if it is blank, writes /etc/default/sbd and a unit for sbd,
-starts sbd, and adds one device table for all nodes to controld.toml. It shows
-its changes and asks first, and never overwrites a disk that holds data.
-Run it on every node, one after the other, while corosync runs.
+starts sbd, adds one device table for all nodes to controld.toml, and restarts
+the daemons. It shows its changes and asks first, and never overwrites a disk
+that holds data. Run it on every node, one after the other, while corosync runs.
 """
 
 import argparse
@@ -19,6 +19,7 @@ from libo2cb.choose import in_sandbox
 from libo2cb.config import Config, find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
 from libo2cb.ctl.setup import changes, sbd
+from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.fence import pacemaker
 from libo2cb.fence.agent import install_advice
 from libo2cb.fence.sbd import PROGRAM
@@ -66,10 +67,11 @@ def run(options: argparse.Namespace) -> int:
             )
     path = find_config(options.config)
     plan = sbd.plan(path, config.fencing, _node_name(config), disks, watchdog=options.watchdog, seconds=seconds)
+    plan, then = with_restart(plan, config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(disks)}\n"
-            f"Then on every node:    {COMMAND} replace; {COMMAND} check\n"
+            f"Then on every node:    {then}\n"
             f"To prove it:           {COMMAND} fence now NODE, and power NODE on again"
         )
     return 0

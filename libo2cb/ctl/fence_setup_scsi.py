@@ -3,8 +3,8 @@
 Checks that the disks support reservations, chooses fence_scsi or fence_mpath,
 and adds one device table for all nodes to controld.toml. Disks that are
 configured already, or that hold a shared volume known to this node, are
-included. It shows its changes and asks first, and writes nothing to the disks.
-Run it on every node.
+included. It then restarts the daemons. It shows its changes and asks first, and
+writes no data to the disks. Run it on every node.
 """
 
 import argparse
@@ -16,6 +16,7 @@ from libo2cb.check.cluster import ask_engine
 from libo2cb.config import find_config
 from libo2cb.ctl.parser import COMMAND, nonempty
 from libo2cb.ctl.setup import changes, scsi
+from libo2cb.ctl.setup.restart import with_restart
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import CheckLine
 from libo2cb.status.human import clean
@@ -44,10 +45,11 @@ def run(options: argparse.Namespace) -> int:
     except DeviceError as trouble:
         raise common.Failure(f"{trouble}; {trouble.do}") from trouble
     common.print_result("\n".join(map(clean, plan.notes)) + "\n")
-    if changes.apply(plan.changes, yes=options.yes, dry_run=options.dry_run):
+    steps, then = with_restart(plan.changes, config, find_config(options.config))
+    if changes.apply(steps, yes=options.yes, dry_run=options.dry_run):
         common.print_result(
             f"\nOn every other node:   {COMMAND} fence setup scsi {shlex.join(plan.disks)}\n"
-            f"Then on every node:    {COMMAND} replace; {COMMAND} check\n"
+            f"Then on every node:    {then}\n"
             f"To prove it:           {COMMAND} fence now NODE, and reboot NODE"
         )
     return 0

@@ -37,6 +37,7 @@ SUBCOMMANDS: Final = {
     "fence ack": "confirm that a failed node is powered off",
     "fence unfence": "restore this node's access to the storage after a reboot",
     "setup": "set up this node",
+    "setup volume": "mount a shared volume at every boot; format it first if asked",
     "setup o2cb": "add shared LVM and GFS2 to a running O2CB cluster",
     "grow": "grow a shared logical volume and its filesystem",
     "convert": "translate the configuration of another cluster stack",

@@ -1,14 +1,15 @@
-"""What every `fence setup` does with its plan: show it, ask, and carry it out without losing a file's old content."""
+"""What every setup does with its plan: show it, ask, and carry it out without losing a file's old content."""
 
 import argparse
 import difflib
 import os
 import shlex
+import shutil
 import stat
 import sys
 import tempfile
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import count
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -24,6 +25,7 @@ from libo2cb.wording import shown
 from protocol.frozen import frozen
 
 COMMAND_SECONDS: Final = 300.0
+QUESTION: Final = "Make these changes?"
 
 
 @frozen
@@ -53,10 +55,14 @@ class Command:
     Attributes:
         purpose: what it does, for the operator.
         words: program and arguments.
+        seconds: after this time it is killed.
+        guard: entered around the run. It may raise Failure to prevent it.
     """
 
     purpose: str
     words: tuple[str, ...]
+    seconds: float = COMMAND_SECONDS
+    guard: Callable[[], AbstractContextManager[None]] | None = None
 
 
 Change: TypeAlias = FileChange | Command
@@ -67,6 +73,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     how = parser.add_mutually_exclusive_group()
     how.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     how.add_argument("--dry-run", action="store_true", help="only show what would change")
+
+
+def require_programs(packages: Mapping[str, str]) -> None:
+    """Raise Failure, naming all missing packages at once. The argument maps each program to its Debian package."""
+    path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
+    if missing := [program for program in packages if shutil.which(program, path=path) is None]:
+        install = " ".join(dict.fromkeys(packages[program] for program in missing))
+        raise Failure(f"not installed: {', '.join(missing)}. Run: apt-get install {install}")
+
+
+def unit_property(unit: str, name: str) -> str:
+    """A property of a systemd unit; empty without systemd."""
+    result = execute("systemctl", ("systemctl", "show", "--value", f"--property={name}", unit), COMMAND_SECONDS)
+    return result.output.strip() if result.ok else ""
 
 
 def edit_file(path: Path, edit: Callable[[str], str]) -> FileChange:
@@ -97,7 +117,7 @@ def edit_configuration(
     return edit_file(path, edit)
 
 
-def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False) -> bool:
+def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False, question: str = QUESTION) -> bool:
     """Show the changes, ask, and make them in order. Returns False after a dry run.
 
     Raises:
@@ -111,7 +131,7 @@ def apply(changes: Sequence[Change], *, yes: bool = False, dry_run: bool = False
     if dry_run:
         return False
     if due and not yes:
-        _confirm()
+        _confirm(question)
     for each in due:
         if isinstance(each, FileChange) and _content(each.path) != each.before:
             raise Failure(f"{each.path} has changed in the meantime, so nothing was done: run this again")
@@ -130,11 +150,11 @@ def _describe(change: Change) -> list[str]:
     return [clean(f"{'Create' if change.before is None else 'Change'} {change.path}:"), *lines]
 
 
-def _confirm() -> None:
+def _confirm(question: str) -> None:
     if sys.stdin is None or not sys.stdin.isatty():
         raise Failure("cannot ask for confirmation, because stdin is not a terminal: use --yes. Nothing was changed")
     with suppress(EOFError):
-        if input("Make these changes? [y/N] ").strip().lower() in {"y", "yes"}:
+        if input(f"{clean(question)} [y/N] ").strip().lower() in {"y", "yes"}:
             return
     raise Failure("nothing was changed")
 
@@ -149,7 +169,8 @@ def _content(path: Path) -> bytes | None:
 
 
 def _run(command: Command) -> str:
-    result = execute(command.words[0], command.words, COMMAND_SECONDS)
+    with (command.guard or nullcontext)():
+        result = execute(command.words[0], command.words, command.seconds)
     if not result.ok:
         raise Failure(f"`{shlex.join(command.words)}` failed: {result.text}; correct that, and run this again")
     return f"Ran {shlex.join(command.words)}"

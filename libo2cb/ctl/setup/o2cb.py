@@ -10,6 +10,7 @@ from uuid import UUID
 from libo2cb.check import fstab
 from libo2cb.check.o2cb import CONTROL_OPTIONS, control_line
 from libo2cb.config import ConfigError, parse
+from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
 from libo2cb.daemon import running_stack
 from libo2cb.errors import NotThere
@@ -47,7 +48,7 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
     """
     volume = _control_volume(device, *_online_cluster(root))
     lines = fstab.parse(edit_file(root / "etc/fstab", str).text)
-    own = next((line for line in lines if _mounts(line, device, volume)), None)
+    own = next((line for line in lines if fstab_edit.mounts(line, device, volume)), None)
     point = mount_point or (Path(own.mount_point) if own else DEFAULT_MOUNT_POINT)
     if (other := control_line(lines, point) or own) and (other is not own or Path(other.mount_point) != point):
         what = f"/etc/fstab line {other.number} mounts {other.source} on {other.mount_point}"
@@ -107,14 +108,6 @@ def _control_volume(device: str, cluster: str, nodes: int) -> Superblock:
     return volume
 
 
-def _mounts(line: fstab.FstabLine, device: str, volume: Superblock) -> bool:
-    if line.source.upper().replace("-", "") == f"UUID={volume.uuid}" or line.source == f"LABEL={volume.label}":
-        return True
-    return (
-        line.source.startswith("/") and line.fstype == "ocfs2" and Path(line.source).resolve() == Path(device).resolve()
-    )
-
-
 def _configuration(old: str, point: Path) -> str:
     try:
         if parse(old).engine.volume == point:
@@ -126,16 +119,8 @@ def _configuration(old: str, point: Path) -> str:
 
 def _fstab(text: str, own: fstab.FstabLine | None, volume: Superblock, point: Path) -> str:
     if own is None:
-        escaped = re.sub(r"[\s\\]", lambda found: f"\\{ord(found[0]):03o}", str(point), flags=re.ASCII)
-        line = f"UUID={UUID(volume.uuid)} {escaped} ocfs2 noatime,{','.join(CONTROL_OPTIONS)} 0 0\n"
-        return text + ("\n" if text and not text.endswith("\n") else "") + line
-    options = dict.fromkeys(each for each in (*own.options, *CONTROL_OPTIONS) if each not in {"", "noauto"})
-    if tuple(options) == own.options:
-        return text
-    lines = text.split("\n")
-    fields = lines[own.number - 1].split()
-    lines[own.number - 1] = " ".join((*fields[:3], ",".join(options), *fields[4:]))
-    return "\n".join(lines)
+        return fstab_edit.with_line(text, f"UUID={UUID(volume.uuid)}", point, "ocfs2", ("noatime", *CONTROL_OPTIONS))
+    return fstab_edit.with_options(text, own, (each for each in (*own.options, *CONTROL_OPTIONS) if each != "noauto"))
 
 
 def _with_lvmlockd(text: str) -> str:

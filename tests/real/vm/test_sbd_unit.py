@@ -45,7 +45,6 @@ def test_sbd_runs_from_before_the_first_mount_until_after_the_last(vms):
         run(machine, "systemctl enable sbd")
         with stays_mounted(machine):
             print(run(machine, typed("sbd")[0] + " --yes"))
-            run(machine, "ocfs2_ctl replace")
             assert "msgwait 35 s" in machine.until("sleep 2; ocfs2_ctl fence test n1")
             assert machine.run("systemctl stop sbd").code != 0
         in_order(machine.shut_down(how="reboot"), MOUNT, OCFS2, "corosync.service", "sbd")

@@ -1,0 +1,40 @@
+"""Finds, adds and changes the line of a volume in the text of /etc/fstab. All other lines stay as they are."""
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from libo2cb.check.fstab import CLUSTER_TYPES, FstabLine
+from libo2cb.check.volumes import Volume
+
+
+def mounts(line: FstabLine, device: str, volume: Volume | None) -> bool:
+    """Whether a line mounts this device, or the volume on it by its UUID or label."""
+    if volume is not None:
+        by_label = bool(volume.label) and line.source == f"LABEL={volume.label}"
+        if by_label or line.source.upper().replace("-", "") == f"UUID={volume.uuid}":
+            return True
+    # Other paths are not resolved: the source of a bind mount may be on a frozen volume.
+    is_device = line.source.startswith("/dev/") or (line.source.startswith("/") and line.fstype in CLUSTER_TYPES)
+    return is_device and Path(line.source).resolve() == Path(device).resolve()
+
+
+def with_line(text: str, source: str, mount_point: Path, fstype: str, options: Iterable[str]) -> str:
+    """The text with one more line."""
+    line = f"{_escaped(source)} {_escaped(str(mount_point))} {fstype} {','.join(options)} 0 0\n"
+    return text + ("\n" if text and not text.endswith("\n") else "") + line
+
+
+def with_options(text: str, line: FstabLine, options: Iterable[str]) -> str:
+    """The text with other options in one of its lines."""
+    wanted = tuple(dict.fromkeys(filter(None, options)))
+    if wanted == line.options:
+        return text
+    lines = text.split("\n")
+    fields = lines[line.number - 1].split()
+    lines[line.number - 1] = " ".join((*fields[:3], ",".join(wanted), *fields[4:]))
+    return "\n".join(lines)
+
+
+def _escaped(field: str) -> str:
+    return re.sub(r"[\s\\]", lambda found: f"\\{ord(found[0]):03o}", field, flags=re.ASCII)

@@ -1,0 +1,28 @@
+"""The last step of a fence setup: restarting the daemons, which read controld.toml only when they start."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from libo2cb.config import DEFAULT_PATH, Config
+from libo2cb.ctl.parser import COMMAND
+from libo2cb.ctl.setup.changes import Change, Command, FileChange, unit_property
+from libo2cb.daemon import running_config, running_stack
+from libo2cb.tools.common import O2CB, OCFS2
+
+
+def with_restart(plan: Sequence[Change], config: Config, path: Path) -> tuple[list[Change], str]:
+    """The plan, followed by a restart if one is due, and what the operator has to run afterwards.
+
+    Args:
+        plan: the changes.
+        config: the configuration before them.
+        path: its file.
+    """
+    pid = unit_property(f"{OCFS2}.service", "MainPID") if path == DEFAULT_PATH else ""
+    # Only systemd would start successors; and with another driver in the file they could not start.
+    if not pid.isdecimal() or not int(pid) or running_stack.conflict(config):
+        return list(plan), f"{COMMAND} replace; {COMMAND} check"
+    edited = any(isinstance(each, FileChange) and each.path == path and each.text != each.old_text for each in plan)
+    if edited or running_config.differences(config, OCFS2, int(pid)) != []:
+        plan = [*plan, Command("Restart the daemons; mounts are kept", ("systemctl", "try-restart", O2CB, OCFS2))]
+    return list(plan), f"{COMMAND} check"

@@ -1,0 +1,176 @@
+"""Mount a shared OCFS2 or GFS2 volume, now and at every boot.
+
+Adds the volume to /etc/fstab, mounts it, and checks the node. DEVICE is a disk
+that all nodes see, or a logical volume in a shared volume group. It shows its
+changes and asks first, and can be repeated. Run it on every node, one after the
+other; for a new disk, add --format on the first.
+
+--format takes only a blank disk. There is no option to overwrite one.
+
+Exit status: 0 on success, 1 on an error, 2 if the volume is mounted but the
+check has failed.
+"""
+
+import argparse
+import asyncio
+import os
+import shlex
+from pathlib import Path
+from typing import Final
+
+import psutil
+
+from libo2cb.check.cluster import ask_engine
+from libo2cb.check.fstab import CLUSTER_UNIT
+from libo2cb.check.volumes import shared_volume_groups
+from libo2cb.choose import in_sandbox
+from libo2cb.config import DEFAULT_PATH, Config, find_config
+from libo2cb.ctl.check import check
+from libo2cb.ctl.parser import COMMAND, nonempty
+from libo2cb.ctl.setup import changes, proxmox, volume
+from libo2cb.ctl.setup.disk import Disk
+from libo2cb.drivers import traits
+from libo2cb.engine.kinds import engine_kind
+from libo2cb.engine.port import EngineUp
+from libo2cb.fence.scsi.advice import refusal
+from libo2cb.kernel.dlm.nodes import DlmNodes
+from libo2cb.status.check_line import CheckLine
+from libo2cb.status.facts import Facts
+from libo2cb.status.human import clean, listed
+from libo2cb.status.redundancy import NodeState, node_states
+from libo2cb.status.schema import Ocfs2Report
+from libo2cb.status.verdict import Verdict, findings
+from libo2cb.tools import common
+from libo2cb.tools.common import Failure, UsageError
+from libo2cb.wording import describe_invisible
+
+EXAMPLES: Final = """\
+ocfs2_ctl setup volume --format /dev/disk/by-id/wwn-0x5000 /srv/vm
+ocfs2_ctl setup volume /dev/disk/by-id/wwn-0x5000 /srv/vm
+ocfs2_ctl setup volume --format --type gfs2 /dev/shared/web /srv/web"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of this subcommand."""
+    parser.add_argument("device", metavar="DEVICE", type=nonempty, help="a shared disk or logical volume")
+    parser.add_argument("directory", metavar="MOUNTPOINT", type=nonempty, help="an empty or new directory")
+    parser.add_argument("--format", action="store_true", help="first create the volume, if the disk is blank")
+    parser.add_argument("--type", choices=("ocfs2", "gfs2"), help="with --format: the filesystem (default: ocfs2)")
+    parser.add_argument(
+        "--small-files", action="store_true", help="with --format: lay out OCFS2 for many small files, not disk images"
+    )
+    changes.add_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Plan, ask, change, and check."""
+    if (options.type or options.small_files) and not options.format:
+        raise UsageError("--type and --small-files require --format")
+    config = common.configuration(options.config)
+    _check_node(config, options.config)
+    report = ready_report(common.facts(config, common.REPORT_TIMEOUT))
+    engine = _engine(config)
+    point = _mount_point(options.directory)
+    disk = Disk.named(os.path.abspath(options.device))  # noqa: PTH100 (links are kept)
+    if why := refusal(config.fencing, disk.path):
+        raise Failure(why)
+    request = volume.Request(disk, point, (options.type or "ocfs2") if options.format else "", options.small_files)
+    plan = volume.plan(request, _this_node(config, engine))
+    for remark in _remarks(config, report, engine, disk):
+        common.print_result(f"{clean(remark)}\n")
+    formats = any(isinstance(change, changes.Command) and change.guard for change in plan)
+    question = f"Format {disk.title}, and make the other changes?" if formats else changes.QUESTION
+    if not changes.apply(plan, yes=options.yes, dry_run=options.dry_run, question=question):
+        return 0
+    common.print_result(f"\n{clean(str(point))} is mounted. Checking this node:")
+    code = check(options.config, as_json=False)
+    common.print_result("\n".join(("", *map(clean, _next_steps(report, request)))))
+    return code
+
+
+def ready_report(facts: Facts) -> Ocfs2Report:
+    """The report of ocfs2_controld, if a mount now would neither hang nor get a running node fenced.
+
+    Raises:
+        Failure: it would.
+    """
+    report = facts.ocfs2
+    if report is None or facts.silent:
+        raise Failure("; ".join(f"{each.daemon} does not answer: {each.why}; {each.do}" for each in facts.silent))
+    if idle := [name for name, state in node_states(facts).items() if state is NodeState.NO_DAEMON]:
+        why = f"ocfs2_controld does not run on {listed(idle)}, and the mount would fence a member without it"
+        raise Failure(f"nothing was changed: {why}. Install the package there, or start its daemons")
+    stopped = next((it.head for it in findings(facts) if it.verdict in {Verdict.FROZEN, Verdict.STOPPED}), "")
+    if stopped or not report.ready or not report.engine.quorate:
+        why = stopped or report.reason or "there is no quorum"
+        raise Failure(f"nothing was changed, because the cluster cannot mount now: {why}. See: {COMMAND} status")
+    return report
+
+
+def _check_node(config: Config, option: str | None) -> None:
+    if in_sandbox(config):
+        raise Failure("a sandbox has no disks and no fstab: mount with `o2cb_sandbox mount`")
+    if not traits(config.kernel.driver).lockspaces:
+        raise Failure(f'kernel.driver is "{config.kernel.driver}", and this needs "dlm": see other-drivers.md')
+    if os.geteuid() != 0:
+        raise Failure("only root can set up a volume")
+    if find_config(option) != DEFAULT_PATH:
+        raise UsageError(f"the services read {DEFAULT_PATH}, so this does not take another configuration")
+    if changes.unit_property(CLUSTER_UNIT, "LoadState") != "loaded":
+        raise Failure(f"the line in fstab needs systemd and {CLUSTER_UNIT}: install the Debian package")
+
+
+def _engine(config: Config) -> EngineUp:
+    asked = asyncio.run(ask_engine(config))
+    if isinstance(asked, CheckLine):
+        raise Failure(f"the cluster's name and nodes are not known: {asked.what}; {asked.do}")
+    return asked[0]
+
+
+def _mount_point(typed: str) -> Path:
+    if found := describe_invisible(typed):
+        raise UsageError(f"MOUNTPOINT contains an invisible character, {found}: retype it")
+    point = Path(typed).resolve()  # systemd does not mount on a path with a link in it
+    if proxmox.is_installed() and not proxmox.accepts(point):
+        raise Failure(f"Proxmox VE cannot use {point} as a storage: use only letters, digits and - _ . @ in the path")
+    return point
+
+
+def _this_node(config: Config, engine: EngineUp) -> volume.Node:
+    mounts = psutil.disk_partitions(all=True)
+    clustered = any(mount.fstype == "ocfs2" and "cluster_stack=" in mount.opts for mount in mounts)
+    return volume.Node(
+        engine.cluster,
+        len(engine.nodes),
+        DlmNodes(common.dlm_fs(config)).stack() if clustered else "",
+        {mount.mountpoint: mount.device for mount in mounts},
+        shared_volume_groups(),
+        classic_volumes=engine_kind(config.engine.kind).classic_volumes,
+        late_disks=proxmox.is_installed(),  # it logs in to its iSCSI storage only once its services run
+    )
+
+
+def _remarks(config: Config, report: Ocfs2Report, engine: EngineUp, disk: Disk) -> list[str]:
+    """What the operator should know before answering."""
+    remarks = []
+    if absent := [lost.name for lost in report.unfenced if not lost.fenced]:
+        how = "is fenced" if report.fencing.alone else f"is powered off and acknowledged ({COMMAND} fence ack)"
+        remarks.append(f"Warning: not seen since startup: {listed(absent)}. The mount waits until such a node {how}.")
+    if (group := disk.logical_volume[0]) and group not in shared_volume_groups():
+        remarks.append(f"Warning: the volume group {group} is not shared, so LVM does not coordinate changes to it.")
+    if proxmox.is_installed():
+        rule = proxmox.firewall_rule((node.address for node in engine.nodes), config.cluster.port)
+        remarks.append(f"If Proxmox VE's firewall is on, run this once before a second node mounts:  {rule}")
+    return remarks
+
+
+def _next_steps(report: Ocfs2Report, request: volume.Request) -> list[str]:
+    again = shlex.join((COMMAND, "setup", "volume", volume.portable_path(request.disk), str(request.mount_point)))
+    steps = [f"On every other node:   {again}"]
+    if report.fencing.kind == "command":
+        steps.append(f"Then prove fencing once, before the volume holds data:  {COMMAND} fence now NODE")
+    else:
+        steps.append(f"Then set up fencing (see {COMMAND} fence setup --help), and prove it:  {COMMAND} fence now NODE")
+    if proxmox.is_installed():
+        steps.append(f"Then on one node:      {proxmox.add_storage(request.mount_point)}")
+    return steps

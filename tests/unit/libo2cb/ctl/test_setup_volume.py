@@ -1,0 +1,333 @@
+"""`ocfs2_ctl setup volume` on a loop device, with the real mkfs.ocfs2 and wipefs.
+
+The cluster, its lock and systemd are stand-ins. tests/real/vm/scsi/test_manual.py has the real ones.
+"""
+
+import errno
+import io
+import os
+import shutil
+import subprocess
+import uuid
+import zlib
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from libo2cb.check import fstab
+from libo2cb.check.volumes import check_volumes
+from libo2cb.ctl import setup_volume
+from libo2cb.ctl.__main__ import main
+from libo2cb.ctl.setup import disk, mkfs, proxmox, volume
+from libo2cb.engine.port import ConfiguredNode, EngineUp
+from libo2cb.fence.scsi import topology
+from libo2cb.kernel.superblock import read_superblock
+from libo2cb.status.check_line import Grade
+from libo2cb.status.facts import NoAnswer
+from libo2cb.status.schema import ListedNode
+from libo2cb.tools import common
+from tests.unit import samples
+from tests.unit.test_docs import ROOT
+
+SIZE = 64 << 20
+NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
+ROOT_LINE = "# my disks\n/dev/root / ext4 defaults 0 1"
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+class Machine:
+    def __init__(self, home, device, capsys):
+        self.home, self.device, self._capsys = home, device, capsys
+        self.image, self.fstab, self.point = home / "image", home / "fstab", home / "vm"
+        self.sysfs = home / "sys" / "loop"
+        self.facts = samples.healthy()
+        self.node = volume.Node("prod", len(NODES), "", {})
+        self.on_lock = lambda: None
+
+    def run(self, *words):
+        """The exit code and the output. `words` may end with another device and mount point."""
+        operands = () if words and not str(words[-1]).startswith("-") else (self.device, self.point)
+        config = ("--config", ROOT / "debian/controld.toml")
+        code = main(["setup", "volume", *map(str, (*config, *words, *operands))])
+        return code, "".join(self._capsys.readouterr())
+
+    def refuses(self, *words):
+        """The message of a refusal, which has changed nothing."""
+        before = zlib.crc32(self.image.read_bytes()), self.fstab.read_text()
+        code, output = self.run("--yes", *words)
+        assert code == 1, output
+        assert (zlib.crc32(self.image.read_bytes()), self.fstab.read_text()) == before
+        assert self.calls() == []
+        return output
+
+    def calls(self):
+        calls = self.home / "calls"
+        return calls.read_text().splitlines() if calls.exists() else []
+
+    def write(self, data, offset=0):
+        """Write as another node does: behind the page cache of the device."""
+        with self.image.open("r+b") as file:
+            file.seek(offset)
+            file.write(data)
+
+    def make(self, *command):
+        subprocess.run([*command, self.image], check=True, capture_output=True, stdin=subprocess.DEVNULL)
+
+    def attributes(self, **values):
+        for name, value in values.items():
+            file = self.sysfs / name.replace("__", "/")
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(f"{value}\n")
+
+    def line(self):
+        return fstab.parse(self.fstab.read_text())[-1]
+
+
+def ocfs2(stack="cman", cluster="prod"):
+    return "mkfs.ocfs2", "-L", "old", "-N", "2", f"--cluster-stack={stack}", f"--cluster-name={cluster}"
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch, capsys):
+    (tmp_path / "image").touch()
+    os.truncate(tmp_path / "image", SIZE)
+    if os.geteuid() or not shutil.which("mkfs.ocfs2"):
+        pytest.skip("needs root, and Debian's ocfs2-tools")
+    loop = subprocess.run(["losetup", "-f", "--show", tmp_path / "image"], check=False, capture_output=True, text=True)
+    if loop.returncode:
+        pytest.skip(f"no loop device here: {loop.stderr}")
+    made = Machine(tmp_path, loop.stdout.strip(), capsys)
+    try:
+        equip(made, monkeypatch)
+        yield made
+    finally:
+        subprocess.run(["losetup", "-d", made.device], check=True)
+
+
+def equip(machine, monkeypatch):
+    home, number = machine.home, Path(machine.device).stat().st_rdev
+    machine.fstab.write_text(ROOT_LINE)
+    machine.attributes(size=SIZE // 512, dev="7:0")
+    for name in ("bin", "numbers"):
+        (home / name).mkdir()
+    (home / "numbers" / f"{os.major(number)}:{os.minor(number)}").symlink_to(machine.sysfs)
+    for name in ("systemctl", "udevadm", "lvchange"):
+        (home / "bin" / name).write_text(f'#!/bin/sh\necho {name} "$@" >>{home}/calls\n')
+        (home / "bin" / name).chmod(0o755)
+
+    @contextmanager
+    def lock(*_):
+        machine.on_lock()
+        yield
+
+    monkeypatch.setenv("PATH", f"{home}/bin:{os.environ['PATH']}")
+    monkeypatch.setattr(topology, "BY_NUMBER", home / "numbers")
+    monkeypatch.setattr(disk, "UDEV_DATA", home)
+    monkeypatch.setattr(volume, "FSTAB", machine.fstab)
+    monkeypatch.setattr(proxmox, "PVESM", home / "pvesm")
+    monkeypatch.setattr(mkfs, "exclusive_lock", lock)
+    monkeypatch.setattr(common, "facts", lambda *_: machine.facts)
+    monkeypatch.setattr(setup_volume, "_check_node", lambda *_: None)
+    monkeypatch.setattr(setup_volume, "_engine", lambda _: EngineUp("prod", 1, NODES))
+    monkeypatch.setattr(setup_volume, "_this_node", lambda *_: machine.node)
+    monkeypatch.setattr(setup_volume, "shared_volume_groups", lambda: machine.node.shared_groups)
+    monkeypatch.setattr(setup_volume, "check", lambda *_, **__: 0)
+
+
+def test_a_blank_disk_is_formatted_and_mounted_and_the_command_can_be_repeated(machine, monkeypatch):
+    monkeypatch.setattr("sys.stdin", Terminal("y\n"))
+    code, output = machine.run("--format")
+    assert code == 0, output
+    assert f"Format {machine.device} (64 MiB), and make the other changes? [y/N]" in output
+    assert "ocfs2_ctl fence now NODE" in output
+    made = read_superblock(machine.image)
+    assert (made.label, made.stack, made.cluster, made.slots) == ("vm", "cman", "prod", 5)
+    assert machine.fstab.read_text().startswith(f"{ROOT_LINE}\nUUID={uuid.UUID(made.uuid)} {machine.point} ocfs2 ")
+    lines = check_volumes({machine.device: made}, [machine.line()], [], driver="dlm", cluster="prod", nodes=3)
+    assert Grade.WRONG not in [line.grade for line in lines]
+    assert (machine.calls()[0], machine.calls()[-1]) == ("systemctl daemon-reload", f"systemctl start {machine.point}")
+
+    machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
+    code, output = machine.run("--format")
+    assert (code, read_superblock(machine.image).uuid) == (0, made.uuid)
+    assert "Nothing needs to change" in output
+
+
+@pytest.mark.parametrize(("option", "typed", "code"), [((), "n\n", 1), ((), "\n", 1), (("--dry-run",), "y\n", 0)])
+def test_nothing_is_formatted_without_a_confirmation(machine, monkeypatch, option, typed, code):
+    monkeypatch.setattr("sys.stdin", Terminal(typed))
+    assert machine.run("--format", *option)[0] == code
+    assert (machine.image.read_bytes().count(0), machine.fstab.read_text(), machine.calls()) == (SIZE, ROOT_LINE, [])
+
+
+def test_a_blank_disk_is_not_formatted_without_the_option(machine):
+    assert "add --format on one node" in machine.refuses()
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        (("mkswap",), "the signature of swap"),
+        (ocfs2(), "leave out --format"),
+        (ocfs2("o2cb"), "cluster stack o2cb. It is left as it is; to take it over, see /usr/share/doc/"),
+        (ocfs2(cluster="test"), "of the cluster test, and this is prod"),
+        (("mkfs.ocfs2", "-M", "local"), "for a single node"),
+    ],
+)
+def test_a_disk_with_a_signature_is_not_formatted(machine, command, message):
+    machine.make(*command)
+    assert message in machine.refuses("--format")
+
+
+def test_a_volume_of_another_stack_is_not_mounted(machine):
+    machine.make(*ocfs2("pcmk"))
+    machine.node = replace(machine.node, stack="cman")
+    assert "migration.md" in machine.refuses()
+
+
+@pytest.mark.parametrize(("offset", "end"), [(0, "start"), (disk.EDGE_BYTES - 1, "start"), (SIZE - 1, "end")])
+def test_a_disk_with_data_and_no_signature_is_not_formatted(machine, offset, end):
+    machine.write(b"x", offset)
+    assert f"it has data at its {end}" in machine.refuses("--format")
+
+
+@pytest.mark.parametrize(
+    ("attributes", "message"),
+    [
+        ({"holders__md0__size": 1}, "is in use by /dev/md0"),
+        (
+            {"holders__dm1__dm__uuid": "mpath-3600", "holders__dm1__dm__name": "mpatha"},
+            "one path of the multipath device /dev/mapper/mpatha",
+        ),
+        ({"ro": 1}, "read-only"),
+        ({"size": 8192}, "at least 64 MiB"),
+    ],
+)
+def test_an_unsuitable_device_is_not_formatted(machine, attributes, message):
+    machine.attributes(**attributes)
+    assert message in machine.refuses("--format")
+
+
+@pytest.mark.parametrize("evidence", ["udev", "wwid"])
+def test_a_path_that_multipathd_has_not_taken_yet_is_not_formatted(machine, evidence):
+    if evidence == "udev":
+        (machine.home / "b7:0").write_text("E:ID_BUS=scsi\nE:DM_MULTIPATH_DEVICE_PATH=1\n")
+    else:
+        machine.attributes(device__wwid="naa.600", twin__device__wwid="naa.600")
+        (machine.home / "numbers" / "8:16").symlink_to(machine.sysfs / "twin")
+    assert "one of several paths" in machine.refuses("--format")
+
+
+def test_a_disk_that_is_open_exclusively_is_not_formatted(machine):
+    with os.fdopen(os.open(machine.device, os.O_RDONLY | os.O_EXCL)):
+        assert "otherwise in use" in machine.refuses("--format")
+
+
+def test_a_file_and_a_missing_device_are_refused(machine):
+    assert "not a block device" in machine.refuses("--format", machine.image, machine.point)
+    assert "systemctl start ocfs2-lvm@no-vg" in machine.refuses("--format", "/dev/no-vg/vm", machine.point)
+
+
+@pytest.mark.parametrize(("number", "message"), [(errno.EAGAIN, "another node is formatting"), (errno.EIO, "status")])
+def test_nothing_is_formatted_without_the_cluster_lock(machine, number, message):
+    def fail():
+        raise OSError(number, os.strerror(number))
+
+    machine.on_lock = fail
+    assert message in machine.refuses("--format")
+
+
+def test_what_another_node_wrote_before_the_lock_is_seen_past_the_page_cache(machine):
+    machine.on_lock = lambda: machine.write(b"theirs", 4096)
+    with Path(machine.device).open("rb") as keeps_the_cache:
+        assert not any(keeps_the_cache.read(8192))
+        code, output = machine.run("--yes", "--format")
+    assert (code, machine.image.read_bytes().strip(b"\0"), machine.calls()) == (1, b"theirs", [])
+    assert "it has data at its start" in output
+
+
+def test_nothing_is_done_while_a_member_has_no_daemon(machine):
+    report = machine.facts.ocfs2
+    nodelist = tuple(ListedNode(name=node.name, number=node.number, address=node.address) for node in NODES)
+    changed = {
+        "engine": report.engine.model_copy(update={"nodelist": nodelist}),
+        "nodes": (*report.nodes[:2], samples.peer(3, up=None)),
+    }
+    machine.facts = replace(machine.facts, ocfs2=report.model_copy(update=changed))
+    assert "ocfs2_controld does not run on n3, and the mount would fence" in machine.refuses("--format")
+
+
+def test_nothing_is_done_while_the_cluster_cannot_mount(machine):
+    machine.facts = samples.dead()
+    assert "n3 has failed" in machine.refuses("--format")
+    machine.facts = replace(machine.facts, ocfs2=None, silent=(NoAnswer("ocfs2_controld", "it is dead", "start it"),))
+    assert "start it" in machine.refuses("--format")
+
+
+def test_a_missing_package_is_named(machine, monkeypatch):
+    monkeypatch.setattr(shutil, "which", lambda name, **_: None if name == "mkfs.gfs2" else name)
+    assert "apt-get install gfs2-utils" in machine.refuses("--format", "--type=gfs2")
+
+
+def test_a_mount_point_that_is_taken_is_refused(machine):
+    (machine.point / "file").mkdir(parents=True)
+    assert "is not empty" in machine.refuses("--format")
+    machine.node = replace(machine.node, mounts={str(machine.point): "tmpfs"})
+    assert "tmpfs is mounted on" in machine.refuses("--format")
+    machine.fstab.write_text(f"/dev/other {machine.point}/ ext4 defaults 0 0\n")
+    assert "line 1 mounts /dev/other" in machine.refuses("--format")
+    machine.fstab.write_text(f"{machine.device} /data ext4 defaults 0 0\n")
+    assert "on /data" in machine.refuses("--format")
+
+
+def test_an_existing_line_keeps_its_options_and_is_made_to_wait_for_the_cluster(machine):
+    machine.make(*ocfs2())
+    machine.fstab.write_text(f"LABEL=old {machine.point} ocfs2 noatime,x-systemd.requires=o2cb.service 0 0\n")
+    assert machine.run("--yes")[0] == 0
+    assert machine.fstab.read_text() == f"LABEL=old {machine.point} ocfs2 noatime,{fstab.FSTAB_OPTIONS} 0 0\n"
+
+
+def test_the_line_names_the_disk_by_its_identifier_and_escapes_the_mount_point(machine, monkeypatch):
+    monkeypatch.setattr(volume, "stable_path", lambda _: "/dev/disk/by-id/wwn-0x5000")
+    assert machine.run("--yes", "--format", machine.device, machine.home / "my vm")[0] == 0
+    assert (machine.line().source, machine.line().mount_point) == (
+        "/dev/disk/by-id/wwn-0x5000",
+        f"{machine.home}/my vm",
+    )
+
+
+def test_a_shared_logical_volume_waits_for_its_group(machine):
+    machine.attributes(dm__uuid="LVM-abc", dm__name="my--vg-a--b")
+    machine.node = replace(machine.node, shared_groups=("my-vg",))
+    assert machine.run("--yes", "--format")[0] == 0
+    assert (machine.line().source, machine.line().started_groups) == ("/dev/my-vg/a-b", ["my-vg"])
+    assert not list(fstab.ordering_mistakes(machine.line(), driver="dlm", shared_groups=["my-vg"]))
+    assert "lvchange --activate sy my-vg/a-b" in machine.calls()
+
+
+def test_on_proxmox_it_prints_the_storage_and_the_firewall_rule(machine):
+    proxmox.PVESM.touch()
+    assert "cannot use" in machine.refuses("--format", machine.device, machine.home / "my vm")
+    _, output = machine.run("--yes", "--format")
+    assert f"pvesm add ocfs2 vm --path {machine.point} " in output
+    assert "--proto tcp --dport 7777 --enable 1 --source 10.0.0.1,10.0.0.2,10.0.0.3" in output
+
+
+@pytest.mark.parametrize(
+    ("last", "name"), [("vm_2", "vm-2"), ("1", "ocfs2-1"), ("local", "ocfs2-local"), ("_", "ocfs2")]
+)
+def test_the_storage_gets_an_id_that_proxmox_accepts(last, name):
+    assert proxmox.add_storage(Path("/srv", last)).split()[3] == name
+
+
+@pytest.mark.parametrize(("gib", "small_files", "large"), [(2, False, True), (2, True, False), (1, False, False)])
+def test_large_clusters_are_chosen_where_they_fit(tmp_path, gib, small_files, large):
+    (tmp_path / "size").write_text(str(gib << 21))
+    new = mkfs.NewVolume("ocfs2", Path("/srv/vm"), "prod", "cman", 2, small_files, uuid.uuid4())
+    assert ("vmstore" in new.command(disk.Disk("/dev/sdb", tmp_path))) == large
