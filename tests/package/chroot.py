@@ -102,7 +102,7 @@ def built(suite: str) -> Path:
             cache.run("cp", "-r", *FILES, str(builder.files), cwd=SOURCE)
             shutil.copytree(wheels(suite), builder.files / "wheels")
             install, build = typed("build")
-            builder.run(install).worked()
+            builder.run(f"apt-get update; {install}").worked()
             as_user = "chown -R nobody .; setpriv --reuid nobody --regid nogroup --clear-groups"
             builder.run(f"{as_user} env HOME=/mnt PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/wheels {build}").worked()
             shutil.copytree(builder.files / "dist", new, dirs_exist_ok=True)

@@ -33,6 +33,8 @@ def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
         assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld; dpkg-divert --list '*ocfs2*'").worked()
         files = debian.run("dpkg -L ocfs2-controld").worked()
         assert ("/pydantic/" in files) == (suite == "bookworm")
+        assert "/psutil/" not in files, "Debian's is new enough in both"
+        assert ("/lvm-adopt" in files) == (suite == "trixie")
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
         assert not debian.run(f"systemd-analyze verify --man=no {units}").worked()
 

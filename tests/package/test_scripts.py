@@ -13,7 +13,7 @@ from tests.real.vm.machine import SOURCE
 DEBIAN = SOURCE / "debian"
 UUID = "88F01F12DEBF421BAD7206A702A50BB2"
 PLACES = ("/usr/lib/ocfs2-controld", "/sys/kernel", "/run/lvm", "/run/systemd", "/var/lib/prometheus", "/dev/$path")
-PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2")
+PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2", "/etc/pve", "/usr/sbin/pvesm")
 
 
 class Node:
@@ -111,6 +111,22 @@ def test_a_removal_is_refused_while_the_kernel_has_a_volume(node, daemons, use):
     assert (done.returncode, node.calls("deb-systemd-invoke")) == (1, [])
     assert f"{UUID} is in use" in done.stderr
     shutil.rmtree(node.root / "sys")
+    assert node.run("ocfs2-controld.prerm", "remove").returncode == 0
+
+
+def test_the_package_is_not_removed_while_proxmox_may_need_its_plugin(node):
+    node.program("deb-systemd-invoke")
+    node.file("/usr/lib/ocfs2-controld/.keep")
+    node.file("/usr/sbin/pvesm")
+    assert "systemctl start pve-cluster" in node.run("ocfs2-controld.prerm", "remove").stderr
+    node.file("/etc/pve/local")
+    others = "dir: ocfs2\n\tpath /srv/ocfs2:\n# ocfs2: old\n"
+    node.file("/etc/pve/storage.cfg", f"ocfs2: vm\n\tpath /srv/vm\n\n{others}\nocfs2:web\n")
+    done = node.run("ocfs2-controld.prerm", "remove")
+    assert (done.returncode, node.calls("deb-systemd-invoke")) == (1, [])
+    assert "has storage of the type ocfs2: vm web\n" in done.stderr
+    assert node.run("ocfs2-controld.prerm", "upgrade").returncode == 0
+    node.file("/etc/pve/storage.cfg", others)
     assert node.run("ocfs2-controld.prerm", "remove").returncode == 0
 
 

@@ -116,10 +116,18 @@ def test_nothing_that_stops_with_corosync_is_gone_before_the_unmount_is_queued(b
     assert set(VOTES) <= before["ocfs2-leave.service"]
 
 
-@pytest.mark.parametrize("user", [*GUESTS, "pacemaker.service"])
-def test_users_stop_before_the_last_unmount_and_never_wait_for_quorum(before, user):
-    assert UNMOUNT in before[user]
-    assert "ocfs2-cluster.service" not in before[user]
+def test_users_stop_before_the_last_unmount_and_never_wait_for_quorum():
+    starts = re.search(r"(?m)^ExecStart=.* start (\S+)", (SOURCE / "debian" / "system" / UNMOUNT).read_text())
+    before = started_before(starts[1])
+    for user in (*GUESTS, "pacemaker.service"):
+        assert UNMOUNT in before[user]
+        assert "ocfs2-cluster.service" not in before[user]
+
+
+def test_without_a_volume_in_fstab_guests_wait_for_nothing_of_ours():
+    before = started_before(fstab="")
+    for guests in GUESTS:
+        assert [unit for unit in before[guests] if unit.startswith(("ocfs2", "o2cb"))] == []
 
 
 def test_the_boot_does_not_wait_for_quorum(before):
@@ -127,8 +135,8 @@ def test_the_boot_does_not_wait_for_quorum(before):
 
 
 @pytest.mark.parametrize("guests", GUESTS)
-def test_guests_start_after_the_bounded_wait_for_the_mounts(before, guests):
-    assert "ocfs2-mounts.service" in before[guests]
+def test_guests_wait_only_for_the_unit_that_has_a_time_limit(before, guests):
+    assert [unit for unit in before[guests] if unit.startswith(("ocfs2", "o2cb"))] == ["ocfs2-mounts.service"]
 
 
 def test_a_volume_group_that_is_active_outlasts_the_guests():

@@ -25,6 +25,7 @@ from tests.unit.test_real_cluster import typed
 PACKAGES: Final = (
     *(name for name in debian.PACKAGES if name not in {"corosync", "dlm-controld"}),
     *("libcfg7", "libcmap4", "libcpg4", "libquorum5", "libvotequorum8", "lvm2-lockd", "gfs2-utils"),
+    *("python3-prometheus-client", "python3-psutil"),
 )
 ON_LVM: Final = "_netdev,nofail,x-systemd.device-timeout=0,x-systemd.requires=ocfs2-lvm@vg.service"
 _FSTAB: Final = f"/dev/vg/web /mnt/1 gfs2 {GFS2_OPTIONS},{ON_LVM} 0 0\n/dev/vg/vm /mnt/2 ocfs2 {ON_LVM} 0 0\n"

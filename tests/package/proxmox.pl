@@ -1,0 +1,49 @@
+# proxmox.pl HOME SOCKET PATH API CALLER METHOD: calls the storage plugin among stand-ins for Proxmox VE's modules, and
+# prints the result as JSON on the last line. They are our own, and have only what the plugin uses.
+#
+# The mount table is HOME/mounts. The volume is frozen while HOME/frozen is locked.
+
+use strict;
+use warnings;
+
+use JSON::PP;
+
+our ($HOME, $SOCKET, $PATH, $API, $CALLER, $METHOD);
+
+BEGIN {
+    ($HOME, $SOCKET, $PATH, $API, $CALLER, $METHOD) = @ARGV;
+    ($HOME) = $HOME =~ /(.*)/;
+    $INC{"PVE/$_.pm"} = __FILE__ for qw(ProcFSTools RESTEnvironment Storage/DirPlugin);
+}
+
+sub PVE::Storage::APIVER { $API }
+sub PVE::RESTEnvironment::is_worker { $CALLER eq 'task' }
+
+sub PVE::ProcFSTools::parse_proc_mounts {
+    open my $table, '<', "$HOME/mounts" or die $!;
+    return [map { [split] } <$table>];
+}
+
+sub touch_volume {
+    open my $log, '>>', "$HOME/touched" or die $!;
+    syswrite $log, "$$\n";
+    open my $frozen, '<', "$HOME/frozen" or die $!;
+    flock $frozen, Fcntl::LOCK_SH();
+    die "no space for a content directory\n" if -e "$HOME/full";
+}
+
+sub PVE::Storage::DirPlugin::options { +{ path => { fixed => 1 }, is_mountpoint => {}, mkdir => {} } }
+sub PVE::Storage::DirPlugin::activate_storage { touch_volume() }
+sub PVE::Storage::DirPlugin::status { touch_volume(); (1000, 600, 400, 1) }
+
+require OCFS2Plugin;
+
+$| = 1;
+{
+    no warnings 'once';
+    $PVE::Storage::Custom::OCFS2Plugin::RUN_DIRECTORY = "$HOME/run";
+    ($PVE::Storage::Custom::OCFS2Plugin::ANSWER_SECONDS) = $ENV{ANSWER_SECONDS} =~ /(\d+)/;
+}
+my $scfg = { path => $PATH, 'ocfs2-socket' => $SOCKET };
+my @result = eval { PVE::Storage::Custom::OCFS2Plugin->$METHOD('vm', $scfg, {}) };
+print encode_json($@ ? "$@" : \@result), "\n";

@@ -1,0 +1,45 @@
+"""What the package bundles depends on the versions that apt offers."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.real.vm.machine import SOURCE
+
+pytestmark = pytest.mark.skipif(not shutil.which("dpkg"), reason="there is no dpkg")
+OFFERED = {
+    "python3-cffi-backend": "1.16.0-2build1",
+    "python3-prometheus-client": "0.19.0+ds1-1",
+    "python3-psutil": "1:5.8.0-2",
+    "python3-pydantic": "2.10.6-2",
+    "python3-structlog": "(none)",
+    "lvm2-lockd": "2.03.16-3",
+}
+
+
+def ask(tmp_path, question, offered):
+    cases = "".join(f"{name}) echo '  Candidate: {version}' ;;\n" for name, version in offered.items())
+    (tmp_path / "apt-cache").write_text(f"#!/bin/sh\ncase $2 in\n{cases}esac\n")
+    (tmp_path / "apt-cache").chmod(0o755)
+    command = (sys.executable, SOURCE / "debian" / "distribution.py", question)
+    done = subprocess.run(
+        command, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, capture_output=True, text=True, check=False
+    )
+    return done.stderr if done.returncode else done.stdout.strip()
+
+
+def test_each_library_is_either_bundled_or_a_dependency(tmp_path):
+    assert ask(tmp_path, "bundled", OFFERED) == "cffi psutil structlog"
+    assert ask(tmp_path, "depends", OFFERED) == "python3-prometheus-client (>= 0.16), python3-pydantic (>= 2.10)"
+
+
+@pytest.mark.parametrize(("version", "answer"), [("2.03.16-3", ""), ("2.03.31-2+pmx1", "yes")])
+def test_the_adoption_script_follows_the_version_of_lvm(tmp_path, version, answer):
+    assert ask(tmp_path, "lvm-adopt", OFFERED | {"lvm2-lockd": version}) == answer
+
+
+def test_nothing_is_guessed_without_package_lists(tmp_path):
+    assert "apt-get update" in ask(tmp_path, "bundled", {})

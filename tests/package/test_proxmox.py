@@ -1,0 +1,142 @@
+"""The storage plugin for Proxmox VE, against real daemons in a sandbox, and a stand-in for a frozen volume.
+
+proxmox.pl stands in for Proxmox VE's modules, so this tests the plugin's logic and not Proxmox VE's interface.
+"""
+
+import fcntl
+import json
+import shutil
+import socket
+import subprocess
+import uuid
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+import pytest
+
+from libo2cb.config import load
+from libo2cb.sandbox.homes import NodeSettings
+from protocol import lists
+from tests.process.lab import Lab, until
+from tests.real.vm.machine import SOURCE
+
+pytestmark = pytest.mark.skipif(not shutil.which("perl"), reason="there is no Perl (Debian: perl)")
+ACTIVE = [1000, 600, 400, 1]
+PATIENT = 60
+"""Seconds that the plugin waits for an answer, where the test expects one."""
+
+
+class Host:
+    def __init__(self, home):
+        self.home, self.socket = home, f"{home}/no daemon"
+        (home / "mounts").write_text("/dev/root / ext4\n/dev/sdb /srv/vm ocfs2\ntmpfs /srv/vm/tmp tmpfs\n")
+        for name in ("frozen", "touched"):
+            (home / name).touch()
+
+    def begin(self, method, caller="pvestatd", *, path="/srv/vm", api=15, seconds=PATIENT):
+        """Proxmox VE's services run in taint mode."""
+        perl = ("perl", "-T", "-I", SOURCE / "debian", Path(__file__).with_name("proxmox.pl"))
+        command = (*perl, self.home, self.socket, path, str(api), caller, method)
+        environ = {"PATH": "/usr/bin", "ANSWER_SECONDS": str(seconds)}
+        return subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def call(self, *arguments, **options):
+        return result(self.begin(*arguments, **options))
+
+    def touched_by(self):
+        return [int(pid) for pid in (self.home / "touched").read_text().split()]
+
+    @contextmanager
+    def frozen(self):
+        with (self.home / "frozen").open() as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            yield
+
+
+def result(process):
+    """What the method returned, or the text with which it died. It also fails if a child keeps the output open."""
+    with process:
+        try:
+            return json.loads(process.communicate(timeout=2 * PATIENT)[0])
+        finally:
+            process.kill()
+
+
+@pytest.fixture
+def host(tmp_path):
+    return Host(tmp_path)
+
+
+@pytest.mark.parametrize(("host_api", "ours"), [(11, 11), (12, 12), (15, 15), (16, 15)])
+def test_it_declares_the_api_of_ve_8_and_9(host, host_api, ours):
+    assert [int(number) for number in host.call("api", api=host_api)] == [ours]
+
+
+def test_it_has_the_options_of_a_directory_except_those_about_mounting(host):
+    assert set(host.call("options")[0]) == {"path", *host.call("properties")[0]}
+
+
+@pytest.mark.parametrize("path", ["/srv/vm", "/srv/vm/pve"])
+def test_a_mounted_volume_is_active_while_the_daemon_restarts(host, path):
+    assert (host.call("activate_storage", path=path), host.call("status", path=path)) == ([], ACTIVE)
+
+
+@pytest.mark.parametrize("path", ["/srv", "/srv/vm2", "/srv/vm/tmp/pve"])
+def test_a_path_outside_a_volume_is_refused_at_once_even_in_a_task(host, path):
+    assert "is not on a mounted OCFS2 or GFS2 volume" in host.call("activate_storage", "task", path=path)
+    assert host.touched_by() == []
+
+
+def test_an_error_of_the_base_class_reaches_the_caller(host):
+    (host.home / "full").touch()
+    assert host.call("activate_storage", "task") == "no space for a content directory\n"
+
+
+def test_a_freeze_that_the_daemon_does_not_know_yet_hangs_one_process_and_no_caller(host):
+    with host.frozen():
+        task = host.begin("activate_storage", "task", seconds=2)
+        [hanging] = until("the volume is touched", lambda: host.touched_by() or None)
+        for method in ("activate_storage", "status"):
+            assert "/srv/vm does not answer" in host.call(method, seconds=1)
+        assert "waiting up to 300 s for storage 'vm'" in task.stdout.readline()
+        assert host.touched_by() == [hanging]
+        assert psutil.Process(hanging).status() != psutil.STATUS_ZOMBIE, "on a real volume it could not be killed"
+    assert result(task) == []
+    assert host.call("status") == ACTIVE
+
+
+def test_it_reaches_a_daemon_by_an_abstract_name(host):
+    host.socket = f"@{uuid.uuid4()}"
+    report = {"groups": [{"mount_points": ["/srv/vm"], "stopped_for": 42.5}], "notes": ["long " * 200]}
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(host.socket.replace("@", "\0"))
+        server.listen()
+        server.settimeout(PATIENT)
+        status = host.begin("status")
+        with server.accept()[0] as client:
+            assert client.recv(256).rstrip(b"\0") == b"REPORT"
+            client.sendall(b"".join(lists.document(json.dumps(report))))
+            assert "frozen for 42 s" in result(status)
+
+
+@pytest.mark.process
+def test_during_a_recovery_the_status_is_inactive_and_a_task_waits(host):
+    with Lab.up(2, NodeSettings(fencing="manual", driver="dlm")) as lab:
+        n1, vm = lab["n1"], lab.volume("vm")
+        host.socket = load(n1.home.config).sockets.clients
+        for node in lab.nodes.values():
+            node.mount(vm, "/srv/vm")
+        n1.group(vm, members=["n1", "n2"])
+        assert host.call("status") == ACTIVE
+
+        lab.power_off("n2")
+        n1.until_ocfs2("frozen for a second", lambda report: (report.groups[0].stopped_for or 0) >= 1)
+        touched = host.touched_by()
+        assert "/srv/vm has been frozen for" in host.call("status")
+        task = host.begin("activate_storage", "task")
+        assert "frozen" in task.stdout.readline()
+        assert host.touched_by() == touched
+        n1.fenced("n2")
+        assert result(task) == []
+        assert host.call("status") == ACTIVE
