@@ -116,8 +116,8 @@ def test_each_block_of_commands_is_typed_by_a_test() -> None:
     assert sorted(names) == sorted(set(re.findall(r'(?:typed|types)\((?:\w+, )?"([\w ]+)"', code)))
 
 
-def test_the_first_volume_takes_eight_commands_and_the_configuration_of_the_package() -> None:
-    assert sum(len(typed(name)) for name in ("corosync", "install", "mkfs", "mount")) == 8
+def test_the_first_volume_takes_three_commands_and_the_configuration_of_the_package() -> None:
+    assert sum(len(typed(name)) for name in ("install", "fencing", "volume")) == 3
     config = parse((ROOT / "debian" / "controld.toml").read_text())
     assert (config.engine.kind, config.kernel.driver, config.fencing.kind) == ("corosync", "dlm", "manual")
 

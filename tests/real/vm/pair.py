@@ -25,12 +25,12 @@ _BOTH: Final = (
 )
 _LIBRARIES: Final = ("cffi-backend", "prometheus-client", "psutil", "pydantic", "structlog")
 PACKAGES: Final = {
-    "bookworm": _BOTH,
+    "bookworm": (*_BOTH, "python3-prometheus-client", "python3-psutil"),
     "trixie": (*_BOTH, *(f"python3-{name}" for name in _LIBRARIES)),
 }
 DISK: Final = "/dev/disk/by-id/wwn-0x5000"
-DISK_BYTES: Final = 2100 << 20
-"""`mkfs.ocfs2 -T vmstore` needs 2 GiB."""
+DISK_BYTES: Final = 250 << 20
+"""Small, because an emulated machine takes minutes to zero the journals of a larger volume."""
 _WRITER: Final = """[Unit]
 RequiresMountsFor=/srv/vm
 [Service]
@@ -119,6 +119,7 @@ def both(pair: Iterable[System], do: Callable[[System], T]) -> list[T]:
 def types(machine: System, block: str, where: str = ".") -> str:
     """Type a block of the manual."""
     lines = [re.sub(r"install dlm-controld$", "install ./dlm-controld.deb", line) for line in typed(block)]
-    # An emulated machine takes minutes to zero journals of the default size.
+    lines = [line.removesuffix(" fence-agents sg3-utils") for line in lines]
+    lines = [f"{line} --yes" if "setup volume" in line else line for line in lines]
     lines = [line.replace("mkfs.ocfs2 ", "mkfs.ocfs2 -J size=8M ") for line in lines]
     return "".join(run(machine, f"cd {where}; {line}") for line in lines)

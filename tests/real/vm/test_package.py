@@ -54,7 +54,7 @@ def in_order(said: str, *units: str) -> None:
     assert re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said) == list(units), said
 
 
-def test_eight_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pair: Pair) -> None:
+def test_the_manuals_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pair: Pair) -> None:
     n1, n2 = pair
     both(pair, lambda node: types(node, "corosync"))
     run(n2, "dpkg -i dlm-controld.deb")
@@ -67,15 +67,16 @@ def test_eight_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pa
     run(n2, "systemctl stop dlm")  # it stays enabled: the next boot has to skip it
     types(n2, "enable")
 
-    types(n1, "mkfs")
+    both(pair, lambda node: run(node, "systemctl enable --no-reload writer"))
+    both(pair, lambda node: node.until("sleep 2; ocfs2_ctl status --strict"))
+    types(n1, "format")
+    types(n2, "volume")
     for node in pair:
-        run(node, "systemctl enable --no-reload writer")
-        types(node, "mount")
         # From the next start on: on a busy host an emulated processor takes that long for one.
         patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart"))
         run(node, f"echo '[timeouts]\n{patient}' >>/etc/ocfs2/controld.toml")
     write(*pair)
-    assert POINT in types(n1, "status")
+    assert POINT in run(n1, "ocfs2_ctl status; ocfs2_ctl check")
     types(n1, "reload")
 
 

@@ -1,69 +1,137 @@
-"""The last step of docs/install.md, on two machines with systemd, our package and Debian's fence agents."""
+"""The three commands of docs/install.md, on two machines with systemd, our package and Debian's fence agents.
+
+The tests share one boot and run in order. The machines reach no mirror, so they already have Debian's packages.
+"""
 
 import os
-import subprocess
 from contextlib import closing, suppress
 
 import pytest
 
+from tests.package.chroot import built
+from tests.real.vm import pair as machines
 from tests.real.vm.guest import GuestDied
-from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, both, installed, run
+from tests.real.vm.pair import DISK, EQUIPMENT, both, run
 from tests.real.vm.scsi.target import SG_PERSIST_SHIM, Target
 from tests.real.vm.system import PATIENCE, System
 from tests.real.vm.test_package import write
-from tests.real.vm.test_routine import MKFS
-from tests.real.vm.test_system import MOUNT, POINT, stays_mounted
+from tests.real.vm.test_system import POINT, stays_mounted
 from tests.unit.test_real_cluster import corosync_key, snippets, typed
 
 pytestmark = pytest.mark.apart
+PACKAGES = (*machines.PACKAGES["bookworm"], "fence-agents", "sg3-utils", "gfs2-utils")
+SECOND_DISK = "/dev/disk/by-id/wwn-0x5001"
+LINKS = "".join(
+    f'KERNEL=="sd?", KERNELS=="*:0:{lun}:0", SYMLINK+="{name.removeprefix("/dev/")}"\n'
+    for lun, name in enumerate((DISK, SECOND_DISK))
+)
 
 
-def after_step_4():
-    return {
+@pytest.fixture(scope="module")
+def pair(vms):
+    """Both machines, with corosync running and the package in root's home."""
+    package = built("bookworm")
+    given = {
         **EQUIPMENT,
-        "/etc/udev/rules.d/70-shared.rules": f'KERNEL=="sda", SYMLINK+="{DISK.removeprefix("/dev/")}"\n',
+        f"/root/{package.name}": package.read_bytes(),
+        "/etc/udev/rules.d/70-shared.rules": LINKS,
         "/etc/corosync/authkey": corosync_key(),
         "/etc/corosync/corosync.conf": snippets("text corosync.conf")[0].replace("totem {", "totem {\ntoken: 10000"),
-        "/etc/fstab": f"{DISK} {POINT} ocfs2 _netdev,nofail,x-systemd.requires=ocfs2-cluster.service 0 0\n",
     }
-
-
-def test_the_disk_becomes_the_fence_device_and_a_fenced_node_returns_by_itself(vms):
-    install, setup, replace, check = typed("fencing")
-    [fence] = typed("fence now")
-    # An emulated machine on a busy host can take longer than the default time-outs to start a daemon.
-    patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart"))
-    packages = installed("bookworm", "apt-get update", f"{install} -y --no-install-recommends")
-    given = after_step_4()
-    given["/etc/ocfs2/controld.toml"] = f"{(packages / 'etc/ocfs2/controld.toml').read_text()}[timeouts]\n{patient}"
-    lun = vms.home / "lun"
-    lun.touch()
-    os.truncate(lun, 128 << 20)
-    subprocess.run([*MKFS.split(), lun], check=True, capture_output=True, stdin=subprocess.DEVNULL)
+    luns = [vms.home / "lun1", vms.home / "lun2"]
+    for lun in luns:
+        lun.touch()
+        os.truncate(lun, 128 << 20)
     with (
-        closing(Target(vms.home, [lun])) as target,
-        System(vms, 1, packages=PACKAGES["bookworm"], attach=target.attach) as n1,
-        System(vms, 2, packages=PACKAGES["bookworm"], attach=target.attach) as n2,
+        closing(Target(vms.home, luns)) as target,
+        System(vms, 1, packages=PACKAGES, attach=target.attach) as n1,
+        System(vms, 2, packages=PACKAGES, attach=target.attach) as n2,
     ):
-        pair = n1, n2
-        for machine in pair:
-            machine.boot(given, packages)
-        for machine in pair:
-            machine.until(f"sleep 2; systemctl is-active {MOUNT}")
-            run(machine, f"{SG_PERSIST_SHIM}systemctl enable --now writer")
-        with stays_mounted(n1):
-            print(*both(pair, lambda machine: run(machine, f"{setup} --yes; {replace}")))
-            both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status"))
-            print(*both(pair, lambda machine: run(machine, f"{check}; sync -f /")))
+        for machine in (n1, n2):
+            machine.boot(given)
+        for machine in (n1, n2):
+            machine.until("sleep 2; corosync-quorumtool -s | grep 'Total votes: *2'")
+            run(machine, f"{SG_PERSIST_SHIM}systemctl enable --no-reload writer")
+        yield n1, n2
 
-            print(run(n1, f"{fence} --yes-i-am-sure"))
-            with suppress(GuestDied):
-                n2.run(f"sleep {PATIENCE:.0f}", 2 * PATIENCE)
-                pytest.fail("n2 does not reset")
-            n2.crash()
-            n2.forget_console()  # OCFS2 may panic when it loses its disk, before the daemon resets the node
-            write(n1)
 
-            n2.boot()
-            write(n2, n1)
-            n1.until("sleep 2; ocfs2_ctl status --strict")
+def install(machine):
+    [command] = typed("install")
+    print(run(machine, f"{command} -y"))
+    # An emulated machine on a busy host can take longer than the default time-outs to start a daemon.
+    patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart", "join"))
+    run(machine, f"echo '[timeouts]\n{patient}' >>/etc/ocfs2/controld.toml")
+
+
+def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
+    n1, n2 = pair
+    [fencing], [with_format], [without_format] = typed("fencing"), typed("format"), typed("volume")
+    install(n1)
+    n1.until('sleep 2; ocfs2_ctl status --json | grep \'"n2": "no daemon"\'')
+    assert "does not run on n2" in n1.run(f"{with_format} --yes", PATIENCE).out
+    install(n2)
+    assert "timeouts.grace" in run(n1, "ocfs2_ctl config | head -3")
+
+    print(*both(pair, lambda machine: run(machine, f"{fencing} --yes")))
+    both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status --strict"))
+    assert "ocfs2_controld runs with these values" in run(n1, "ocfs2_ctl config")
+
+    results = both(pair, lambda machine: machine.run(f"{with_format} --yes", PATIENCE))
+    print(*(each.out for each in results))
+    assert sorted(each.code for each in results) == [0, 1]
+    [(second, refusal)] = [(machine, each.out) for machine, each in zip(pair, results, strict=True) if each.code]
+    assert "is not formatted" in refusal
+    assert "fence now NODE" in run(second, f"{without_format} --yes")
+    write(*pair)
+    assert "/dev/disk/by-id/" in run(n1, f"grep {POINT} /etc/fstab")
+    assert "Nothing needs to change" in run(n1, f"{with_format} --yes")
+    assert run(n1, "ls /sys/kernel/dlm").count("\n") == 1, "the lockspace of the formatting is gone"
+    run(n1, "systemctl is-active ocfs2-users.target; ocfs2_ctl ok-to-stop n2")
+    both(pair, lambda machine: run(machine, "sync -f /"))
+
+
+def test_after_a_power_cut_the_other_node_writes_again_and_the_volume_returns_at_boot(pair):
+    n1, n2 = pair
+    with stays_mounted(n1):
+        n2.crash()
+        n1.until("sleep 2; journalctl -u ocfs2_controld | grep fence_answered")
+        write(n1)
+        n1.until("sleep 2; ocfs2_ctl status")
+        assert "missing: n2" in run(n1, "ocfs2_ctl check")
+        assert n1.run("ocfs2_ctl ok-to-stop", PATIENCE).code == 2
+        n2.boot()
+        write(n2, n1)
+        n1.until("sleep 2; ocfs2_ctl status --strict")
+
+
+def test_gfs2_is_set_up_on_a_shared_logical_volume(pair):
+    n1, n2 = pair
+    for machine in pair:
+        run(machine, "sed -i 's/# use_lvmlockd = 0/use_lvmlockd = 1/' /etc/lvm/lvm.conf; systemctl start lvmlocks")
+    assert "do not cover" in n1.run(f"ocfs2_ctl setup volume --format --yes {SECOND_DISK} /srv/web", PATIENCE).out
+    for machine in pair:
+        run(machine, f"ocfs2_ctl fence setup scsi --yes {SECOND_DISK}")
+    both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status --strict"))
+    run(n1, f"vgcreate --shared my-vg {SECOND_DISK}; lvcreate -y -L 100M -n web my-vg")
+    print(run(n1, "ocfs2_ctl setup volume --format --type gfs2 --yes /dev/my-vg/web /srv/web; echo 1 >/srv/web/file"))
+    again = "ocfs2_ctl setup volume --yes /dev/my-vg/web /srv/web"
+    assert "systemctl start ocfs2-lvm@my-vg" in n2.run(again, PATIENCE).out
+    run(n2, f"systemctl start ocfs2-lvm@my-vg; {again}; grep -x 1 /srv/web/file; sync -f /")
+
+
+def test_a_node_that_is_fenced_on_request_resets_and_returns_by_itself(pair):
+    n1, n2 = pair
+    [fence] = typed("fence now")
+    with stays_mounted(n1):
+        print(run(n1, f"{fence} --yes-i-am-sure"))
+        with suppress(GuestDied):
+            n2.run(f"sleep {PATIENCE:.0f}", 2 * PATIENCE)
+            pytest.fail("n2 does not reset")
+        n2.crash()
+        n2.forget_console()  # OCFS2 may panic when it loses its disk, before the daemon resets the node
+        write(n1)
+
+        n2.boot()
+        write(n2, n1)
+        n2.until("sleep 2; cat /srv/web/file")
+        n1.until("sleep 2; ocfs2_ctl status --strict")
