@@ -21,7 +21,6 @@ from libo2cb.kernel.dlm.node_tree import DlmTree
 from libo2cb.kernel.mounts import MountTable
 from libo2cb.kernel.superblock import Superblock, relabel_command, relabel_offline_command
 from libo2cb.kernel.tree import TreeKernel
-from libo2cb.sandbox.homes import SandboxError, register_process
 from libo2cb.status.facts import Facts, KernelNode, KernelView, NoAnswer
 from libo2cb.status.human import clean
 from libo2cb.status.schema import O2cbReport, Ocfs2Report
@@ -156,6 +155,8 @@ def enter_home(config: Config, program: str) -> Path | None:
     """
     home = sandbox_home(config)
     if home is not None:
+        from libo2cb.sandbox.homes import SandboxError, register_process  # noqa: PLC0415 (only a sandbox needs it)
+
         try:
             register_process(home, program)
         except SandboxError as error:

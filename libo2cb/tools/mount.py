@@ -38,7 +38,6 @@ from libo2cb.errors import KernelRefusal, O2cbError
 from libo2cb.kernel.mounts import NoDevice, identify
 from libo2cb.kernel.superblock import Superblock, read_superblock
 from libo2cb.kernel.verbose import Scope, traced_call
-from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.status.human import clean
 from libo2cb.status.schema import Admission, Wait
 from libo2cb.tools import common, helper, mount_dlm, mount_options
@@ -299,6 +298,8 @@ def _sandbox_mount(home: Path, device: str, directory: str, volume: Superblock, 
 
             mounting.mount(home, device, directory, volume)
         else:
+            from libo2cb.sandbox.kernel.mounts import SandboxMounts  # noqa: PLC0415 (the same)
+
             SandboxMounts(home / "mounts").enter(device, directory, volume.uuid, clustered=not volume.local)
     except NoDevice as error:
         raise KernelRefusal("mount", f"{device} on {directory}", error.errno) from error

@@ -17,6 +17,7 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from libo2cb.client.join import DaemonRefused, group_leave
@@ -27,7 +28,6 @@ from libo2cb.errors import KernelRefusal, O2cbError
 from libo2cb.kernel.mounts import Mount, NoDevice, identify
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
 from libo2cb.kernel.verbose import Scope, verbosef
-from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.status.human import clean
 from libo2cb.tools import common, helper
 from libo2cb.tools.common import Failure
@@ -75,7 +75,7 @@ def _run(options: argparse.Namespace) -> int:
     home = common.enter_home(config, COMMAND)
     mount = _find(common.mount_table(config).mounts(), options.place)
     if home is not None:
-        _sandbox_umount(config, SandboxMounts(home / "mounts"), mount)
+        _sandbox_umount(config, home, mount)
     else:
         _kernel_umount(config, mount, options)
     if options.verbose and mount not in common.mount_table(config).mounts():
@@ -103,11 +103,14 @@ def _find(mounts: list[Mount], place: str) -> Mount:
     raise Failure(f"{place} is not an OCFS2 mount on this node")
 
 
-def _sandbox_umount(config: Config, table: SandboxMounts, mount: Mount) -> None:
-    if traits(config.kernel.driver).lockspaces:
-        from libo2cb.sandbox.kernel.dlm import mounting  # noqa: PLC0415 (a real umount does not wait for its import)
+def _sandbox_umount(config: Config, home: Path, mount: Mount) -> None:
+    from libo2cb.sandbox.kernel.mounts import SandboxMounts  # noqa: PLC0415 (a real umount does not wait for it)
 
-        entry = mounting.umount(table.directory.parent, mount.mount_point)
+    table = SandboxMounts(home / "mounts")
+    if traits(config.kernel.driver).lockspaces:
+        from libo2cb.sandbox.kernel.dlm import mounting  # noqa: PLC0415 (the same)
+
+        entry = mounting.umount(home, mount.mount_point)
     else:
         entry = table.leave(mount.mount_point, hold=True)
     try:

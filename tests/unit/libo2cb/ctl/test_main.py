@@ -141,6 +141,12 @@ def test_only_what_the_subcommand_needs_is_imported(arguments, unneeded):
     assert unneeded.isdisjoint(done.stdout.splitlines()[-1].split())
 
 
+def test_status_and_the_mount_helpers_import_no_sandbox_no_fencing_and_no_check():
+    code = "import sys, libo2cb.ctl.status, libo2cb.tools.mount, libo2cb.tools.umount; print(*sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
+    assert {"libo2cb.sandbox", "libo2cb.fence", "libo2cb.check", "structlog"}.isdisjoint(done.stdout.split())
+
+
 def test_no_message_advises_ocfs2_hb_ctl():
     """With the package, that name runs the program of ocfs2-tools."""
     packages = ("libo2cb", "o2cb_controld", "ocfs2_controld")
