@@ -1,8 +1,12 @@
 """What happens when a node is lost, and whether the fence devices answer."""
 
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 
-from libo2cb.config import Fencing
+from libo2cb.config import ConfigError, Fencing
+from libo2cb.config.reading import read_text
+from libo2cb.config.retyped import retyped_options
 from libo2cb.engine.advice import TWO, advice
 from libo2cb.engine.port import EngineUp
 from libo2cb.fence.devices.program import UNTESTED
@@ -18,6 +22,13 @@ from libo2cb.status.schema import FenceTest
 def check_kind(fencing: Fencing) -> Iterator[CheckLine]:
     """What the kind of fencing means, and what is unwise in its setup."""
     yield from method_for(fencing).check_setup()
+
+
+def check_typed_options(path: Path) -> Iterator[CheckLine]:
+    """Fail for each option in a valid configuration file that does not reach its agent as it is typed."""
+    with suppress(ConfigError):
+        for line, what, do in retyped_options(read_text(path)):
+            yield failed("fencing", f"{path} line {line}: {what}", do)
 
 
 def check_device_test(test: FenceTest) -> CheckLine:

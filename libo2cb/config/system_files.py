@@ -34,6 +34,7 @@ class Assignment(NamedTuple):
     Attributes:
         name: its name.
         value: as its author means it.
+        line: the number of its first line.
         span: where the whole assignment is in the text.
         ignored: systemd skips it, because it begins with `export`.
         commented: a comment follows, which systemd makes part of the value.
@@ -41,6 +42,7 @@ class Assignment(NamedTuple):
 
     name: str
     value: str
+    line: int
     span: tuple[int, int]
     ignored: bool = False
     commented: bool = False
@@ -60,7 +62,9 @@ def read(path: Path) -> str:
 
 def systemd_assignments(text: str) -> Iterator[Assignment]:
     """The assignments of a file that is named in EnvironmentFile=, in order. See systemd.exec(5)."""
+    number, counted = 1, 0
     for line in _SYSTEMD_LINE.finditer(text):
+        number, counted = number + text.count("\n", counted, line.start()), line.start()
         if line["bare"] is None:
             continue
         *before, name = line["name"].split()
@@ -68,7 +72,7 @@ def systemd_assignments(text: str) -> Iterator[Assignment]:
             bare, *comment = re.split(r"[ \t]#", line["bare"], maxsplit=1)
             quoted = "".join(map(_unquoted, _PIECE.finditer(line["quoted"])))
             value = quoted + re.sub(r"(?s)\\.", _unquoted, bare.strip(" \t"))
-            yield Assignment(name, value, line.span(), bool(before), bool(comment))
+            yield Assignment(name, value, number, line.span(), bool(before), bool(comment))
 
 
 def systemd_values(assignments: Iterable[Assignment]) -> dict[str, Assignment]:

@@ -9,13 +9,13 @@ Exit status: 0 if no check fails, 2 otherwise.
 import argparse
 import asyncio
 import os
+import socket
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
-from libo2cb.check import cluster, fencing, fstab, o2cb, volumes
+from libo2cb.check import cluster, fencing, o2cb, volumes
+from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.check.kernel import check_kernel
 from libo2cb.check.peers import check_peers
 from libo2cb.check.stacks import check_other_stacks
@@ -71,6 +71,7 @@ def _lines(option: str | None) -> Iterator[CheckLine]:
         config = left
     else:
         yield passed("config", f"{find_config(option)}: engine {config.engine.kind}, driver {config.kernel.driver}")
+        yield from fencing.check_typed_options(find_config(option))
     if conflict := running_stack.conflict(config):
         yield failed("stacks", f"{conflict.head()}: {conflict.why}", conflict.do)
     if in_sandbox(config):
@@ -108,6 +109,9 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
         yield from fencing.check_kind(config.fencing)
         yield from fence_test.device_lines(config, known) if is_testable(config.fencing) else ()
         yield from fencing.check_reservations(config.fencing)
+        names = {node.number: node.name for node in engine.nodes} if engine else {}
+        local = names.get(engine.local if engine else 0) or socket.gethostname()
+        yield from check_fence_disks(config.fencing, local, config.sockets.run)
         yield from fencing.check_partition(config.fencing, engine, device_votes=device_votes) if engine else ()
     yield from _check_volumes(config, engine)
 
@@ -133,11 +137,11 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
         return
     paths, entries, groups = list(mounted), [], []
     if not in_sandbox(config):
-        with suppress(FileNotFoundError):
-            entries = fstab.parse(os.fsdecode(Path("/etc/fstab").read_bytes()))
-        # Other paths are left alone: the source of a bind mount may be on a frozen volume.
-        sources = (x.source for x in entries if x.source.startswith("/dev/") or x.fstype in fstab.CLUSTER_TYPES)
-        paths += [*(source for source in sources if source.startswith("/")), *volumes.block_devices()]
+        try:
+            entries = volumes.read_fstab()
+        except ConfigError as error:
+            yield failed("fstab", str(error), f"repair {error.path}")
+        paths += [*volumes.fstab_devices(entries), *volumes.block_devices()]
         groups = volumes.shared_volume_groups()
         if config.engine.volume:
             yield o2cb.TESTED

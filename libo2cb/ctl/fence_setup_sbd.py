@@ -33,7 +33,7 @@ EXAMPLES: Final = """\
 ocfs2_ctl fence setup sbd /dev/sdc
 ocfs2_ctl fence setup sbd --watchdog /dev/watchdog1 /dev/mapper/sbd"""
 _SECONDS: Final = range(5, 121)
-"""The start of sbd waits twice this long, and must end within the time limit of a setup command."""
+"""The start of sbd waits twice this long, and so does every fence."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -63,14 +63,15 @@ def run(options: argparse.Namespace) -> int:
     for disk in disks:
         if Path(disk).parent == sbd.DEV:
             common.print_result(
-                clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.\n")
+                clean(f"Warning: {disk} has no link in /dev/disk/by-id; its name may change at a boot.") + "\n"
             )
     path = find_config(options.config)
     plan = sbd.plan(path, config.fencing, _node_name(config), disks, watchdog=options.watchdog, seconds=seconds)
     plan, then = with_restart(plan, config, path)
     if changes.apply(plan, yes=options.yes, dry_run=options.dry_run):
+        words = [*(("--watchdog-timeout", str(seconds)) if seconds else ()), *disks]
         common.print_result(
-            f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(disks)}\n"
+            f"\nOn every other node:   {COMMAND} fence setup sbd {shlex.join(words)}\n"
             f"Then on every node:    {then}\n"
             f"To prove it:           {COMMAND} fence now NODE, and power NODE on again"
         )

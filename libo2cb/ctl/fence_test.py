@@ -8,11 +8,13 @@ import asyncio
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain
+from pathlib import Path
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
-from libo2cb.check.fencing import check_device_test
-from libo2cb.config import Config, Fencing
+from libo2cb.check.fencing import check_device_test, check_typed_options
+from libo2cb.config import Config, Fencing, find_config
 from libo2cb.ctl.check_output import print_lines
 from libo2cb.ctl.parser import add_json, nonempty
 from libo2cb.engine.port import EngineUp, Members
@@ -44,14 +46,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Test the devices."""
-    return try_devices(common.configuration(options.config), options.node or "", as_json=options.json)
+    config = common.configuration(options.config)
+    return try_devices(config, options.node or "", as_json=options.json, path=find_config(options.config))
 
 
-def try_devices(config: Config, node: str, *, as_json: bool = False) -> int:
-    """Test the devices of one node, or of all other nodes if `node` is empty. Returns the exit code."""
+def try_devices(config: Config, node: str, *, as_json: bool = False, path: Path | None = None) -> int:
+    """Test the devices, and return the exit code.
+
+    Args:
+        config: the configuration.
+        node: whose devices; empty for those of all other nodes.
+        as_json: print one JSON object instead of lines.
+        path: the configuration's file, in which the options are compared with what the agents get.
+    """
     require_devices(config)
     asked = asyncio.run(ask_engine(config))
-    return print_lines(device_lines(config, None if isinstance(asked, CheckLine) else asked, node), as_json=as_json)
+    lines = device_lines(config, None if isinstance(asked, CheckLine) else asked, node)
+    return print_lines(chain(check_typed_options(path) if path else (), lines), as_json=as_json)
 
 
 def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only: str = "") -> Iterator[CheckLine]:

@@ -18,7 +18,7 @@ from typing import Final
 from libo2cb.client.join import begin_group_join, complete_group_join, group_leave
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import server_uids
-from libo2cb.config import Config
+from libo2cb.config import Config, find_config
 from libo2cb.ctl import fence_ack, status, watch
 from libo2cb.ctl.replace import replace
 from libo2cb.ctl.status import document
@@ -195,7 +195,7 @@ def _setup(options: argparse.Namespace) -> int:
     config = common.configuration(options.config)
     if options.action == "unfence":
         return fence_unfence.unfence(config)
-    return fence_test.try_devices(config, options.fence_test)
+    return fence_test.try_devices(config, options.fence_test, path=find_config(options.config))
 
 
 def _start(command: str, config: Config, options: argparse.Namespace) -> int:

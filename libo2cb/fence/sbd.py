@@ -155,6 +155,11 @@ def watchdog_holders() -> dict[str, str]:
     return found
 
 
+def watches_pacemaker() -> bool:
+    """Whether sbd runs with Pacemaker's integration."""
+    return any(title.startswith("sbd: watcher: Pacemaker") for _, title in _processes())
+
+
 def _processes() -> Iterator[tuple[int, str]]:
     """Pid and title of each process of root or of our own user: any user could give a process sbd's title."""
     for entry in PROC.iterdir():

@@ -7,16 +7,17 @@ from typing import Final
 from unittest.mock import patch
 
 from libo2cb.check import stacks
-from libo2cb.config import Fencing
+from libo2cb.config import Fencing, system_files
 from libo2cb.ctl.setup.sbd import with_settings
 from libo2cb.fence import pacemaker, sbd
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods.pacemaker import BASELINES, PacemakerMethod, has_ended
 from libo2cb.fence.runner import FenceResult
-from libo2cb.fence.scsi import keys, record, topology
+from libo2cb.fence.scsi import keys, multipath, record, topology
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.dlm import real
 from libo2cb.status.lockspaces import LockCount, counted_on
+from libo2cb.tools.common import Failure
 from libo2cb.tools.mount_dlm import kernel_errors_of
 from ocfs2_controld.plugins.health import sample
 from ocfs2_controld.plugins.health.kernel import KernelReader
@@ -102,6 +103,12 @@ SYSTEM_PARSERS: Final = {
     "sbd settings": Parser(
         as_text(lambda text: with_settings(text, {"SBD_DEVICE": "/dev/sdb", "SBD_OPTS": "-n n1"})),
         [b'# sbd\nSBD_DEVICE="/dev/sda"\nSBD_OPTS="-v -n old"\n'],
+        (Failure,),
+    ),
+    "shell settings": Parser(as_text(system_files.shell_values), [b'export A="a b" # c\nB=\\\n1; unset A\n']),
+    "multipath.conf": Parser(
+        as_text(lambda text: [each.key for each in multipath.key_settings(text)]),
+        [b'multipaths {\n multipath {\n wwid "36"\n reservation_key 0x7 # mine\n }\n}\n'],
     ),
     "stonith_admin": Parser(
         _output_of(pacemaker, lambda: (pacemaker.history(1), pacemaker.devices_for("n2", 1))), [FENCE_HISTORY], _TROUBLE

@@ -14,7 +14,9 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from libo2cb.config import parse
+from libo2cb.config import ConfigError, parse, system_files
+from libo2cb.config.reading import read_bytes
+from libo2cb.config.retyped import retyped_options
 from libo2cb.config.text import decode, plain
 from libo2cb.ctl.setup.config_edit import Table, with_device
 from libo2cb.fence.runner import execute
@@ -96,7 +98,11 @@ def edit_file(path: Path, edit: Callable[[str], str]) -> FileChange:
         Failure: it cannot be read.
     """
     before = _content(path)
-    return FileChange(path, before, edit(decode(before or b"")))
+    try:
+        text = decode(before or b"")
+    except UnicodeDecodeError:
+        raise Failure(f"{path} is truncated UTF-16: save it again as UTF-8") from None
+    return FileChange(path, before, edit(text))
 
 
 def edit_configuration(
@@ -110,6 +116,8 @@ def edit_configuration(
     """
 
     def edit(old: str) -> str:
+        for line, what, do in retyped_options(old):  # writing the table anew would hide the mistake
+            raise Failure(f"{path} line {line}: {what}: {do}")
         new = with_device(plain(old), device, replaces, settings)
         parse(new, path)
         return old if new == plain(old) else new.replace("\n", "\r\n" if "\r\n" in old else "\n")
@@ -161,11 +169,14 @@ def _confirm(question: str) -> None:
 
 def _content(path: Path) -> bytes | None:
     try:
-        return path.read_bytes()
+        path.stat()
+        return read_bytes(path, system_files.MAX_BYTES)
     except FileNotFoundError:
         return None
     except OSError as error:
         raise Failure(f"cannot read {path}: {error.strerror}") from None
+    except ConfigError as error:
+        raise Failure(str(error)) from None
 
 
 def _run(command: Command) -> str:

@@ -4,8 +4,9 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from libo2cb.check.fstab import CLUSTER_TYPES, FstabLine
+from libo2cb.check.fstab import CLUSTER_TYPES, FstabLine, fields_of
 from libo2cb.check.volumes import Volume
+from libo2cb.tools.common import Failure
 
 
 def mounts(line: FstabLine, device: str, volume: Volume | None) -> bool:
@@ -27,11 +28,13 @@ def with_line(text: str, source: str, mount_point: Path, fstype: str, options: I
 
 def with_options(text: str, line: FstabLine, options: Iterable[str]) -> str:
     """The text with other options in one of its lines."""
+    if line.garbled:
+        raise Failure(f"/etc/fstab line {line.number}: {line.garbled[0]}: {line.garbled[1]}")
     wanted = tuple(dict.fromkeys(filter(None, options)))
     if wanted == line.options:
         return text
     lines = text.split("\n")
-    fields = lines[line.number - 1].split()
+    fields = fields_of(lines[line.number - 1])
     lines[line.number - 1] = " ".join((*fields[:3], ",".join(wanted), *fields[4:]))
     return "\n".join(lines)
 

@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+from functools import partial
 from pathlib import Path
 from typing import Final
 from uuid import UUID
@@ -12,6 +13,7 @@ from libo2cb.check.o2cb import CONTROL_OPTIONS, control_line
 from libo2cb.config import ConfigError, parse
 from libo2cb.ctl.setup import fstab_edit
 from libo2cb.ctl.setup.changes import Change, Command, edit_file
+from libo2cb.ctl.setup.o2cb_settings import RunningCluster
 from libo2cb.daemon import running_stack
 from libo2cb.errors import NotThere
 from libo2cb.kernel.configfs import RealFs
@@ -21,6 +23,9 @@ from libo2cb.tools.common import Failure
 
 DEFAULT_MOUNT_POINT: Final = Path("/srv/ocfs2-control")
 _DAEMONS: Final = ("o2cb_controld", "ocfs2_controld")
+_USE_LVMLOCKD: Final = re.compile(r'(?m)^([^#\n]*?)\buse_lvmlockd[ \t]*=[ \t]*"?\d+"?')
+_COMMENTED: Final = re.compile(r"(?m)^([ \t]*)#[ \t]*use_lvmlockd[ \t]*=[ \t]*\d+")
+_ON: Final = r"\1use_lvmlockd = 1"
 _CONFIGURATION: Final = """\
 # Written by `ocfs2_ctl setup o2cb`. The nodes and the cluster's name come from O2CB.
 # All keys: /usr/share/doc/ocfs2-controld/docs/configuration.md
@@ -46,14 +51,17 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
     Raises:
         Failure, O2cbError: the cluster or the volume does not fit.
     """
-    volume = _control_volume(device, *_online_cluster(root))
+    name, nodes = _online_cluster(root)
+    cluster = RunningCluster(root, name)
+    volume = _control_volume(device, name, nodes, global_heartbeat=cluster.global_heartbeat)
+    cluster.require_fitting(device, volume)
     lines = fstab.parse(edit_file(root / "etc/fstab", str).text)
     own = next((line for line in lines if fstab_edit.mounts(line, device, volume)), None)
     point = mount_point or (Path(own.mount_point) if own else DEFAULT_MOUNT_POINT)
     if (other := control_line(lines, point) or own) and (other is not own or Path(other.mount_point) != point):
         what = f"/etc/fstab line {other.number} mounts {other.source} on {other.mount_point}"
         raise Failure(f"{what}: correct that line, or choose another --mount-point")
-    configuration = edit_file(config_path, lambda text: _configuration(text, point))
+    configuration = edit_file(config_path, lambda text: cluster.fitted(_configuration(text, point), config_path))
     config = parse(configuration.text, config_path)
     if (driver := running_stack.running(config).kernel.driver) != config.kernel.driver:
         raise Failure(f"o2cb_controld runs this cluster, with the driver {driver}: hand it to the o2cb service first")
@@ -67,6 +75,7 @@ def plan(config_path: Path, device: str, mount_point: Path | None, root: Path = 
     has_lvm = (root / "usr/sbin/lvmlockd").exists()
     if has_lvm:
         changes.append(edit_file(root / "etc/lvm/lvm.conf", _with_lvmlockd))
+        changes.append(edit_file(root / "etc/lvm/lvmlocal.conf", partial(_USE_LVMLOCKD.sub, _ON)))  # it overrides that
     # lvmlocks is not started yet: it would ask for a fence of the nodes that have not been set up.
     enabled = (*_DAEMONS, *(("lvmlockd", "lvmlocks") if has_lvm else ()))
     return [
@@ -93,13 +102,13 @@ def _online_cluster(root: Path) -> tuple[str, int]:
     raise Failure("O2CB is not online on this node: set it up with /etc/ocfs2/cluster.conf, then systemctl start o2cb")
 
 
-def _control_volume(device: str, cluster: str, nodes: int) -> Superblock:
+def _control_volume(device: str, cluster: str, nodes: int, *, global_heartbeat: bool) -> Superblock:
     path = shlex.quote(device)
     try:
         volume = read_superblock(device)
     except NotOcfs2 as error:
         mkfs = f"mkfs.ocfs2 -L control -N {max(nodes, 4)} -J size=16M --cluster-stack=o2cb"
-        mkfs += f" --cluster-name={shlex.quote(cluster)} {path}"
+        mkfs += f" --cluster-name={shlex.quote(cluster)}{' --global-heartbeat' * global_heartbeat} {path}"
         raise Failure(f"{device} holds no OCFS2 volume. If nothing else uses it, run on one node: {mkfs}") from error
     if volume.stack != "o2cb" or volume.cluster not in {"", cluster}:
         raise Failure(f"{device} is not a volume of the O2CB cluster {cluster}: name one that all its nodes can mount")
@@ -124,9 +133,8 @@ def _fstab(text: str, own: fstab.FstabLine | None, volume: Superblock, point: Pa
 
 
 def _with_lvmlockd(text: str) -> str:
-    for comment in ("", "#"):
-        setting = rf"(?m)^([ \t]*){comment}[ \t]*use_lvmlockd[ \t]*=[ \t]*\d+"
-        changed, count = re.subn(setting, r"\1use_lvmlockd = 1", text, count=1)
-        if count:
-            return changed
+    if _USE_LVMLOCKD.search(text):
+        return _USE_LVMLOCKD.sub(_ON, text)
+    if _COMMENTED.search(text):
+        return _COMMENTED.sub(_ON, text, count=1)
     return f"{text}\nglobal {{\n\tuse_lvmlockd = 1\n}}\n"

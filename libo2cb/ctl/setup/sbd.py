@@ -9,10 +9,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.config import Fencing
+from libo2cb.config import Fencing, system_files
+from libo2cb.config.system_files import Assignment
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
-from libo2cb.fence import sbd
+from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.runner import execute
+from libo2cb.fence.scsi import topology
+from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.tools.common import Failure
 
@@ -29,6 +32,8 @@ MULTIPATH_WATCHDOG_SECONDS: Final = 60
 """A node resets when it cannot read the disk for this long, so it must outlast the failover of a path."""
 DELAY_MARGIN_SECONDS: Final = 15
 
+_USUAL: Final = sbd.Header(WATCHDOG_SECONDS, 2 * WATCHDOG_SECONDS + 5)
+_OUR_UNIT_KEYS: Final = frozenset({"ExecStart", "ExecStop", "EnvironmentFile", "PIDFile", "Type", "PartOf", "BindsTo"})
 _UNIT: Final = """\
 # Written by `ocfs2_ctl fence setup sbd`. It replaces the package's unit, which stops sbd together with corosync: the
 # other nodes would then recover a node that still writes, because it reads no message and its watchdog is off.
@@ -85,6 +90,9 @@ def plan(
         )
     if len({os.path.realpath(disk) for disk in disks}) != len(disks) or len(disks) > MAX_DISKS:
         raise Failure(f"sbd takes up to {MAX_DISKS} disks, and each only once")
+    for disk in disks:
+        _require_shared(disk)
+    _require_no_drop_in()
     watchdog, load_softdog = _choose_watchdog(watchdog)
     headers = {disk: _header_or_blank(disk) for disk in disks}
     header = _timeouts(headers, seconds)
@@ -98,8 +106,12 @@ def plan(
         "SBD_DELAY_START": "yes",  # a node that reboots quickly must not clear its slot while it is being fenced
         "SBD_OPTS": f"-n {node}",
     }
-    unit = _UNIT.format(environment=ENVIRONMENT, load=_SOFTDOG * load_softdog, start_seconds=header.msgwait + 180)
-    files = [edit_file(ENVIRONMENT, lambda text: with_settings(text, settings)), edit_file(UNIT, lambda _: unit)]
+    start_seconds = header.msgwait + 180
+    unit = _UNIT.format(environment=ENVIRONMENT, load=_SOFTDOG * load_softdog, start_seconds=start_seconds)
+    files = [
+        edit_file(ENVIRONMENT, lambda text: with_settings(text, settings, header)),
+        edit_file(UNIT, lambda _: unit),
+    ]
     create = ("-1", str(header.watchdog), "-4", str(header.msgwait), "create")
     changes: list[Change] = [
         Command(f"Write sbd's header and slots to the blank disk {disk}", (sbd.PROGRAM, "-d", disk, *create))
@@ -108,14 +120,13 @@ def plan(
     ]
     changes += files
     watched = {watcher.disk for watcher in sbd.watchers()}
-    if watched and watched != {os.path.realpath(disk) for disk in disks}:
-        why = f"sbd already runs here on {' and '.join(sorted(watched))}, and cannot be restarted safely"
-        raise Failure(f"{why}: to change its disks, run `systemctl disable sbd` and reboot first")
+    if watched and (why := _unlike_plan(watched, disks, watchdog, header, files[0].old_text)):
+        raise Failure(f"{why}. It cannot be restarted safely: run `systemctl disable sbd`, reboot, and run this again")
     if not watched or any(file.text != file.old_text for file in files):
         changes.append(Command("Start sbd at every boot", ("systemctl", "reenable", "sbd.service")))
     if not watched:
         purpose = f"Start sbd now. This takes {header.msgwait} s and arms {watchdog}"
-        changes.append(Command(purpose, ("systemctl", "start", "sbd.service")))
+        changes.append(Command(purpose, ("systemctl", "start", "sbd.service"), start_seconds + 10))
     # Last, so that the daemon is never told to rely on an sbd that has failed to start.
     device = {"agent": "fence_sbd", "options": {"devices": ",".join(disks)}}
     delay = {"delay": round(max(header.msgwait + DELAY_MARGIN_SECONDS, fencing.delay or 0))}
@@ -133,30 +144,92 @@ def stable_path(device: str) -> str:
     return str(Path(device).absolute())
 
 
-def with_settings(text: str, settings: Mapping[str, str]) -> str:
-    """An environment file with these values. A line that is superseded becomes a comment. Pure."""
-    lines, missing = [], dict(settings)
-    for line in text.splitlines():
-        found = re.match(r"\s*(\w+)\s*=\s*(.*?)\s*$", line)
-        if found is None or found[1] not in settings:
-            lines.append(line)
-            continue
-        name, old = found[1], found[2].strip("\"'")
-        wanted = settings[name]
-        if name == "SBD_OPTS":
-            wanted = " ".join((*re.sub(r"(^|\s)-n\s*\S+", " ", old).split(), wanted))
-        lines += [line] if old == wanted else [f"#{line}", f'{name}="{wanted}"']
-        missing.pop(name, None)
-    return "".join(f"{line}\n" for line in (*lines, *(f'{name}="{value}"' for name, value in missing.items())))
+def with_settings(text: str, settings: Mapping[str, str], header: sbd.Header = _USUAL) -> str:
+    """An environment file in which these values are in force. A line that is superseded becomes a comment. Pure.
+
+    Args:
+        text: the file.
+        settings: the values. Those of the file's SBD_OPTS that do no harm are kept before the given ones.
+        header: the time-outs on the disks.
+
+    Raises:
+        Failure: SBD_OPTS is not understood.
+    """
+    text = re.sub(r"\r\n?", "\n", text)
+    assignments = list(system_files.systemd_assignments(text))
+    in_force = system_files.systemd_values(assignments)
+    if "SBD_WATCHDOG" in in_force:  # obsolete, but it can still turn the watchdog off
+        settings = {**settings, "SBD_WATCHDOG": "yes"}
+    pieces, end = [], 0
+    for old in assignments:
+        if old.name in settings or (old.commented and old.name.startswith("SBD_")):
+            before, end = text[end : old.span[0]], old.span[1]
+            typed = text[old.span[0] : end]
+            new = _replacement(old, settings, header) if in_force.get(old.name) is old else []
+            # systemd before 254 continues a comment after a backslash, and would skip the new line.
+            retired = [f"#{line}".rstrip("\\") for line in typed.split("\n")]
+            pieces += [before, typed if new is None else "\n".join((*retired, *new))]
+    kept = "".join((*pieces, text[end:]))
+    kept += "\n" * (bool(kept) and not kept.endswith("\n")) + "\n" * kept.rstrip("\n").endswith("\\")
+    return kept + "".join(f"{_line(name, value)}\n" for name, value in settings.items() if name not in in_force)
+
+
+def _replacement(old: Assignment, settings: Mapping[str, str], header: sbd.Header) -> list[str] | None:
+    """The lines that take the place of an assignment; None if it can stay."""
+    wanted, reasons = settings.get(old.name, old.value), {}
+    if old.name == "SBD_OPTS" and old.name in settings:
+        options = _options(old)
+        reasons = {option: sbd_settings.objection(option, options, header) for option in options}
+        kept = (word for option in options if option[0] != "-n" and not reasons[option] for word in option if word)
+        wanted = f"{shlex.join(kept)} {wanted}".lstrip()
+    if wanted == old.value and not old.commented:
+        return None
+    return [*(f"# {flag} is left out: {why}" for (flag, _), why in reasons.items() if why), _line(old.name, wanted)]
+
+
+def _options(assignment: Assignment) -> list[sbd_settings.Option]:
+    try:
+        return sbd_settings.parse_options(assignment.value)
+    except ValueError as error:
+        raise Failure(f"{ENVIRONMENT} line {assignment.line}: SBD_OPTS: {error}. Correct or remove that line") from None
+
+
+def _line(name: str, value: str) -> str:
+    escaped = re.sub(r"""["\\$`]""", r"\\\g<0>", value)
+    return f'{name}="{escaped}"'
+
+
+def _require_shared(disk: str) -> None:
+    device = topology.in_sysfs(disk)
+    if why := device and (shared_disk.divergence(device) or shared_disk.need_of_cluster(device)):
+        raise Failure(f"{disk} is no disk for sbd: {why}. Instead, {shared_disk.ALTERNATIVES}")
+
+
+def _require_no_drop_in() -> None:
+    """A drop-in applies to our unit as it did to the package's."""
+    for path in sorted(UNIT.with_name(f"{UNIT.name}.d").glob("*.conf")):
+        for number, line in enumerate(system_files.read(path).split("\n"), 1):
+            if (key := line.partition("=")[0].strip()) in _OUR_UNIT_KEYS:
+                raise Failure(f"{path} line {number} overrides {key} of sbd's unit: remove it, and run this again")
+
+
+def _unlike_plan(watched: set[str], disks: Sequence[str], watchdog: str, header: sbd.Header, environment: str) -> str:
+    """How the running sbd differs from the plan in a way that matters; empty if it does not."""
+    if watched != {os.path.realpath(disk) for disk in disks}:
+        return f"sbd already runs here on {' and '.join(sorted(watched))}"
+    if (used := sbd_settings.watchdogs()) != [sbd_settings.watchdog_name(watchdog)]:
+        return f"sbd already runs here with {used[0] if used else 'no watchdog'}, and not with {watchdog}"
+    faults = list(sbd_settings.faults_of_process(disks, header))
+    if line := system_files.systemd_values(system_files.systemd_assignments(environment)).get("SBD_OPTS"):
+        options = _options(line)
+        harms = ((option[0], sbd_settings.harm(option, options, header)) for option in options)
+        faults += [f"sbd already runs here with {flag}, and {why}" for flag, why in harms if why]
+    return faults[0] if faults else ""
 
 
 def _choose_watchdog(wished: str) -> tuple[str, bool]:
     """The device, and whether softdog must be loaded for it."""
-
-    def numbered(device: str) -> str:
-        name = Path(os.path.realpath(device)).name
-        return "watchdog0" if name == "watchdog" else name
-
+    numbered = sbd_settings.watchdog_name
     device = wished or str(DEV / "watchdog")
     present = sorted(str(path) for path in DEV.glob("watchdog[0-9]*"))
     if not (re.fullmatch(r"watchdog\d+", numbered(device)) and Path(device).exists()):
@@ -210,15 +283,22 @@ def _header_or_blank(disk: str) -> sbd.Header | None:
 
 
 def _timeouts(headers: Mapping[str, sbd.Header | None], wished: int | None) -> sbd.Header:
-    existing = {header for header in headers.values() if header is not None}
-    if len(existing) > 1:
-        raise Failure("these sbd disks have different time-outs, and sbd would refuse them")
-    for header in existing:
-        if wished not in (None, header.watchdog):
-            raise Failure(f"the sbd disk exists, with a watchdog time-out of {header.watchdog} s, and is not changed")
-        if header.msgwait <= header.watchdog:
-            raise Failure(f"the sbd disk is unsafe: msgwait, {header.msgwait} s, must exceed {header.watchdog} s")
-        return header
     multipath = any(Path(os.path.realpath(disk)).name.startswith("dm-") for disk in headers)
     seconds = wished or (MULTIPATH_WATCHDOG_SECONDS if multipath else WATCHDOG_SECONDS)
-    return sbd.Header(seconds, 2 * seconds + 5)  # Intel's TCO watchdog counts down twice
+    new = sbd.Header(seconds, 2 * seconds + 5)  # Intel's TCO watchdog counts down twice
+    existing = {disk: header for disk, header in headers.items() if header is not None}
+    header = next(iter(existing.values()), new)
+    keep = f"--watchdog-timeout {header.watchdog} keeps it. "
+    if len(set(existing.values())) > 1:
+        why = "these sbd disks have different time-outs, and sbd would refuse them. "
+    elif not header.watchdog or header.msgwait < sbd.safe_seconds(header):
+        why = f"the sbd disk is unsafe: its msgwait, {header.msgwait} s, is too short for its watchdog time-out, "
+        why += f"{header.watchdog} s. "
+    elif wished not in (None, header.watchdog):
+        why = f"the sbd disk exists, with a watchdog time-out of {header.watchdog} s, and is not changed. {keep}"
+    elif header.watchdog < seconds and any(map(maps, filter(None, map(topology.in_sysfs, headers)))):
+        why = f"the sbd disk's watchdog time-out, {header.watchdog} s, can reset all nodes when a path fails. {keep}"
+    else:
+        return header
+    create = " ".join(("sbd", *(f"-d {disk}" for disk in existing), f"-1 {new.watchdog} -4 {new.msgwait} create"))
+    raise Failure(f"{why}For new time-outs, run `systemctl disable sbd` and reboot wherever sbd runs; then: {create}")

@@ -2,30 +2,32 @@
 
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from libo2cb.config import Config
+from libo2cb.config import Config, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.ctl.setup.config_edit import Table
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
+from libo2cb.fence import shared_disk
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
+from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, maps, wwid
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
 from protocol.frozen import frozen
 
 BY_ID: Final = Path("/dev/disk/by-id")
+MULTIPATH_CONF: Final = Path("/etc/multipath.conf")
 MULTIPATH_FILE: Final = Path("/etc/multipath/conf.d/ocfs2-controld.conf")
 _STABLE_NAMES: Final = ("dm-uuid-mpath-*", "wwn-*", "scsi-3*", "scsi-2*")
 """Links that udev makes from the disk's own identifier, best first."""
-_MULTIPATH: Final = "mpath-"
 _GFS2_LOCK_PROTOCOL: Final = 65536 + 96
 """The offset of sb_lockproto on a GFS2 volume."""
 
@@ -64,34 +66,45 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     configured = [each for table in old for each in disk.named_disks(dict(table.options))]
     sources = dict.fromkeys(_shared_volumes(fencing.timeout), "holds a shared volume")
     sources |= dict.fromkeys(configured, "is already configured") | dict.fromkeys(devices, "")
+    for source, why in sources.items():
+        if unshared := shared_disk.divergence(_block_device(source)):
+            what = f"{source}, which {why}" if why else source
+            raise Failure(f"reservations cannot fence {what}: {unshared}. Instead, {shared_disk.ALTERNATIVES}")
     units = {unit: why for source, why in sources.items() for unit in _units(_block_device(source))}
-    if len({bool(_wwid(unit)) for unit in units}) > 1:
-        single = next(unit.name for unit in units if not _wwid(unit))
+    if len({bool(wwid(unit)) for unit in units}) > 1:
+        single = next(unit.name for unit in units if not wwid(unit))
         raise Failure(f"/dev/{single} is not a multipath device, unlike the others: run `multipath -a /dev/{single}`")
     names = {_stable_name(unit): unit for unit in units}
-    multipath = any(map(_wwid, units))
+    multipath = any(map(wwid, units))
 
     kind = "fence_mpath" if multipath else "fence_scsi"
     like = next((table for table in old if kind in table.agent), FenceDevice(agent=kind))
     agent = FenceAgent(like, fencing.timeout)
-    answers = {name: _capabilities(name, agent, fencing.timeout) for name in sorted(names)}
-    options: dict[str, object] = {**dict(like.options), "devices": ",".join(answers)}
-    notes = [f"{name} supports reservations{f' (it {why})' if (why := units[names[name]]) else ''}" for name in answers]
+    disks = sorted(names)
+    for name in disks:
+        _require_reservations(name, agent, fencing.timeout)
+    options: dict[str, object] = {**dict(like.options), "devices": ",".join(disks)}
+    notes = [f"{name} supports reservations{f' (it {why})' if (why := units[names[name]]) else ''}" for name in disks]
     if not multipath:
         options["key_value"] = "hash"
-    if not multipath and all(re.search(r"PTPL_C\): 1", answer) for answer in answers.values()):
+    tool = disk.tool_of(agent) or disk.SG_PERSIST
+    kept = {name: disk.Disk(name, "", agent, tool, fencing.timeout).persistence() for name in disks}
+    if forgetful := [name for name, it in kept.items() if not (it and it.capable)]:
+        notes.append(
+            f"WARNING: the keys on {' and '.join(forgetful)} may not survive a restart of the storage, which can undo"
+            " a fence. After such a restart, run on every node: ocfs2_ctl fence unfence"
+        )
+    elif not multipath:
         options["aptpl"] = True
-    else:
-        notes.append("if the storage loses its keys in a restart, run on every node: ocfs2_ctl fence unfence")
     if engine is not None:
-        notes += _check_keys(engine, answers, agent, fencing.timeout, known=bool(old))
+        notes += _check_keys(engine, disks, agent, fencing.timeout, known=bool(old))
 
     # The disk decides between two nodes, so neither has to wait, unless the operator prefers one.
     undelayed = len(old) == len(fencing.device) and fencing.delay is None and fencing.survivor is None
     table = {"agent": like.agent, "options": options} | ({"secrets": str(like.secrets)} if like.secrets else {})
-    changes: list[Change] = list(_multipath()) if multipath else []
+    changes: list[Change] = list(_multipath({wwid(unit) for unit in units})) if multipath else []
     changes.append(edit_configuration(path, table, _is_replaced, {"delay": 0} if undelayed else {}))
-    return Plan(tuple(answers), tuple(notes), tuple(changes))
+    return Plan(tuple(disks), tuple(notes), tuple(changes))
 
 
 def _is_replaced(table: Table) -> bool:
@@ -104,16 +117,9 @@ def _block_device(path: str) -> Path:
     return device
 
 
-def _wwid(device: Path) -> str:
-    """That of a multipath device; empty for any other."""
-    uuid = topology.attribute(device, "dm/uuid")
-    return uuid.removeprefix(_MULTIPATH) if uuid.startswith(_MULTIPATH) else ""
-
-
 def _units(device: Path) -> list[Path]:
     """The whole disks under a device, each with all its paths. A reservation always covers a whole LUN."""
-    maps = {each.resolve() for leaf in topology.leaves(device) for each in leaf.glob("holders/*") if _wwid(each)}
-    return [*maps, *(leaf for leaf in topology.leaves(device) if not any(map(_wwid, leaf.glob("holders/*"))))]
+    return [*maps(device), *(leaf for leaf in topology.leaves(device) if not maps(leaf))]
 
 
 def _stable_name(unit: Path) -> str:
@@ -123,26 +129,25 @@ def _stable_name(unit: Path) -> str:
                 return str(link)
     raise Failure(
         f"/dev/{unit.name} has no SCSI identifier in {BY_ID}, so it is not a shared SCSI disk. A virtual machine "
-        "needs the LUN passed through, or its own iSCSI connection; else use `ocfs2_ctl fence setup sbd`"
+        "needs its own iSCSI connection. A LUN that is passed through works only with one such guest on each host, and "
+        "without migration, because the storage knows only the host's connection. Else use `ocfs2_ctl fence setup sbd`"
     )
 
 
-def _capabilities(path: str, agent: FenceAgent, timeout: float) -> str:
-    """The answer to REPORT CAPABILITIES, from a disk that has what we need."""
+def _require_reservations(path: str, agent: FenceAgent, timeout: float) -> None:
     tool = disk.tool_of(agent) or disk.SG_PERSIST
     try:
         answer = disk.send(path, agent.option(tool.option), tool, f"{tool.read} -c", timeout)
     except DeviceError as trouble:
         if trouble.do.startswith("apt-get"):
             raise
-        answer, why = "", str(trouble)
+        why = str(trouble)
     else:
         # mpathpersist 0.9.4 has denied this type for a LUN on which sg_persist reports and uses it.
         lacking = tool is disk.SG_PERSIST and "Write Exclusive, registrants only: 0" in answer
         why = 'it lacks the type "write exclusive, registrants only"' if lacking else ""
     if why:
         raise Failure(f"{path} does not support persistent reservations: {why}; use `ocfs2_ctl fence setup sbd`")
-    return answer
 
 
 def _check_keys(engine: EngineUp, disks: Iterable[str], agent: FenceAgent, timeout: float, *, known: bool) -> list[str]:
@@ -162,11 +167,22 @@ def _check_keys(engine: EngineUp, disks: Iterable[str], agent: FenceAgent, timeo
     return notes
 
 
-def _multipath() -> Iterator[Change]:
+def _multipath(wwids: Collection[str]) -> Iterator[Change]:
     """Have mpathpersist record this node's key. It does not preempt otherwise, and multipathd needs it for new paths.
 
     The setting has to be a default. mpathpersist 0.9.4 does not read the section of a single device.
+
+    Raises:
+        Failure: a fixed key is set. It would win over ours, or ours would take it from devices that depend on it.
     """
+    for path in (MULTIPATH_CONF, *sorted(MULTIPATH_FILE.parent.glob("*.conf"))):
+        for setting in key_settings(system_files.read(path)):
+            if setting.value != FROM_FILE and (not setting.wwid or setting.wwid in wwids):
+                raise Failure(
+                    f"{path} line {setting.line} sets reservation_key {setting.value}, so multipathd takes no other"
+                    ' key. Write "reservation_key file" there, and run this again. If that key is in use, keep it: give'
+                    f' each node a [[fencing.device]] for fence_mpath with its own key, here key = "{setting.key:x}"'
+                )
     text = "# Written by ocfs2_ctl fence setup scsi.\ndefaults {\n    reservation_key file\n}\n"
     change = edit_file(MULTIPATH_FILE, lambda _: text)
     if change.text != change.old_text:

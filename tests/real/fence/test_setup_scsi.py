@@ -2,13 +2,14 @@
 
 import pytest
 
+from libo2cb.check.fence_disks import check_fence_disks
 from libo2cb.config import load
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.setup import scsi
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.fence.scsi.keys import hashed
 from libo2cb.tools.common import Failure
-from tests.real.fence.agents import script
+from tests.real.fence.agents import device, script
 from tests.real.fence.storage import Lun, Storage
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
@@ -28,7 +29,8 @@ class Machine(Sysfs):
         self.volume_group()
         monkeypatch.setenv("PATH", f"{self.programs}:/usr/bin:/bin")
         monkeypatch.setattr(scsi, "BY_ID", self.by_id)
-        monkeypatch.setattr(scsi, "MULTIPATH_FILE", root / "multipath.conf")
+        monkeypatch.setattr(scsi, "MULTIPATH_CONF", root / "multipath.conf")
+        monkeypatch.setattr(scsi, "MULTIPATH_FILE", root / "conf.d" / "ours.conf")
         self.config = root / "controld.toml"
         self.config.write_text(
             f'[engine]\nkind="sandbox"\nhub="{root}/hub"\nnode="n1"\n[kernel]\ndriver="dlm"\nroot="{root}/kernel"\n'
@@ -47,6 +49,14 @@ class Machine(Sysfs):
 
     def set_up(self, *words):
         return main(["fence", "setup", "scsi", "--config", str(self.config), "--yes", *map(str, words)])
+
+    def check(self):
+        return [(line.grade, line.what) for line in check_fence_disks(load(self.config).fencing, "n1", None)]
+
+    def multipath_lun(self):
+        self.disk("sda", "1"), self.disk("sdb", "1")
+        self.mapped("dm-0", "mpath-31", "sda", "sdb")
+        return Lun(self.dev / "dm-0")
 
     def plan(self, *devices, nodes=("n1", "n2")):
         engine = EngineUp("demo", 1, tuple(ConfiguredNode(n, name, "") for n, name in enumerate(nodes, 1)))
@@ -88,7 +98,7 @@ def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
 def test_what_cannot_work_is_refused(machine):
     good, old = machine.lun("sda", "1"), machine.lun("sdb", "2")
     old.set(type5=False)
-    for device, why in (
+    for path, why in (
         (machine.dev / "missing", "there is no device"),
         (machine.config, "not a block device"),
         (machine.disk("vda"), "not a shared SCSI disk"),
@@ -96,7 +106,7 @@ def test_what_cannot_work_is_refused(machine):
         (old.path, "lacks the type"),
     ):
         with pytest.raises(Failure, match=why):
-            machine.plan(good.path, device)
+            machine.plan(good.path, path)
     owners = {}
     twins = next(
         (other, f"n{n}")
@@ -112,3 +122,65 @@ def test_what_cannot_work_is_refused(machine):
     machine.config.write_text(machine.config.read_text().replace('"manual"', table))
     with pytest.raises(Failure, match="keys, which must stay"):
         machine.plan(good.path)
+
+
+def test_a_volume_on_drbd_is_refused_although_a_scsi_disk_lies_under_it(machine):
+    machine.lun("sda", "1")
+    with pytest.raises(Failure, match=r"DRBD device.*power device"):
+        machine.plan(machine.mapped("drbd0", "", "sda"))
+
+
+def test_a_fixed_key_in_multipath_conf_is_named_with_its_line(machine):
+    lun = machine.multipath_lun()
+    section = 'multipaths {\n  multipath {\n    reservation_key 0x7 # mine\n    wwid "%s"\n  }\n}\n'
+    scsi.MULTIPATH_CONF.write_text(f"#defaults {{ reservation_key 1\n{section % '32'}")
+    assert machine.plan(lun.path)
+    scsi.MULTIPATH_FILE.parent.mkdir()
+    for path, text in (
+        (scsi.MULTIPATH_FILE.with_name("z.conf"), "\ndefaults {\n reservation_key 7\n}"),
+        (scsi.MULTIPATH_CONF, section % "31"),
+    ):
+        path.write_text(text)
+        with pytest.raises(Failure, match=f'{path} line 3 sets reservation_key .* key = "7"'):
+            machine.plan(lun.path)
+
+
+@pytest.mark.parametrize(
+    ("agent", "setting", "stored", "fault"),
+    [
+        ("fence_mpath", "reservation_key file", "0x1", ""),
+        ("fence_mpath", "reservation_key 0x1", "0x1", ""),
+        ("fence_mpath", "reservation_key file", "none", "has stored no key"),
+        ("fence_mpath", "reservation_key 0x7", "0x7", "this node's key is 0x1"),
+        ("fence_mpath", "", "none", "has no reservation_key"),
+        ("fence_scsi", "reservation_key file", "0x1", "has several paths"),
+    ],
+)
+def test_the_check_asks_the_running_multipathd(machine, agent, setting, stored, fault):
+    lun = machine.multipath_lun()
+    lun.set(keys={"n1": 1})
+    script(machine.programs / "multipathd", f"[ $1 = show ] && printf 'defaults {{\n{setting}\n}}' || echo {stored}")
+    table = device("*", agent, devices=lun.path, key="1")
+    machine.config.write_text(machine.config.read_text().replace('"manual"', f'"agents"\n{table}'))
+    assert [fault in what for grade, what in machine.check() if grade == "wrong"] == [True] * bool(fault)
+
+
+def test_setup_and_check_warn_of_keys_that_do_not_survive_a_restart_of_the_storage(machine):
+    lun = machine.lun("sda", "1")
+    assert "WARNING" not in "".join(machine.plan(lun.path).notes)
+    lun.set(capable=False, keys={"n1": hashed("demo", "n1")})
+    assert "may not survive a restart" in "".join(machine.plan(lun.path).notes)
+    assert machine.set_up(lun.path) == 0
+    ((grade, what),) = machine.check()
+    assert (grade, "do not survive a restart" in what) == ("note", True)
+    lun.set(capable=True, aptpl=True)
+    assert not machine.check()
+
+
+def test_an_option_that_toml_changes_fails_the_check_the_test_and_the_setup(machine, capsys):
+    lun = machine.lun("sda", "1")
+    table = '"agents"\n[[fencing.device]]\nagent = "fence_scsi"\noptions = { power_wait = 1.10 }'
+    machine.config.write_text(machine.config.read_text().replace('"manual"', table))
+    for words, code in ((["check"], 2), (["fence", "test"], 2), (["fence", "setup", "scsi", str(lun.path)], 1)):
+        assert main([*words, "--config", str(machine.config)]) == code
+        assert 'write power_wait = "1.10"' in "".join(capsys.readouterr())

@@ -9,7 +9,7 @@ from libo2cb.check import fstab
 from libo2cb.check.o2cb import check_control_volume
 from libo2cb.check.stacks import check_other_stacks
 from libo2cb.check.volumes import check_volumes
-from libo2cb.config import load, parse
+from libo2cb.config import ConfigError, load, parse
 from libo2cb.ctl.setup import o2cb as setup_o2cb
 from libo2cb.ctl.setup.changes import Command, FileChange, apply
 from libo2cb.daemon import running_stack
@@ -17,6 +17,7 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
+from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 from tests.unit.test_docs import DOCS, ROOT, blocks, rows
 
 VOLUME = Superblock("AB" * 16, "control", 4096, 4096, 4, "o2cb", "prod", False)
@@ -139,4 +140,56 @@ def test_a_cluster_of_the_classic_driver_is_refused(machine, monkeypatch):
     monkeypatch.setattr(running_stack, "_path", lambda _: machine.root / "record")
     running_stack.follow(parse('engine.kind = "corosync"\nkernel.driver = "classic"'), log(Event.CLUSTER_MADE))
     with pytest.raises(Failure, match="with the driver classic"):
+        machine.plan()
+
+
+TREE = "sys/kernel/config/cluster/prod"
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [(f"{TREE}/heartbeat/dead_threshold", "61\n"), ("etc/default/o2cb", "export O2CB_HEARTBEAT_THRESHOLD=61 # mpath")],
+)
+def test_grace_outlasts_the_time_outs_of_o2cb_now_and_after_a_boot(machine, path, text):
+    machine.write(path, text)
+    machine.set_up()
+    assert load(machine.config).timeouts.grace > 304
+    machine.config.write_text(re.sub(r"grace = \d+", "grace = 300", machine.config.read_text()))
+    with pytest.raises(Failure, match=r"line \d+: .* 304 s.*write grace = 420"):
+        machine.plan()
+
+
+def test_a_volume_of_the_other_heartbeat_mode_and_a_port_in_use_are_refused(machine):
+    machine.write(f"{TREE}/heartbeat/mode", "global\n")
+    with pytest.raises(Failure, match=r"made for local heartbeat.*--update-cluster-stack /dev/sdb"):
+        machine.plan()
+    machine.volume = replace(VOLUME, global_heartbeat=True)
+    assert machine.plan()
+    machine.write(f"{TREE}/node/n0/ipv4_port", "21064")
+    with pytest.raises(Failure, match="O2CB uses port 21064"):
+        machine.plan()
+
+
+def test_a_heartbeat_on_drbd_is_refused(machine, tmp_path, monkeypatch):
+    Sysfs(tmp_path, monkeypatch).mapped("drbd0", "")
+    machine.volume = replace(VOLUME, global_heartbeat=True)
+    machine.write(f"{TREE}/heartbeat/mode", "global\n")
+    machine.write(f"{TREE}/heartbeat/AB/dev", "drbd0\n")
+    with pytest.raises(Failure, match=r"/dev/drbd0 cannot carry the heartbeat.*DRBD"):
+        machine.plan()
+
+
+def test_every_setting_that_turns_lvmlockd_off_is_changed(machine):
+    machine.write("etc/lvm/lvm.conf", f"global {{\nuse_lvmlockd = 1\n{' ' * 500_000}\nuse_lvmlockd=0\n}}\n")
+    machine.write("etc/lvm/lvmlocal.conf", "global { use_lvmlockd = 0 }\n")
+    machine.set_up()
+    assert not any("0" in (machine.root / f"etc/lvm/{name}.conf").read_text() for name in ("lvm", "lvmlocal"))
+
+
+@pytest.mark.parametrize("path", ["etc/fstab", "etc/lvm/lvm.conf", "etc/default/o2cb"])
+@pytest.mark.parametrize("content", [b" " * (2 << 20), "a=1".encode("utf-16")[:-1]], ids=["large", "cut"])
+def test_a_file_that_cannot_be_read_is_refused_by_name(machine, path, content):
+    machine.write(path)
+    (machine.root / path).write_bytes(content)
+    with pytest.raises((Failure, ConfigError), match=path):
         machine.plan()

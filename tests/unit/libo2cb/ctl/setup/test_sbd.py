@@ -5,11 +5,16 @@ import subprocess
 
 import pytest
 
+from libo2cb.check import fence_disks
 from libo2cb.config import Fencing, parse
+from libo2cb.config.system_files import systemd_assignments, systemd_values
 from libo2cb.ctl.setup import sbd
 from libo2cb.ctl.setup.changes import Command, FileChange
 from libo2cb.fence import sbd as program
+from libo2cb.fence import sbd_settings, shared_disk
 from libo2cb.tools.common import Failure
+from tests.real.fence.agents import script
+from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 
 @pytest.fixture
@@ -20,6 +25,7 @@ def plan(tmp_path, monkeypatch):
     monkeypatch.setattr(sbd, "UNIT", tmp_path / "sbd.service")
     monkeypatch.setattr(program, "PROC", tmp_path / "proc")
     monkeypatch.setattr(sbd, "_header_or_blank", lambda disk: None if "blank" in disk else program.Header(10, 20))
+    monkeypatch.setattr(sbd_settings, "WATCHDOGS", tmp_path / "watchdogs")
     sbd.DEV.mkdir()
     program.PROC.mkdir()
     path = tmp_path / "controld.toml"
@@ -89,3 +95,116 @@ def test_systemd_accepts_the_unit(plan):
     )
     assert "sbd.service" not in done.stderr
     assert done.returncode == 0
+
+
+def test_a_disk_that_is_not_really_shared_is_refused_with_what_works(plan, tmp_path, monkeypatch):
+    sysfs = Sysfs(tmp_path, monkeypatch)
+    monkeypatch.setattr(shared_disk, "LOCKSPACES", tmp_path / "dlm")
+    (tmp_path / "dlm" / "lvm_my-pool").mkdir(parents=True)
+    script(tmp_path / "vgs", "echo '  wz--ns:stopped:/dev/sda'; echo '  wz--n-:plain:/dev/sda'")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    def device(name, attribute, value, *lower):
+        path = sysfs.mapped(name, "LVM-x" if attribute == "dm/name" else "", *lower)
+        (sysfs.sys / name / attribute).parent.mkdir(exist_ok=True)
+        (sysfs.sys / name / attribute).write_text(value)
+        return path
+
+    assert plan(sysfs.disk("sda", "1"))
+    assert plan(device("md1", "md/level", "raid0", "sda"))
+    assert plan(device("dm-0", "dm/name", "plain-sbd", "sda"))
+    for path, why in (
+        (device("drbd1", "size", "1", "sda"), "it is a DRBD device"),
+        (device("dm-1", "dm/name", "plain-on", "drbd1"), "lies on drbd1, which is a DRBD device"),
+        (device("md0", "md/level", "raid1", "sda"), r"md array \(raid1\)"),
+        (sysfs.partition("md0"), "md array"),
+        (device("dm-2", "dm/name", "plain-m_rimage_0", "sda"), "mirrored logical volume"),
+        (device("dm-3", "dm/name", "my--pool-sbd", "sda"), "shared volume group my-pool"),
+        (device("dm-4", "dm/name", "stopped-sbd", "sda"), "shared volume group stopped"),
+    ):
+        with pytest.raises(Failure, match=f"{why}.*power device"):
+            plan(path)
+
+
+@pytest.mark.parametrize(
+    ("old", "options"),
+    [
+        ('SBD_OPTS="-w /dev/watchdog -v"', "-v -n n1"),
+        ('SBD_OPTS="-W -T"\nSBD_WATCHDOG=no', "-n n1"),
+        ("SBD_OPTS=-WPv -d/dev/sdx -S 1 -ZZ", "-v -n n1"),
+        ('SBD_OPTS="-I 5 -s 60"', "-I 5 -s 60 -n n1"),
+        ('SBD_OPTS="-I 30"', "-n n1"),
+        ('SBD_OPTS="-v -n n1" # mine\nSBD_TIMEOUT_ACTION=reboot # too', "-v -n n1"),
+        ('SBD_OPTS="-v \\\n -P"', "-v -n n1"),
+        ('SBD_OPTS="-P"\nSBD_OPTS="-v"\nexport SBD_OPTS=-T', "-v -n n1"),
+        ("X=1 \\", "-n n1"),
+    ],
+)
+def test_old_options_that_would_win_over_ours_are_removed(plan, old, options):
+    sbd.ENVIRONMENT.write_text(old)
+    new = texts(plan("/dev/used"))[0]
+    values = systemd_values(systemd_assignments(new))
+    assert (values["SBD_OPTS"].value, values["SBD_DEVICE"].value) == (options, "/dev/used")
+    assert not any(each.commented or each.value == "no" for name, each in values.items() if "WATCHDOG" in name)
+    assert not list(fence_disks._check_sbd_environment(new, program.Header(10, 20)))
+    sbd.ENVIRONMENT.write_text(new)
+    assert texts(plan("/dev/used"))[0] == new
+
+
+def test_what_the_setup_cannot_remove_is_named_with_its_line(plan):
+    sbd.ENVIRONMENT.write_text('\nSBD_OPTS="$MINE"\n')
+    with pytest.raises(Failure, match=r"line 2: SBD_OPTS: \$MINE is not an option"):
+        plan("/dev/used")
+    (drop_in := sbd.UNIT.with_name("sbd.service.d")).mkdir()
+    (drop_in / "old.conf").write_text("[Service]\nTimeoutSec=300\nExecStart=\n")
+    with pytest.raises(Failure, match=r"old\.conf line 3 overrides ExecStart"):
+        plan("/dev/used")
+
+
+@pytest.mark.parametrize(
+    ("disk", "header", "why"),
+    [("/dev/sdb", (10, 12), "unsafe"), ("/dev/sdb", (2, 5), "unsafe"), ("/dev/dm-0", (5, 10), "when a path fails")],
+)
+def test_an_unfit_header_is_refused_with_the_command_for_a_new_one(plan, monkeypatch, disk, header, why):
+    sysfs = Sysfs(sbd.DEV, monkeypatch)
+    sysfs.disk("sda", "1")
+    sysfs.mapped("dm-0", "mpath-31", "sda")
+    monkeypatch.setattr(sbd, "_header_or_blank", lambda _: program.Header(*header))
+    with pytest.raises(Failure, match=rf"{why}.*sbd -d {disk} -1 \d+ -4 \d+ create"):
+        plan(disk)
+    if disk == "/dev/dm-0":
+        assert plan(disk, seconds=5)
+
+
+def test_setup_and_check_go_by_the_sbd_that_runs(plan, tmp_path, monkeypatch):
+    monkeypatch.setattr(fence_disks, "SBD_ENVIRONMENT", sbd.ENVIRONMENT)
+    dump = script(tmp_path / "sbd", "echo 'Timeout (watchdog) : 10'; echo 'Timeout (msgwait) : 20'")
+    device = {"agent": "fence_sbd", "options": {"devices": "/dev/used", "sbd_path": str(dump)}}
+    fencing = Fencing.model_validate({"kind": "agents", "device": [device]})
+
+    def process(pid, title):
+        (program.PROC / pid / "fd").mkdir(parents=True, exist_ok=True)
+        (program.PROC / pid / "comm").write_text("sbd\n")
+        (program.PROC / pid / "cmdline").write_text(title)
+
+    def both_object(why):
+        (line,) = fence_disks.check_fence_disks(fencing, "n1", None)
+        assert (line.grade, why in line.what) == ("wrong", True)
+        with pytest.raises(Failure, match="systemctl disable sbd"):
+            plan("/dev/used")
+
+    process("7", "sbd: watcher: /dev/used - slot: 0")
+    (program.PROC / "7" / "fd" / "3").symlink_to("/dev/watchdog")
+    (timeout := sbd_settings.WATCHDOGS / "watchdog0" / "timeout").parent.mkdir(parents=True)
+    timeout.write_text("60\n")
+    both_object("fires after 60 s")
+    timeout.write_text("10\n")
+    for title, why in (("Pacemaker", "Pacemaker's integration"), ("/dev/more - slot: 0", "also watches /dev/more")):
+        process("8", f"sbd: watcher: {title}")
+        both_object(why)
+    process("8", "sbd: inquisitor")
+    sbd.ENVIRONMENT.write_text("SBD_OPTS=-ZZ")
+    both_object("line 1: SBD_OPTS: -Z")
+    sbd.ENVIRONMENT.write_text("SBD_OPTS=-v")
+    assert plan("/dev/used")
+    assert not list(fence_disks.check_fence_disks(fencing, "n1", None))

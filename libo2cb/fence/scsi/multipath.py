@@ -1,0 +1,93 @@
+"""multipath's reservation_key. multipathd registers that key for each new path, and mpathpersist takes no other."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from libo2cb.fence.runner import execute
+from libo2cb.fence.scsi import topology
+from libo2cb.fence.secret_file import DeviceError
+
+FROM_FILE: Final = "file"
+"""The value with which multipathd stores whichever key is registered."""
+_PREFIX: Final = "mpath-"
+_OUTPUT_BYTES: Final = 1 << 22
+_TOKEN: Final = re.compile(r'"(?P<string>[^"]*)"?|(?P<word>[{}]|[^\s"{}#!]+)|[#!].*')
+
+
+class KeySetting(NamedTuple):
+    """A line with reservation_key.
+
+    Attributes:
+        line: its number.
+        wwid: of the device whose section it is in; empty for the default.
+        value: "file", or a key.
+    """
+
+    line: int
+    wwid: str
+    value: str
+
+    @property
+    def key(self) -> int:
+        """The fixed key; 0 if it names none."""
+        return _key(self.value)
+
+
+def wwid(device: Path) -> str:
+    """That of a multipath device; empty for any other."""
+    uuid = topology.attribute(device, "dm/uuid")
+    return uuid.removeprefix(_PREFIX) if uuid.startswith(_PREFIX) else ""
+
+
+def maps(device: Path) -> list[Path]:
+    """The multipath devices that a device is, lies on, or is a path of."""
+    return sorted({each.resolve() for leaf in topology.leaves(device) for each in leaf.glob("holders/*") if wwid(each)})
+
+
+def key_settings(text: str) -> Iterator[KeySetting]:
+    """Those in the sections defaults and multipath of a configuration, in order. Pure. See multipath.conf(5)."""
+    sections: list[str] = []
+    found: list[tuple[int, str]] = []
+    device = ""
+    for number, line in enumerate([*text.split("\n"), "}"], 1):
+        words = [it["word"] or it["string"] for it in _TOKEN.finditer(line) if it.lastgroup]
+        match words:
+            case ["}", *_] if sections:
+                if sections.pop() == "defaults" or device:
+                    yield from (KeySetting(at, device, value) for at, value in found)
+                found, device = [], ""
+            case [name, "{", *_] | ["defaults" | "multipaths" | "multipath" as name]:
+                sections.append(name)
+            case ["wwid", value, *_] if sections[-1:] == ["multipath"]:
+                device = value
+            case ["reservation_key", value, *_]:
+                found.append((number, value))
+
+
+def in_force(device: Path, timeout: float) -> KeySetting | None:
+    """The setting that the running multipathd has for a multipath device. Blocks.
+
+    Raises:
+        DeviceError: multipathd does not answer.
+    """
+    settings = {each.wwid: each for each in key_settings(_ask("show", "config", timeout=timeout))}
+    return settings.get(wwid(device)) or settings.get("")
+
+
+def stored_key(device: Path, timeout: float) -> int:
+    """The key that the running multipathd uses for a multipath device; 0 if it has none. Blocks."""
+    return _key(_ask("getprkey", "map", topology.attribute(device, "dm/name"), timeout=timeout).strip())
+
+
+def _key(text: str) -> int:
+    found = re.fullmatch(r"(?:0[xX](?P<hex>[0-9a-fA-F]{1,16})|(?P<decimal>[0-9]{1,20}))(?::aptpl)?", text)
+    return 0 if found is None else int(found["hex"], 16) if found["hex"] else int(found["decimal"])
+
+
+def _ask(*words: str, timeout: float) -> str:
+    result = execute("multipathd", ("multipathd", *words), timeout, kept=_OUTPUT_BYTES)
+    if not result.ok:
+        raise DeviceError(f"multipathd {' '.join(words)}: {result.text}", "systemctl start multipathd")
+    return result.output

@@ -1,0 +1,87 @@
+"""Whether a block device can be a fence disk, by what sysfs shows of it and of the devices under it.
+
+In a partition all nodes must still read and write the same blocks. On DRBD, A writes "off" to its own copy of B's slot,
+B does the same for A, and each takes the other for fenced.
+"""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import psutil
+
+from libo2cb.fence.scsi import topology
+from libo2cb.fence.secret_file import DeviceError
+
+LOCKSPACES = Path("/sys/kernel/dlm")
+ALTERNATIVES: Final = (
+    "fence with a power device (a management controller, a power strip or the hypervisor) or through Pacemaker, or"
+    " give sbd a small LUN of a storage that all nodes reach directly"
+)
+_VGS_SECONDS: Final = 20.0
+_BY_NAME: Final = {
+    r"drbd\d+": "a DRBD device",
+    r"bcache\d+": "cached by bcache",
+    r"zd\d+": "a ZFS volume",
+    r"z?ram\d+": "a RAM disk",
+}
+_BY_LVM_SUFFIX: Final = {
+    r"_[rm]image_\d+": "part of a mirrored logical volume",
+    r"_w?corig": "part of a cached logical volume",
+    r"_tdata": "part of a thin pool",
+}
+_UNMIRRORED: Final = frozenset({"raid0", "linear"})
+
+
+def divergence(device: Path) -> str:
+    """Why the nodes can see different contents on a device; empty if nothing shows that."""
+    for layer in _layers(device):
+        if what := _keeps_own_copy(layer):
+            subject = "it is" if layer == device else f"it lies on {_name(layer)}, which is"
+            return f"{subject} {what}, so in a partition each node would write to a copy of its own"
+    return ""
+
+
+def need_of_cluster(device: Path) -> str:
+    """Why a device cannot be there before the cluster runs, and stops with it; empty if nothing shows that. Blocks."""
+    for layer in _layers(device):
+        if (group := topology.volume_group(layer)) and _is_shared(group):
+            return f"it is in the shared volume group {group}, which cannot be activated before the cluster runs"
+        if point := _cluster_mount(topology.attribute(layer, "loop/backing_file")):
+            return f"it is a file on {point}, which cannot be mounted before the cluster runs"
+    return ""
+
+
+def _layers(device: Path) -> Iterator[Path]:
+    yield device
+    for lower in topology.below(device):
+        yield from _layers(lower)
+
+
+def _name(device: Path) -> str:
+    return topology.attribute(device, "dm/name") or device.name
+
+
+def _keeps_own_copy(device: Path) -> str:
+    level = topology.attribute(device, "md/level")
+    if (level or re.fullmatch(r"md\d+", device.name)) and level not in _UNMIRRORED:
+        return f"an md array ({level or 'RAID'})"
+    kinds = [what for name, what in _BY_NAME.items() if re.fullmatch(name, device.name)]
+    if topology.volume_group(device):
+        kinds += [what for suffix, what in _BY_LVM_SUFFIX.items() if re.search(f"{suffix}$", _name(device))]
+    return kinds[0] if kinds else ""
+
+
+def _is_shared(group: str) -> bool:
+    if (LOCKSPACES / f"lvm_{group}").exists():
+        return True
+    with suppress(DeviceError):
+        return bool(topology.shared_volumes(("vgs",), _VGS_SECONDS, {group}))
+    return False
+
+
+def _cluster_mount(file: str) -> str:
+    mounts = (it for it in psutil.disk_partitions(all=True) if it.fstype in {"ocfs2", "gfs2"}) if file else ()
+    return next((it.mountpoint for it in mounts if Path(file).is_relative_to(it.mountpoint)), "")
