@@ -57,6 +57,7 @@ _SKIPPED = {
     "Fence": {"since", "attempts", "text"},
     "Eviction": {"why"},
     "DlmState": {"refused_joins"},
+    "WaitingJoin": {"ahead"},  # it only moves the deadline
     "State": {"logged_waits", "counts", "last_death", "service_at", "comebacks"},
     "Slot": {"last_reason", "backoff", "retry_at"},
 }

@@ -71,10 +71,29 @@ def settle_join(s: Step) -> None:
     state, join = s.state, dlm_state(s.state).join
     if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
         return
+    join = _count_turns(s, join)
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
     elif state.local(join.fs).usage is Usage.IDLE and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
+
+
+def _count_turns(s: Step, join: WaitingJoin) -> WaitingJoin:
+    """Begin the time-out anew whenever the join moves up in its group's queue.
+
+    After a power cut all nodes mount at once. The last would otherwise fail although each join before it was quick.
+    """
+    g = s.state.group(join.fs)
+    order = g.queue if g.joiner is None else (g.joiner, *g.queue)
+    if s.state.me not in order:
+        return join
+    ahead = order.index(s.state.me)
+    if join.ahead is None:
+        join = replace(join, ahead=ahead)
+    elif ahead < join.ahead:
+        join = replace(join, ahead=ahead, deadline=s.now + s.state.settings.join_seconds)
+    update(s.state, join=join)
+    return join
 
 
 def untested(state: State) -> WaitingJoin | None:

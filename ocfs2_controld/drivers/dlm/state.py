@@ -39,11 +39,19 @@ NEW: Final = SinceStart()
 
 @frozen
 class WaitingJoin:
-    """The join for which the kernel waits, and its deadline. There is only one at a time."""
+    """The join for which the kernel waits, and its deadline. There is only one at a time.
+
+    Attributes:
+        fs: the lockspace.
+        deadline: when it is refused.
+        tested: the DLM's port has been tested.
+        ahead: the fewest joins of other nodes that have been before it in the queue; None until it is queued.
+    """
 
     fs: str
     deadline: float
     tested: bool = False
+    ahead: int | None = None
 
 
 @frozen

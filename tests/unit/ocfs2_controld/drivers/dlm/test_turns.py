@@ -1,0 +1,22 @@
+"""Nodes that mount one volume at the same moment take turns. Each turn has `timeouts.join`, 10 s, for itself."""
+
+from tests.transcripts.cluster_story import Story
+
+
+def three_join_and_two_are_slow(*lines):
+    story = Story()
+    slow = ("kill n1 o2cb", "kill n2 o2cb")
+    for line in ("set driver dlm", "running 4 F n4", *slow, "join n1 F", "join n2 F", "join n3 F", *lines):
+        story.command(line)
+    return story.world.nodes
+
+
+def test_the_turns_of_the_others_do_not_count():
+    nodes = three_join_and_two_are_slow("wait 8", "start n1 o2cb", "wait 8", "start n2 o2cb", "wait 1")
+    assert all(node.mounts.get("F") for node in nodes.values())
+
+
+def test_a_turn_that_takes_too_long_fails():
+    nodes = three_join_and_two_are_slow("wait 8", "start n1 o2cb", "wait 11")
+    assert not nodes[2].mounts.get("F")
+    assert not any(node.kernel.programs for node in nodes.values())
