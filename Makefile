@@ -4,6 +4,7 @@
 # make test    every part once, in about 15 minutes; as root on Debian it installs what it needs, and asks first
 # make long    what takes longer: 15 to 40 minutes. tests/README.md has the commands of what takes longer still
 # make proofs  the long forms of simulation, search, mutation and the soak, which CI only samples: about an hour
+# make failures  breaks real clusters for MINUTES (60), and judges them by their data; ARGS=--help has more: needs root
 # make bench   timings beside their floor, as JSON: more than an hour
 # make deb     the package for this machine's Debian release, in dist/; as root it installs what it needs, and asks first
 # make test-deb  builds, installs and boots the packages for Debian 12 and 13, in chroots and guests: needs root
@@ -13,7 +14,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .NOTPARALLEL:
-.PHONY: demo demo-kernel kernel test long check bench deb test-deb proofs clean venv lint system
+.PHONY: demo demo-kernel kernel test long check bench deb test-deb proofs failures clean venv lint system
 
 # Debian's own Python where it will do: the package runs on it. Root can install what it lacks for a virtual environment.
 FITS := import os, sys; assert sys.version_info >= (3, 11); os.geteuid() == 0 or __import__("ensurepip")
@@ -87,6 +88,9 @@ long: system kernel
 
 proofs: $(STAMP)
 	$(BIN)/pytest -m apart tests/simulation tests/search tests/mutation tests/process/test_soak.py
+
+failures: system $(STAMP)
+	@$(BIN)/python -m tests.failures $(if $(MINUTES),--minutes $(MINUTES)) $(ARGS)
 
 bench: $(STAMP)
 	@$(BIN)/python -m tests.bench

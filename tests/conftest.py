@@ -9,7 +9,14 @@ from typing import Final
 
 import pytest
 
-FIRST: Final = ("tests/real/vm/", "tests/real/corosync/", "tests/mutation/", "tests/search/", "tests/process/")
+FIRST: Final = (
+    "tests/real/vm/",
+    "tests/failures/",
+    "tests/real/corosync/",
+    "tests/mutation/",
+    "tests/search/",
+    "tests/process/",
+)
 """Folders, in this order; the others follow as they are collected."""
 FAILED: Final = pytest.StashKey[bool]()
 """Whether the test itself has failed."""

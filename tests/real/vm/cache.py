@@ -145,11 +145,14 @@ def _mirror() -> str:
     return mirrors[0]
 
 
-def _show(name: str, suite: str) -> Package | None:
-    # Container images turn apt's index off, and then every call parses all package lists.
+def _index(suite: str) -> tuple[str, ...]:
+    """Container images turn apt's index off, and then every call parses all package lists."""
     place = entry(f"apt-index-{suite or 'host'}", lambda _: None)
-    index = ("-o", f"Dir::Cache::pkgcache={place}/pkgcache.bin")
-    text = _apt("apt-cache", *_lists(suite), *index, "show", "--no-all-versions", name, check=False)
+    return (*_lists(suite), "-o", f"Dir::Cache::pkgcache={place}/pkgcache.bin")
+
+
+def _show(name: str, suite: str) -> Package | None:
+    text = _apt("apt-cache", *_index(suite), "show", "--no-all-versions", name, check=False)
     fields = dict(re.findall(r"^(Package|Version|Depends): (.*)$", text, re.MULTILINE))
     if fields.get("Package") != name:
         return None
@@ -160,7 +163,7 @@ def _show(name: str, suite: str) -> Package | None:
 @functools.cache
 def lacking(*names: str) -> list[str]:
     """These packages and all that they depend on, as far as this machine does not have them."""
-    plan = _apt("apt-get", *APT, "--simulate", "--no-install-recommends", "install", *names)
+    plan = _apt("apt-get", *APT, *_index(""), "--simulate", "--no-install-recommends", "install", *names)
     return [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
 
 
@@ -180,12 +183,21 @@ def layer(*names: str) -> Path:
     """The files of these packages, to lie below this machine's in an overlay. There /bin and the like are links."""
 
     def make(new: Path) -> None:
-        for each in compiled(unpacked(*names)).iterdir():
+        for each in (each for name in names for each in compiled(unpacked(name)).iterdir()):
             place = new / "usr" if Path("/", each.name).is_symlink() else new
             place.mkdir(exist_ok=True)
             run("cp", "--archive", "--link", "--no-clobber", str(each), str(place), check=False)
 
-    return entry(f"layer-{unpacked(*names).name}", make)
+    return entry(f"layer-{digest(candidate(name).entry for name in names)}", make)
+
+
+def program(source: Path) -> Path:
+    """A C file, compiled. Guests see it under the same path."""
+
+    def make(new: Path) -> None:
+        run("gcc", "-O2", "-Wall", "-o", str(new / source.stem), str(source))
+
+    return entry(f"{source.stem}-{digest([source.read_bytes()])}", make) / source.stem
 
 
 @functools.cache
@@ -204,7 +216,7 @@ def unpack(package: Package, into: Path) -> None:
     Raises:
         Unavailable: it cannot be downloaded.
     """
-    fetch = ("apt-get", *APT, *_lists(package.suite), "download", f"{package.name}={package.version}")
+    fetch = ("apt-get", *APT, *_index(package.suite), "download", f"{package.name}={package.version}")
     with tempfile.TemporaryDirectory(dir=into.parent) as name:
         aside = Path(name)
         try:

@@ -41,6 +41,7 @@ TOKEN: Final = 6000
 """Milliseconds: a guest on a busy host may get no processor for seconds. A death is seen some 13 s after it."""
 TREE: Final = "/sys/kernel/config/cluster"
 _STEP: Final = 0.05
+_MOST_NODES: Final = 32
 _TOLD_LINES: Final = 30
 FENCE: Final = """#!/bin/sh
 # The device is on the host, which sees files of this directory.
@@ -305,7 +306,7 @@ class Cluster:
 
     def each(self, run: Callable[[int], T], numbers: Iterable[int]) -> list[T]:
         """Run it for several nodes at the same time."""
-        with ThreadPoolExecutor() as pool:
+        with ThreadPoolExecutor(_MOST_NODES) as pool:
             return list(pool.map(run, numbers))
 
     def run(self, number: int, command: str, seconds: float = DEADLINE) -> Done:

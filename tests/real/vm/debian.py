@@ -17,7 +17,7 @@ from typing import Final
 from tests.real.vm import cache
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.kernel import Kernel
-from tests.real.vm.machine import SOURCE
+from tests.real.vm.machine import PROJECT, SOURCE
 
 SUITE: Final = "bookworm"
 PACKAGES: Final = (
@@ -32,7 +32,6 @@ NO_SUCH_HARDWARE: Final = frozenset(
 PROGRAMS: Final = "/opt/ocfs2-controld"
 WHEELS: Final = "/opt/wheels"
 """Where our own package lies, to be installed again."""
-PROJECT: Final = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 DAY: Final = 86400.0
 
 _INSTALL: Final = """

@@ -20,6 +20,7 @@ from tests.real.vm.network import Multicast, Switch
 Kind = Literal["qemu", "uml"]
 
 SOURCE: Final = Path(__file__).resolve().parents[3]
+PROJECT: Final = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
 AGENT: Final = Path(__file__).with_name("agent.py")
 ENVIRONMENT: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/run/tmp"
 

@@ -4,6 +4,7 @@ It has imported all of our programs, and forks for each. The guest's command `ou
 
     ours start DAEMON [traced [OPTION...]]   with NOTIFY_SOCKET and what it has parked; under strace, with more options
     ours replace DAEMON                      the same from its files, in a new interpreter, as after an update
+    ours replace DAEMON from DIRECTORY       the same from other files, such as those of an earlier release
     ours stop DAEMON SIGNAL                  answers once it has ended
     ours park yes|no                         whether descriptors are kept (FDSTORE); "no" closes those that are
     ours parked DAEMON                       their names
@@ -40,6 +41,7 @@ PROGRAMS: Final = {
     "mount.ocfs2": "libo2cb.tools.mount",
     "umount.ocfs2": "libo2cb.tools.umount",
     "ocfs2_hb_ctl": "libo2cb.ctl.hb_ctl",
+    "ocfs2-cluster": "libo2cb.tools.admitted",
     "ocfs2_grow": "libo2cb.ctl.grow",
     "ocfs2_ctl": "libo2cb.ctl.__main__",
 }
@@ -93,7 +95,7 @@ class Unit:
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self.socket.bind(f"/run/{name}.notify")
 
-    def start(self, strace: Sequence[str] | None, *, anew: bool) -> None:
+    def start(self, strace: Sequence[str] | None, *, anew: bool, source: str = "") -> None:
         """Start it; under strace from its first call on, where options for that are given."""
         assert not self.pid, f"{self.name} runs"
 
@@ -105,6 +107,8 @@ class Unit:
                 )
             while strace is not None and "TracerPid:\t0\n" in Path("/proc/self/status").read_text():
                 time.sleep(0.05)
+            if source:
+                os.environ["PYTHONPATH"] = source
             if anew:
                 os.execv(sys.executable, (sys.executable, "-m", self.name))  # noqa: S606 (our own program)
             return _program(self.name)
@@ -189,9 +193,9 @@ class ServiceKeeper:
 
     def _carry_out(self, asker: socket.socket, words: list[str]) -> None:
         match words:
-            case ["start" | "replace" as how, name, *traced]:
-                unit = self._units[name]
-                unit.start(traced[1:] if traced else None, anew=how == "replace")
+            case ["start" | "replace" as how, name, *more]:
+                unit, strace = self._units[name], more[1:] if more[:1] == ["traced"] else None
+                unit.start(strace, anew=how == "replace", source=more[1] if more[:1] == ["from"] else "")
                 self._at_end(unit.pid, unit.ended)
                 _answer(asker)
             case ["stop", name, which] if self._units[name].pid:

@@ -1,6 +1,5 @@
 """Scenes of a cluster on the stock kernel. Each begins and ends with volume 0 mounted on all nodes that are on."""
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -46,11 +45,6 @@ class Stage:
     def others(self, number: int) -> list[int]:
         """The nodes that are on, but this one."""
         return [each for each in self.cluster.on if each != number]
-
-    def back(self, *numbers: int) -> None:
-        """Dead nodes boot and mount."""
-        self.cluster.power_on(*numbers)
-        self.cluster.each(lambda number: self.cluster.mount(number, ours=True).worked(), numbers)
 
     def did(self, number: int, verb: str) -> int:
         """How many such calls a node's daemons have made, by strace's word."""
@@ -100,38 +94,6 @@ def staged(rig: Rig) -> Iterator[Stage]:
 
 
 # A node's end.
-
-
-def kill(stage: Stage, victim: int) -> None:
-    """SIGKILL for its QEMU."""
-    with stage.death(victim):
-        stage.cluster.power_off(victim)
-
-
-def lose_corosync(stage: Stage, victim: int, how: str) -> None:
-    """Its corosync alone gets this signal. The node could write on, and has to be off before the others start."""
-    with stage.death(victim), _no_start_before_the_fence(stage, victim), suppress(GuestDied):
-        stage.cluster.run(victim, f"pkill -{how} -x corosync").worked()
-
-
-def cut_for_good(stage: Stage, victim: int) -> None:
-    """It is cut off from the majority."""
-    with stage.death(victim), _no_start_before_the_fence(stage, victim):
-        stage.cluster.cut([victim], stage.others(victim))
-    stage.cluster.heal()
-
-
-@contextmanager
-def _no_start_before_the_fence(stage: Stage, victim: int) -> Iterator[None]:
-    cluster, stay = stage.cluster, stage.others(victim)
-    before = [stage.did(number, verb) for number in stay for verb in ("start", "unlink")]
-    cluster.fences.clear()
-    yield
-    stage.stopped(*stay)
-    cluster.until("a fence is asked for", lambda: any(any(cluster.guests[it].out.glob("fence/*.ask")) for it in stay))
-    time.sleep(2)  # for whoever would start too early
-    assert [stage.did(number, verb) for number in stay for verb in ("start", "unlink")] == before
-    cluster.fences.set()
 
 
 def pause(stage: Stage, victim: int) -> None:

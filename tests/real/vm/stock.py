@@ -254,13 +254,15 @@ class StockCluster(Cluster):
         self.begin(number, "corosync -f", "corosync")
 
     def _configure(self, number: int) -> None:
+        self._put(number, "/etc/corosync/corosync.conf", configuration(self.members.values(), self._settings()))
+
+    def _settings(self) -> Settings:
         # The 50 ms in which a node has to answer a join are too few for a guest that waits for a processor.
         family = "ipv6" if ":" in self.rig.networks[0] else "ipv4"
         totem = ["join: 300", f"ip_version: {family}"]
         if self.rig.kind == "uml":  # an idle token goes round 30 times before it rests, and system calls are dear
             totem.append("seqno_unchanged_const: 2")
-        settings = Settings(NAME, self.rig.transport, self.rig.token, len(self.members) == 2, totem=tuple(totem))
-        self._put(number, "/etc/corosync/corosync.conf", configuration(self.members.values(), settings))
+        return Settings(NAME, self.rig.transport, self.rig.token, len(self.members) == 2, totem=tuple(totem))
 
     def _manager(self, number: int) -> None:
         ready = self.guests[number].out / "manager.ready"
@@ -449,16 +451,15 @@ class StockCluster(Cluster):
             if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.last_words()):
                 raise KernelComplained(f"{life.name}: {bad[0]}")
 
-    def keep(self) -> None:
+    def keep(self, place: Path | None = None) -> Path:
         """Copy the logs of all lives to where they outlive the lab."""
-        place = Path(tempfile.mkdtemp(prefix="stock-logs-"))
+        place = place or Path(tempfile.mkdtemp(prefix="stock-logs-"))
         for index, life in enumerate(self.lives):
             (life.out / "kernel").write_text("\n".join(life.kernel))
             with suppress(OSError):  # a guest that runs removes files meanwhile
-                shutil.copytree(
-                    life.out, place / f"{index}-{life.name}", ignore=shutil.ignore_patterns("*.sock", "uml")
-                )
-        print(f"The logs of all guests are in {place}", file=sys.stderr, flush=True)
+                ignored = shutil.ignore_patterns("*.sock", "uml")
+                shutil.copytree(life.out, place / f"{index}-{life.name}", ignore=ignored, dirs_exist_ok=True)
+        return place
 
     def close(self) -> None:
         """End the fence device and all guests."""
@@ -491,5 +492,5 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -
             raise
         finally:
             if keeps:
-                cluster.keep()
+                print(f"The logs of all guests are in {cluster.keep()}", file=sys.stderr, flush=True)
             cluster.close()

@@ -6,11 +6,11 @@ from tests.real.vm import health_scenes, ping_pong
 from tests.real.vm import plock_scenes as scenes
 from tests.real.vm.stock import Rig, stock
 
-pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("vms")]
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("uml")]
 
 
 def test_locks_hold_across_nodes_restarts_and_a_death():
-    with stock(Rig()) as cluster:
+    with stock(Rig(kind="uml")) as cluster:
         scenes.equip(cluster)
         scenes.rules(cluster)
         scenes.restarts(cluster)

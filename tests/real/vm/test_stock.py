@@ -24,7 +24,7 @@ both = pytest.mark.parametrize("rig", [OWN, TRIXIE], ids=["own-pcmk", "trixie-cm
 @pytest.mark.parametrize(
     "rig",
     [
-        pytest.param(replace(OWN, label="cman"), id="own-cman"),
+        pytest.param(replace(OWN, label="cman", kind="uml"), id="own-cman"),
         pytest.param(replace(TRIXIE, label="pcmk"), id="trixie-pcmk", marks=pytest.mark.apart),
     ],
 )

@@ -4,6 +4,7 @@ A system call costs 30 to 60 times as much as on the host, so its timings say no
 processor, no debugfs and no check for hung tasks.
 """
 
+import compileall
 import functools
 import itertools
 import shlex
@@ -21,7 +22,7 @@ import psutil
 from tests.real.vm import cache
 from tests.real.vm.agent import REQUESTS
 from tests.real.vm.cache import Unavailable
-from tests.real.vm.machine import AGENT, ENVIRONMENT, Hardware, Machine, require
+from tests.real.vm.machine import AGENT, ENVIRONMENT, PROJECT, SOURCE, Hardware, Machine, require
 from tests.real.vm.network import Switch
 
 STABLE: Final = "trixie"
@@ -94,8 +95,16 @@ def refuse(suite: str = "") -> None:
         Unavailable: it does not, and why.
     """
     require({"busybox": "busybox-static", "modprobe": "kmod", "ip": "iproute2", "nsenter": "util-linux"})
+    _compile()
     if why := _try_to_boot(suite):
         raise Unavailable(f"User-Mode Linux {fetch(suite).modules.name} does not boot on this machine: {why}")
+
+
+@functools.cache
+def _compile() -> None:
+    """A guest keeps no bytecode, so each boot would compile whatever has changed."""
+    for folder in (*PROJECT, "tests/real/vm"):
+        compileall.compile_dir(SOURCE / folder, quiet=2)
 
 
 @functools.cache
@@ -184,6 +193,16 @@ class UmlMachine(Machine):
         for kernel in self._descendants()[1:]:
             with suppress(psutil.Error):
                 kernel.resume()
+
+    def waited(self) -> float:
+        """Seconds for which it could have run, but had no processor; as far as its processes still exist."""
+        seconds = 0.0
+        with suppress(OSError):
+            for kernel in self._descendants()[1:]:
+                for pid in (kernel.pid, *Path(f"/proc/{kernel.pid}/task/{kernel.pid}/children").read_text().split()):
+                    with suppress(OSError):
+                        seconds += int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
+        return seconds
 
     def usage(self) -> tuple[float, float]:
         seconds = memory = 0.0

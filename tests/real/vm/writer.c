@@ -72,16 +72,17 @@ static int work(const char *tag, long milliseconds) {
 
 static int check(void) {
 	char path[NAME], wanted[MOST], found[MOST + 1];
+	int damaged = 0;
 	while (scanf("%127s", path) == 1) {
-		int file = must(open(path, O_RDONLY), "open", path);
-		long size = must(read(file, found, sizeof found), "read", path);
+		int file = open(path, O_RDONLY);
+		long size = file < 0 ? -1 : read(file, found, sizeof found);
 		if (size != content(path, wanted) || memcmp(wanted, found, size)) {
-			printf("E %s is not what was written\n", path);
-			return 1;
+			printf("E %s: %s\n", path, size < 0 ? strerror(errno) : "it is not what was written");
+			damaged = 1;
 		}
 		close(file);
 	}
-	return 0;
+	return damaged;
 }
 
 int main(int count, char **words) {

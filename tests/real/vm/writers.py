@@ -20,23 +20,17 @@ class Writers:
         self._cluster = cluster
         self._volume = volume
         self._rest = rest
-        self._command = f"/out/writer {shlex.quote(cluster.disks[volume].point)}"
-        self._program = cluster.lab.home / "writer"
+        self._command = shlex.join(
+            (str(cache.program(Path(__file__).with_name("writer.c"))), cluster.disks[volume].point)
+        )
         self._logs: list[Path] = []
         self._at: dict[int, Path] = {}
         self._checked: set[str] = set()
-        cache.run("gcc", "-O2", "-o", str(self._program), str(Path(__file__).with_name("writer.c")))
-
-    def _give(self, number: int) -> None:
-        place = self._cluster.guests[number].out / "writer"
-        if not place.exists():
-            place.hardlink_to(self._program)
 
     def begin(self, *numbers: int) -> None:
         """Start one on these nodes, or on all that are on, and see them write."""
         for number in numbers or self._cluster.on:
             tag = f"writer{self._volume}-{len(self._logs)}"
-            self._give(number)
             # A guest has one processor: a daemon that starts would take it away from the writer.
             self._at[number] = self._cluster.begin(number, f"nice -n -15 {self._command} {tag} {self._rest}", tag)
             self._logs.append(self._at[number])
@@ -70,22 +64,9 @@ class Writers:
         """Fail unless a node reads each fsynced file as it was written: those not yet checked, or all. How many."""
         files = {words[1] for log in self._logs for words in _said(log) if words[0] == "F"}
         due = files if again else files - self._checked
-        self._give(number)
         self._cluster.guests[number].run(self._command, text="\n".join(sorted(due)), seconds=900).worked()
         self._checked = files
         return len(due)
-
-    def verify(self, reader: int) -> int:
-        """End, unmount, run fsck, and check all files on a new mount, so that they come from the disk. How many."""
-        cluster = self._cluster
-        self.end()
-        cluster.umount_all()
-        for volume in range(cluster.rig.volumes):
-            cluster.fsck(volume)
-        cluster.mount_all(reader)
-        files = self.check(reader, again=True)
-        cluster.umount_all()
-        return files
 
 
 def _said(log: Path) -> list[list[str]]:

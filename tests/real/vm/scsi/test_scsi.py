@@ -1,18 +1,10 @@
-"""Storage fencing on a real kernel with real reservations. series.py runs longer series, and other configurations."""
+"""Storage fencing on a real kernel with real reservations. tests/failures has the failures."""
 
 import pytest
 
 from tests.real.vm.scsi.lab import ScsiCluster, Storage, cluster_on
-from tests.real.vm.scsi.series import Series
 
 pytestmark = pytest.mark.usefixtures("uml")
-
-
-@pytest.mark.long
-def test_of_two_nodes_that_fence_each_other_at_once_one_writes_on() -> None:
-    """With this agent the loser took the disk back, and fsynced files were lost."""
-    with cluster_on(Storage(release=13), nodes=2, delay=0) as cluster:
-        print(Series(cluster).strike("cut"))
 
 
 @pytest.mark.apart

@@ -1,0 +1,310 @@
+"""The cluster of a series. Its nodes come up by themselves, as systemd and fstab would bring them up."""
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+from tests.failures import fencing, volumes
+from tests.failures.plan import LIAR, Plan
+from tests.failures.workload import Job, Workload
+from tests.real.corosync.cluster import Settings
+from tests.real.vm.corosync import O2CB, OCFS2
+from tests.real.vm.guest import Done, Guest, GuestDied
+from tests.real.vm.lab import VmLab
+from tests.real.vm.machine import Hardware
+from tests.real.vm.scsi.lab import Storage
+from tests.real.vm.scsi.lio import Lio
+from tests.real.vm.stock import Rig, StockCluster
+
+T = TypeVar("T")
+
+PATIENCE: Final = 300.0
+"""Seconds after which something is taken for never. Two fences by sbd and a boot fit in."""
+_BRINGING_UP = threading.local()
+
+
+class Spoiled(Exception):
+    """The lab has failed, and not the product."""
+
+
+@dataclass(slots=True)
+class Boot:
+    """One boot of a node.
+
+    Attributes:
+        number: of the node.
+        guest: its machine.
+        release: the source of the daemons that it starts with; None for this checkout.
+        up: done when its jobs have been started, or it has died.
+        jobs: those that should be running.
+        harmed: a round has done something for which it may be fenced.
+        paused: it cannot answer.
+        shut_down: it has ended in good order.
+    """
+
+    number: int
+    guest: Guest
+    release: Path | None = None
+    up: Future[None] = field(default_factory=Future)
+    jobs: list[Job] = field(default_factory=list)
+    harmed: bool = False
+    paused: bool = False
+    shut_down: bool = False
+
+    @property
+    def lives(self) -> bool:
+        """Whether it has power."""
+        return self.guest.machine.lives()
+
+
+class Cluster(StockCluster):
+    """Nothing is on at first.
+
+    Attributes:
+        plan: what it is made of.
+        boots: all that there have been.
+        target: the iSCSI target, if it has one.
+        strip: the nodes' power.
+        notes: what has failed and was tried again.
+    """
+
+    def __init__(self, lab: VmLab, plan: Plan) -> None:
+        self.plan = plan
+        self.boots: list[Boot] = []
+        self.notes: list[str] = []
+        self._storage = Storage(plan.agents, plan.paths) if plan.paths else None
+        self._pool = ThreadPoolExecutor(64)
+        self._kept = lab.home / "kept"
+        self._kept.mkdir()
+        self.strip = fencing.PowerStrip(self._kept, (lambda _: None) if plan.method == LIAR else self.power_off)
+        data = 1 if plan.lvm else len(plan.filesystems)
+        packages = (*volumes.PACKAGES, *fencing.packages(plan), *(self._storage.packages if self._storage else ()))
+        rig = Rig(
+            plan.nodes,
+            volumes=0,
+            blank=data + plan.sbd_disks,
+            megabytes=volumes.MEGABYTES * (len(plan.filesystems) if plan.lvm else 1),
+            kind="uml",
+            suite=plan.suite,
+            packages=tuple(dict.fromkeys(packages)),
+            token=plan.token,
+            fencing=f"{plan.fencing}\n{fencing.table(plan)}",
+            timeouts=plan.timeouts,
+        )
+        super().__init__(lab, rig)
+        for disk in self.disks[data:]:
+            os.truncate(disk.image, 8 << 20)
+        self.target = Lio(lab, [disk.image for disk in self.disks], plan.paths) if plan.paths else None
+        if self._storage:
+            self.disks = [replace(disk, device=self._storage.device(lun)) for lun, disk in enumerate(self.disks)]
+        self.sbd_disks = [disk.device for disk in self.disks[data:]]
+        self.volumes = volumes.Volumes(plan, [disk.device for disk in self.disks[:data]])
+        # The same load on the host, whatever the size of the cluster.
+        rest = 250 * plan.nodes * len(plan.filesystems)
+        self.workload = Workload([volume.point for volume in self.volumes.all], rest)
+
+    def node(self, number: int) -> Boot:
+        """A node's latest boot."""
+        return next(boot for boot in reversed(self.boots) if boot.number == number)
+
+    @property
+    def running(self) -> list[Boot]:
+        """The boots that have power."""
+        return [boot for boot in self.boots if boot.lives]
+
+    def until(self, what: str, found: Callable[[], T], deadline: float = PATIENCE) -> T:
+        """A thread that brings a node up stops waiting when that node dies."""
+
+        def look() -> T:
+            if (boot := getattr(_BRINGING_UP, "boot", None)) and not boot.lives:
+                raise GuestDied(what)
+            return found()
+
+        return super().until(what, look, deadline)
+
+    def run(self, number: int, command: str, seconds: float = PATIENCE) -> Done:
+        """Such a thread never reaches a later boot of its node either."""
+        boot = getattr(_BRINGING_UP, "boot", None)
+        return (boot.guest if boot else self.guests[number]).run(command, seconds=seconds)
+
+    # Up.
+
+    def create(self) -> None:
+        """Boot all nodes, set fencing up and make the volumes."""
+        boots = self.boot_up(self.members)
+        self.each(self._corosync, self.members)
+        self.formed()
+        saved = {number: f"/kept/n{number}.tar" for number in self.members}
+
+        def set_up(number: int) -> None:
+            self.configure(number)
+            self.run(number, fencing.set_up(self.plan, self.volumes.disks, self.sbd_disks, saved[number])).worked()
+
+        first, *others = self.members
+        set_up(first)  # it formats sbd's disks
+        for number in others:
+            set_up(number)
+        self.each(lambda number: self._start_daemons(self.node(number)), self.members)
+        self._be_admitted(first)
+        self.run(first, self.volumes.make()).worked()
+        self._mount(first)
+        self.workload.prepare(self.guests[first])
+        for boot in boots:
+            self.in_background(boot, self.begin_work)
+
+    def boot_up(self, numbers: Iterable[int]) -> list[Boot]:
+        """Boot nodes as far as they get without the cluster. A fence of their last boot may end them meanwhile."""
+        boots = []
+        for number in numbers:
+            self.strip.on(number)
+            self._new_life(number)
+            boots.append(Boot(number, self.guests[number]))
+        self.boots += boots
+        for boot in boots:
+            self.in_background(boot, lambda it: (it.guest.ready(), self._prepare(it.number)))
+        for boot in boots:
+            try:
+                boot.up.result()
+            except AssertionError as failure:
+                raise Spoiled(f"n{boot.number} does not boot: {failure}") from failure
+            if not boot.lives and not (self._kept / f"n{boot.number}.off").exists():
+                raise Spoiled(f"n{boot.number} has died while it booted: {boot.guest.machine.last_words()}")
+        return boots
+
+    def revive(self) -> list[Boot]:
+        """Bring up all members that are off."""
+        boots = self.boot_up(sorted(self.members.keys() - self.on))
+        for boot in boots:
+            self.in_background(boot, self.join)
+        return boots
+
+    def in_background(self, boot: Boot, step: Callable[[Boot], object]) -> None:
+        """Have a node take a step, which ends early if it dies."""
+
+        def take() -> None:
+            _BRINGING_UP.boot = boot
+            try:
+                step(boot)
+            except AssertionError:
+                if boot.lives:
+                    raise
+            finally:
+                _BRINGING_UP.boot = None
+
+        boot.up = self._pool.submit(take)
+
+    def join(self, boot: Boot) -> None:
+        """All that a node does after its boot."""
+        self.run(boot.number, fencing.before_corosync(self.plan)).worked()
+        self._corosync(boot.number)
+        self._start_daemons(boot)
+        self._be_admitted(boot.number)
+        self.begin_work(boot)
+
+    def begin_work(self, boot: Boot) -> None:
+        """Mount, and start the jobs."""
+        self._mount(boot.number)
+        boot.jobs = self.workload.begin(boot.guest)
+
+    def _start_daemons(self, boot: Boot) -> None:
+        for daemon in (O2CB, OCFS2):
+            how = f"replace {daemon} from {boot.release}" if boot.release else f"start {daemon}"
+            self.run(boot.number, f"ours {how}").worked()
+            self.until(f"{daemon} of n{boot.number} is ready", partial(self.ready, boot.number, daemon))
+
+    def _be_admitted(self, number: int) -> None:
+        self.run(number, "ours ocfs2-cluster", 2 * PATIENCE).worked()
+
+    def _mount(self, number: int) -> None:
+        """A failure of another node may fail a mount."""
+
+        def mounted() -> bool:
+            done = self.run(number, self.volumes.activate() + self.volumes.mount())
+            if done.code != 0:
+                self.notes.append(f"n{number} had to mount again: {' '.join(done.out.split())[-200:]}")
+                time.sleep(2)
+            return done.code == 0
+
+        self.until(f"n{number} mounts", mounted)
+
+    def _hardware(self, number: int) -> Hardware:
+        hardware = super()._hardware(number)
+        return self.target.attach(hardware) if self.target else hardware
+
+    def _prepare(self, number: int) -> None:
+        super()._prepare(number)
+        script = f"""
+            set -e; modprobe gfs2
+            mkdir -p /kept /var/lib/ocfs2-controld; mount -t hostfs -o {self._kept} none /kept
+            mkdir -p /kept/n{number}; mount --bind /kept/n{number} /var/lib/ocfs2-controld
+            [ ! -e /kept/n{number}.tar ] || tar -C / -xmf /kept/n{number}.tar
+        """
+        if self._storage and self.target:
+            script += self._storage.connect(self.target, number, len(self.disks))
+        self.run(number, script).worked()
+
+    def _settings(self) -> Settings:
+        """As in the manual, two nodes wait for each other at their start."""
+        return replace(super()._settings(), two_node=False, quorum=("two_node: 1",) * (self.plan.nodes == 2))
+
+    # Down.
+
+    def end_work(self, boot: Boot) -> None:
+        """End the jobs, and unmount."""
+        self.end_jobs(boot)
+        self.run(boot.number, self.volumes.unmount()).worked()
+
+    def end_jobs(self, boot: Boot) -> None:
+        """Let the jobs finish their step."""
+        boot.jobs = []
+        self.workload.end(boot.guest, PATIENCE)
+
+    def shut_down(self, boot: Boot) -> None:
+        """In the order of the package's units."""
+        self.end_work(boot)
+        self.run(boot.number, self.volumes.deactivate()).worked()
+        self.run(boot.number, f"ours stop {OCFS2} USR1 && ours stop {O2CB} USR1").worked()
+        self.stop_corosync(boot.number)
+        boot.shut_down = True
+        boot.guest.power_off()
+
+    def stop_corosync(self, number: int) -> None:
+        """As its unit does it."""
+        self.run(number, "corosync-cfgtool -H --force; while pgrep -x -r R,S,D corosync; do sleep 0.2; done").worked()
+
+    def restart_corosync(self, number: int) -> None:
+        """Under live mounts."""
+        self.stop_corosync(number)
+        self._corosync(number)
+
+    # The network and the fence device.
+
+    def isolate(self, numbers: Iterable[int]) -> None:
+        """These nodes reach each other and the storage, but no other node."""
+        self.lab.network.move(numbers, 1)
+
+    def heal(self) -> None:
+        """End all partitions, and the losses of paths."""
+        self.lab.network.move(self.guests, 0)
+        if self.target:
+            self.target.mend(self.guests)
+
+    def _fence(self, ask: Path) -> None:
+        if self.strip.acts.is_set() and any(ask.is_relative_to(boot.guest.out) for boot in self.running):
+            self.strip.off(int(ask.name.partition(".")[0].removeprefix("n")))
+            ask.unlink()
+
+    def close(self) -> None:
+        """End all guests, and then the threads that wait for them."""
+        for boot in self.boots:
+            boot.guest.power_off()
+        self._pool.shutdown()
+        super().close()
+        if self.target:
+            self.target.close()

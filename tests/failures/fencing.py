@@ -1,0 +1,74 @@
+"""The fence methods, each set up with the commands of the manual and the product's default time-outs."""
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from tests.failures.plan import Plan
+from tests.real.fence.agents import PACKAGES as AGENTS
+from tests.real.vm import cache
+from tests.real.vm.sbd import SYSTEMCTL
+
+AGENT: Final = Path(__file__).with_name("agent.sh")
+_FILES: Final = "/etc/ocfs2/controld.toml /etc/default/sbd /etc/multipath/conf.d"
+"""What the setups write."""
+
+
+def packages(plan: Plan) -> tuple[str, ...]:
+    """What the guests need for it, beside the packages of their storage."""
+    return (*cache.lacking("sbd"), *AGENTS) if plan.sbd_disks else ()
+
+
+def table(plan: Plan) -> str:
+    """The table [fencing] before the setup."""
+    if plan.sbd_disks or plan.reservations:
+        return 'kind = "manual"'
+    return f'kind = "agents"\n[[fencing.device]]\nagent = "{AGENT}"'
+
+
+def set_up(plan: Plan, data: Sequence[str], sbd: Sequence[str], saved: str) -> str:
+    """The script for a node's first boot. Guests keep no files, so it saves what it has written."""
+    script = "set -e\n"
+    if plan.sbd_disks:
+        script += f"{SYSTEMCTL}\nours ocfs2_ctl fence setup sbd --yes {' '.join(sbd)}\n"
+    if plan.reservations:
+        script += f"ours ocfs2_ctl fence setup scsi --yes {' '.join(data)}\n"
+    return script + f"tar --ignore-failed-read -cf {saved}.part {_FILES}; mv {saved}.part {saved}"
+
+
+def before_corosync(plan: Plan) -> str:
+    """The script for a later boot. As on a real node, sbd starts `msgwait` late, and corosync after it."""
+    return f"{SYSTEMCTL}\nDELAY=yes systemctl start sbd" if plan.sbd_disks else "true"
+
+
+class PowerStrip:
+    """The outlets of the nodes. agent.sh reads their state from files.
+
+    Args:
+        kept: the directory that every guest has as /kept.
+        cut: ends a node's machine.
+
+    Attributes:
+        acts: while it is not set, whoever asks for an outlet to be switched off waits.
+    """
+
+    def __init__(self, kept: Path, cut: Callable[[int], None]) -> None:
+        self._kept = kept
+        self._cut = cut
+        self._switched: dict[int, float] = {}
+        self.acts = threading.Event()
+        self.acts.set()
+
+    def off(self, number: int) -> None:
+        """Switch an outlet off."""
+        self._switched[number] = time.monotonic()
+        self._cut(number)
+        (self._kept / f"n{number}.off").touch()
+
+    def on(self, number: int) -> None:
+        """Switch it on, but not between an agent's `off` and the `status` that follows."""
+        while time.monotonic() < self._switched.get(number, 0) + 3:
+            time.sleep(0.1)
+        (self._kept / f"n{number}.off").unlink(missing_ok=True)

@@ -1,0 +1,96 @@
+"""What a seed stands for: one cluster, and the rounds that it goes through. Pure."""
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+NODES: Final = (2, 3, 5, 8)
+METHODS: Final = {
+    "power": "Power agent",
+    "sbd": "sbd, one disk",
+    "sbd3": "sbd, three disks",
+    "scsi": "fence_scsi",
+    "mpath": "fence_mpath, two paths",
+}
+LIAR: Final = "liar"
+"""A power agent that reports success and does nothing. It tests the judge, and is never drawn."""
+FILESYSTEMS: Final = ("ocfs2", "gfs2")
+ROUNDS: Final = 8
+TOKEN: Final = 3000
+"""Milliseconds; corosync's default."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """One series.
+
+    Attributes:
+        seed: it also chooses the rounds, their victims and their moments.
+        suite: the release of Debian whose User-Mode Linux runs.
+        nodes: how many. Two have `two_node`.
+        method: of fencing.
+        filesystems: one for each volume.
+        lvm: the volumes are logical volumes of one shared group.
+        paths: to the iSCSI target; 0 if the guests share virtual disks.
+        label: the cluster stack of the OCFS2 volumes.
+        agents: the release of Debian whose fence_scsi and fence_mpath run.
+        token: of corosync, in milliseconds.
+        fencing: further lines for that table of controld.toml.
+        timeouts: the same. A plan that is drawn has neither, because a longer time-out can hide a fault.
+    """
+
+    seed: int
+    suite: str
+    nodes: int
+    method: str
+    filesystems: tuple[str, ...]
+    lvm: bool = False
+    paths: int = 0
+    label: str = "pcmk"
+    agents: int = 13
+    token: int = TOKEN
+    fencing: str = ""
+    timeouts: str = ""
+
+    @property
+    def reservations(self) -> bool:
+        """Whether a fenced node only loses the disks."""
+        return self.method in ("scsi", "mpath")
+
+    @property
+    def sbd_disks(self) -> int:
+        """How many."""
+        return {"sbd": 1, "sbd3": 3}.get(self.method, 0)
+
+    @property
+    def spare(self) -> int:
+        """How many nodes may fail before quorum is lost."""
+        return (self.nodes - 1) // 2 or 1
+
+    @property
+    def detection(self) -> float:
+        """Seconds until corosync has given up on a node: the token's time and that for consensus."""
+        return 2.2 * self.token / 1000
+
+    def __str__(self) -> str:
+        where = (" on LVM" if self.lvm else "") + (" over iSCSI" if self.paths else "")
+        return f"{self.nodes} nodes, {self.method}, {'+'.join(self.filesystems)}{where}"
+
+
+def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[str] = tuple(METHODS)) -> Plan:
+    """Consecutive seeds take the sizes and the methods in turn, so any twenty cover all pairs of them."""
+    chance = random.Random(seed)  # noqa: S311 (no secret)
+    method = methods[seed % len(methods)]
+    paths = chance.choice((0, 1))
+    return Plan(
+        seed,
+        suite,
+        nodes[seed // len(methods) % len(nodes)],
+        method,
+        tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 2, 3)))),
+        lvm=chance.random() < 0.3,
+        paths={"scsi": 1, "mpath": 2}.get(method, paths),
+        label=chance.choice(("pcmk", "cman")),
+        agents=chance.choice((12, 13)),
+    )

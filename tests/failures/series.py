@@ -1,0 +1,184 @@
+"""One series: a cluster is made, goes through its rounds, and ends with fsck and a reading of all files."""
+
+import random
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+
+from tests.failures import rounds
+from tests.failures.cluster import Cluster, Spoiled
+from tests.failures.judge import TIMING, Finding, Judge
+from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
+from tests.failures.plan import Plan
+from tests.failures.workload import FILES, LOCKS
+from tests.real.vm import uml
+from tests.real.vm.guest import GuestDied
+from tests.real.vm.lab import VmLab
+
+_STATE = """
+timeout 20 ours ocfs2_ctl status; grep . /sys/kernel/dlm/*/recover_*; ss -tn; ps -eo pid,stat,wchan:30,args
+echo w >/proc/sysrq-trigger; sleep 1
+"""
+
+
+class Series:
+    """Plays the rounds on a cluster.
+
+    Args:
+        cluster: with nothing on.
+        logs: where the logs of all guests go if a round does not pass.
+        say: gets a line for each round.
+    """
+
+    def __init__(self, cluster: Cluster, logs: Path, say: Callable[[str], None]) -> None:
+        self.cluster, self.judge = cluster, Judge(cluster)
+        self.records: list[RoundRecord] = []
+        self._logs, self._say = logs, say
+        self._most: int | None = None
+
+    def close(self) -> None:
+        self.judge.close()
+
+    def run(self, names: Sequence[str], go_on: Callable[[], bool]) -> None:
+        """After a round that was stuck the cluster gets a cold start, so that its data can still be judged."""
+        if not self._judged("start", self._start):
+            return
+        for index, name in enumerate(names):
+            if go_on() and not self._judged(name, lambda index=index, name=name: self._round(index, name)):
+                if not self._judged("cold start", self._cold_start):
+                    return
+                break
+        self._judged("fsck", self._finish)
+
+    def _judged(self, name: str, play: Callable[[], None]) -> bool:
+        """Play a round and record it. Whether it came to its end."""
+        judge, began, before, ended = self.judge, time.monotonic(), len(self.judge.findings), False
+        judge.starved, spoiled, self._most = "", "", None
+        try:
+            play()
+            ended = True
+        except Spoiled as why:
+            spoiled = str(why)
+        except AssertionError as why:
+            judge.findings.append(Finding("no recovery", str(why)[:1000]))
+            self.cluster.each(self._save_state, self.cluster.running)
+        deaths = judge.check_nodes(self._most)
+        findings, notes, self.cluster.notes = judge.findings[before:], self.cluster.notes, []
+        judge.findings[before:] = []
+        if target := self.cluster.target:
+            spoiled = spoiled or ("" if target.guest.machine.lives() else "the iSCSI target has crashed")
+        excuse = spoiled or judge.starved
+        outcome: Outcome = "passed"
+        if findings or spoiled:
+            outcome = "spoiled" if excuse and all(finding.kind in TIMING for finding in findings) else "failed"
+        texts = [f"{finding.kind}: {finding.text}" for finding in findings] + [excuse] * (outcome == "spoiled")
+        self.records.append(RoundRecord(name, deaths, outcome, [text.partition("\n")[0][:160] for text in texts]))
+        if outcome != "passed":
+            self.cluster.keep(self._logs)
+            texts.append(f"logs: {self._logs}")
+        lines = (f"{name}: {outcome}, {deaths} died, {time.monotonic() - began:.0f} s", *texts, *notes[:3])
+        self._say("\n    ".join(lines))
+        return ended
+
+    @staticmethod
+    def _save_state(boot) -> None:
+        with suppress(GuestDied):
+            boot.guest.machine.resume()
+            (boot.guest.out / "state").write_text(boot.guest.run(_STATE, seconds=40).out)
+
+    def _start(self) -> None:
+        self.cluster.create()
+        self.judge.await_writes(self.cluster.running)
+
+    def _round(self, index: int, name: str) -> None:
+        cluster, judge = self.cluster, self.judge
+        scene = rounds.Scene(cluster, judge, random.Random(f"{cluster.plan.seed} {index}"))  # noqa: S311 (no secret)
+        try:
+            rounds.ROUNDS[name].play(scene)
+        finally:
+            self._most = scene.most
+        # Until corosync has noticed the failure, writes that go on prove nothing.
+        time.sleep(cluster.plan.detection)
+        judge.await_writes([boot for boot in cluster.running if not boot.harmed or boot.jobs], needs_quorum=True)
+        cluster.heal()
+        self._restore()
+        self._check_data()
+
+    def _restore(self) -> None:
+        """Bring all nodes back. A fence that was begun earlier may still end one."""
+        for _ in range(4):
+            harmed = {boot.number for boot in self.cluster.boots if boot.harmed and boot.lives}
+            for boot in self.cluster.revive():
+                boot.harmed = boot.number in harmed
+            self.judge.await_writes(self.cluster.running, needs_quorum=True)
+            if self.cluster.on == sorted(self.cluster.members):
+                for boot in self.cluster.running:
+                    boot.harmed = False
+                return
+        raise AssertionError("nodes keep dying")
+
+    def _check_data(self) -> None:
+        self.judge.check_data(self.cluster.running[0])
+
+    def _cold_start(self) -> None:
+        for boot in self.cluster.running:
+            boot.harmed = boot.shut_down = True
+            boot.guest.power_off()
+        self.cluster.members = {it: self.cluster.rig.member(it) for it in range(1, self.cluster.plan.nodes + 1)}
+        self.cluster.strip.acts.set()
+        self.cluster.heal()
+        if self.cluster.target:
+            self.cluster.target.restart()
+        self._restore()
+        self._check_data()
+
+    def _finish(self) -> None:
+        cluster = self.cluster
+        cluster.each(cluster.end_work, cluster.running)
+        reader = cluster.running[0]
+        for volume in cluster.volumes.all:
+            cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").worked()
+            if (done := cluster.run(reader.number, cluster.volumes.fsck(volume))).code != 0:
+                (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
+                self.judge.find("fsck", f"{volume.point} ({volume.filesystem}) is damaged")
+        cluster.run(reader.number, cluster.volumes.mount()).worked()
+        self.judge.check_data(reader, again=True)
+
+
+def run(
+    plan: Plan,
+    names: Sequence[str],
+    logs: Path,
+    go_on: Callable[[], bool] = lambda: True,
+    say: Callable[[str], None] = lambda text: print(text, file=sys.stderr, flush=True),
+) -> SeriesRecord:
+    """Play these rounds, as long as `go_on` says so.
+
+    Raises:
+        Unavailable: this machine cannot have the guests.
+    """
+    source = commit()
+    with (
+        VmLab.up("uml", plan.suite) as lab,
+        closing(Cluster(lab, plan)) as cluster,
+        closing(Series(cluster, logs, say)) as series,
+    ):
+        series.run(names, go_on)
+        return SeriesRecord(
+            seed=plan.seed,
+            date=time.strftime("%F"),
+            commit=source,
+            suite=plan.suite,
+            kernel=".".join(map(str, uml.fetch(plan.suite).version)),
+            nodes=plan.nodes,
+            method=plan.method,
+            filesystems=list(plan.filesystems),
+            lvm=plan.lvm,
+            files=cluster.workload.promised(FILES),
+            increments=cluster.workload.promised(*LOCKS),
+            lost_files=len(series.judge.lost_files),
+            lost_increments=series.judge.lost_increments,
+            rounds=series.records,
+        )

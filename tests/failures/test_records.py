@@ -1,0 +1,62 @@
+"""What needs no guest: plans, the arithmetic of the counters, and the ledger."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.failures import ledger, rounds
+from tests.failures.ledger import RoundRecord, SeriesRecord
+from tests.failures.plan import METHODS, NODES, draw
+from tests.failures.workload import lost_increments
+
+ROUNDS = [
+    RoundRecord("start", 0, "passed", []),
+    RoundRecord("partition", 2, "passed", []),
+    RoundRecord("pause", 1, "failed", ["files lost: 3"]),
+    RoundRecord("power-loss", 4, "spoiled", ["healthy node lost: n2"]),
+]
+SERIES = SeriesRecord(7, "2026-01-01", "abc", "sid", "7.2", 8, "sbd", ["gfs2"], False, 1000, 20, 3, 0, ROUNDS)
+
+
+def test_any_twenty_seeds_cover_each_size_with_each_method():
+    plans = [draw(seed, "") for seed in range(13, 33)]
+    assert {(plan.nodes, plan.method) for plan in plans} == {(nodes, method) for nodes in NODES for method in METHODS}
+
+
+def test_the_printed_command_repeats_a_series():
+    for seed in range(40):
+        plan = draw(seed, "")
+        assert draw(seed, "", [plan.nodes], [plan.method]) == plan
+
+
+def test_every_kind_of_round_is_drawn():
+    assert {name for seed in range(200) for name in rounds.choose(draw(seed, ""), 8)} == rounds.ROUNDS.keys()
+
+
+@pytest.mark.parametrize(
+    ("fsynced", "on_disk", "lost"),
+    [
+        ([1, 2, 3], 3, 0),
+        ([1, 3], 4, 0),  # two writers died before they could say so
+        ([1, 2, 2, 3], 3, 1),
+        ([1, 2, 3], 1, 2),
+        ([1, 2, 2], 1, 2),
+    ],
+)
+def test_lost_increments(fsynced, on_disk, lost):
+    assert lost_increments(fsynced, on_disk) == lost
+
+
+def test_totals_accumulate_without_spoiled_rounds_and_doubled_lines(tmp_path):
+    file, page = tmp_path / "results.jsonl", tmp_path / "page.md"
+    for record in (SERIES, SERIES, replace(SERIES, seed=8, suite="trixie", commit="def")):
+        ledger.append(file, record)
+    page.write_text(ledger.PAGE.read_text())
+    ledger.publish(ledger.read(file), page)
+    assert "| sbd, one disk | 6 | 2 | 2 | 2 | 6 of 2,000 | 0 of 40 |" in page.read_text()
+    assert "| On a stable Debian's kernel | 3 |" in page.read_text()
+    assert "| At the latest commit, def | 3 |" in page.read_text()
+
+
+def test_the_committed_ledger_can_be_read():
+    assert all(record.method in METHODS for record in ledger.read(ledger.LEDGER))

@@ -1,0 +1,44 @@
+"""One short round for CI, and the proof that the judge sees damage."""
+
+import pytest
+
+from tests.failures import series
+from tests.failures.plan import LIAR, Plan
+from tests.real.vm.cache import Unavailable
+from tests.real.vm.uml import STABLE
+
+pytestmark = pytest.mark.slow
+
+# CI shares its processors, and this test is not about the time-outs.
+PATIENT = {"token": 6000, "timeouts": "grace = 600\njoin_delay = 600\njoin = 280"}
+
+
+def play(plan, name, logs):
+    try:
+        record = series.run(plan, [name], logs)
+    except Unavailable as why:
+        pytest.skip(str(why))
+    if record.count("spoiled"):
+        pytest.skip(f"the lab has spoiled a round: {record.rounds}")
+    return record
+
+
+@pytest.mark.long
+def test_of_two_nodes_that_fence_each_other_at_once_one_writes_on(tmp_path):
+    """With the fence_scsi of Debian 13 the loser took the disk back, and fsynced files were lost."""
+    fencing = "delay = 0\ntimeout = 300\nretry = 1"
+    plan = Plan(0, STABLE, 2, "scsi", ("ocfs2",), paths=1, agents=13, fencing=fencing, **PATIENT)
+    record = play(plan, "partition", tmp_path)
+    assert record.rounds == [("start", 0, "passed", []), ("partition", 1, "passed", []), ("fsck", 0, "passed", [])]
+    assert record.files
+    assert record.increments
+
+
+@pytest.mark.apart
+def test_the_judge_reports_the_damage_of_a_fence_that_lies(tmp_path):
+    record = play(Plan(0, STABLE, 2, LIAR, ("ocfs2",), fencing="delay = 0", **PATIENT), "partition", tmp_path)
+    assert record.count("failed")
+    assert record.lost_files
+    assert record.lost_increments
+    assert any(finding.startswith("fsck") for each in record.rounds for finding in each.findings)
+    assert list(tmp_path.glob("*-n1/ocfs2_controld.jsonl"))

@@ -1,0 +1,99 @@
+"""The commands that make, mount and check the volumes of a plan. All of them run in a guest."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from tests.failures.plan import Plan
+from tests.real.vm.corosync import NAME
+
+MEGABYTES: Final = 500
+"""Of a volume."""
+GROUP: Final = "shared"
+PACKAGES: Final = (
+    *("gfs2-utils", "lvm2", "lvm2-lockd", "libdlm3", "libdlmcontrol3", "libsanlock-client1"),
+    *("libaio1", "libedit2", "libdevmapper1.02.1", "libdevmapper-event1.02.1"),
+)
+_LVMLOCKD: Final = """
+modprobe dm_mod; mkdir -p /run/lvm /run/lock/lvm
+# All but use_lvmlockd is for a machine without udevd and dmeventd.
+echo 'global {{ use_lvmlockd = 1 }} activation {{ udev_sync = 0 udev_rules = 0 monitoring = 0 }}
+      devices {{ obtain_device_list_from_udev = 0 global_filter = ["a|^{disk}$|", "r|.*|"] }}' >/etc/lvm/lvm.conf
+pgrep -x lvmlockd || lvmlockd --adopt 1
+until lvmlockctl --info; do sleep 0.5; done
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A filesystem, its device and its mount point."""
+
+    filesystem: str
+    device: str
+    point: str
+
+
+class Volumes:
+    """The volumes of a plan.
+
+    Args:
+        plan: which.
+        disks: one device for each volume, or with LVM one for all.
+    """
+
+    def __init__(self, plan: Plan, disks: Sequence[str]) -> None:
+        self._plan = plan
+        self._lvmlockd = _LVMLOCKD.format(disk=disks[0]) if plan.lvm else ""
+        self.disks = disks
+        self.all = [
+            Volume(filesystem, f"/dev/{GROUP}/v{index}" if plan.lvm else disks[index], f"/mnt/{index}")
+            for index, filesystem in enumerate(plan.filesystems)
+        ]
+
+    def make(self) -> str:
+        """Format them."""
+        lines = ["set -e", self._lvmlockd]
+        if self._plan.lvm:
+            lines.append(f"vgcreate --shared {GROUP} {self.disks[0]}")
+        for index, volume in enumerate(self.all):
+            if self._plan.lvm:
+                lines.append(f"lvcreate -asy -L {MEGABYTES - 20}M -n v{index} {GROUP}")
+            nodes = self._plan.nodes
+            if volume.filesystem == "gfs2":
+                lines.append(f"mkfs.gfs2 -O -q -K -p lock_dlm -t {NAME}:v{index} -j {nodes} -J 8 -r 32 {volume.device}")
+            else:
+                stack = f"--cluster-stack={self._plan.label} --cluster-name={NAME}"
+                lines.append(f"mkfs.ocfs2 -F -q -b 4096 -C 4096 -N {nodes} -J size=8M {stack} {volume.device}")
+        return "\n".join(lines)
+
+    def activate(self) -> str:
+        """Make their devices appear. It may be repeated after a failure, and so may `mount`."""
+        return (
+            f"set -e\n{self._lvmlockd}\n" + f"vgchange --lock-start {GROUP}; vgchange -asy {GROUP}\n" * self._plan.lvm
+        )
+
+    def mount(self) -> str:
+        """Mount those that are not mounted."""
+        each = (
+            f"mountpoint -q {it.point} || mount -t {it.filesystem} -o noatime,X-mount.mkdir {it.device} {it.point}"
+            for it in self.all
+        )
+        return "\n".join(("set -e", *each))
+
+    def unmount(self) -> str:
+        """Unmount them."""
+        return "umount -a -t ocfs2,gfs2"
+
+    def deactivate(self) -> str:
+        """Leave the lockspaces of LVM."""
+        stop = f"set -e; vgchange -an {GROUP}; vgchange --lock-stop {GROUP}; lvmlockctl --stop-lockspaces --wait 1"
+        return stop if self._plan.lvm else "true"
+
+    @staticmethod
+    def fsck(volume: Volume) -> str:
+        """Fails unless a volume that nobody has mounted is clean."""
+        if volume.filesystem == "gfs2":
+            return f"fsck.gfs2 -n {volume.device}"
+        # It ends with 0 also after it has asked whether it shall mend something.
+        return f"""said=$(fsck.ocfs2 -fn {volume.device} 2>&1); code=$?; echo "$said"
+            [ $code = 0 ] && grep -q 'All passes succeeded' <<<"$said" && ! grep -qE '\\[[A-Z_]+\\]' <<<"$said" """
