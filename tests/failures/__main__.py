@@ -37,7 +37,7 @@ def _options() -> argparse.Namespace:
     )
     add = parser.add_argument
     add("--minutes", type=float, default=60, help="after which no round begins (60)")
-    add("--clusters", type=int, default=2 * len(os.sched_getaffinity(0)), help="at once (two for each processor)")
+    add("--clusters", type=int, default=len(os.sched_getaffinity(0)), help="at once (one for each processor)")
     add("--suite", default=uml.STABLE, help=f"whose kernel runs ({uml.STABLE}); {uml.FASTEST} is twice as fast")
     add("--seed", type=int, default=0, help="the first one to try (0)")
     add("--repeat", type=int, metavar="SEED", help="play this series alone, and do not record it")

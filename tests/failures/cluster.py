@@ -106,7 +106,7 @@ class Cluster(StockCluster):
         self.sbd_disks = [disk.device for disk in self.disks[data:]]
         self.volumes = volumes.Volumes(plan, [disk.device for disk in self.disks[:data]])
         # The same load on the host, whatever the size of the cluster.
-        rest = 250 * plan.nodes * len(plan.filesystems)
+        rest = min(400 * plan.nodes * len(plan.filesystems), 5000)
         self.workload = Workload([volume.point for volume in self.volumes.all], rest)
 
     def node(self, number: int) -> Boot:

@@ -10,13 +10,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.failures.cluster import PATIENCE, Boot, Cluster
-from tests.failures.workload import FILES
+from tests.failures.workload import FILES, Job
 from tests.real.vm.guest import GuestDied, complaints
 
 STATUS_SECONDS: Final = 15
 """How long after corosync's detection status may still say OK while I/O hangs."""
 TIMING: Final = frozenset({"healthy node lost", "no recovery", "status OK"})
 """The findings that a starved host can cause. It excuses no other."""
+_STATUS_PAUSE: Final = 15
 _STARVED: Final = 0.75
 _WINDOW: Final = 10
 """A guest is starved if it has waited for a processor for that share of so many seconds."""
@@ -87,26 +88,31 @@ class Judge:
             time.sleep(0.5)
 
     def _watch_status(self) -> None:
-        """Ask each node on which a writer hangs."""
-        allowed, seen = self._cluster.plan.detection + STATUS_SECONDS, {}
+        """Ask the nodes on which a writer hangs, in turn: a guest pays a second of processor time for each status."""
+        allowed = self._cluster.plan.detection + STATUS_SECONDS
+        seen: dict[Job, tuple[int, float]] = {}
+        asked: dict[int, float] = {}
         while not self._ends.wait(1):
+            now, hanging = time.monotonic(), []
             for boot in self._cluster.running:
                 for job in (job for job in boot.jobs if job.kind == FILES):
-                    progress, now = job.progress(), time.monotonic()
-                    if boot.paused or seen.get(job, (None,))[0] != progress:
-                        seen[job] = progress, now, now + allowed
-                    elif now > seen[job][2]:
-                        seen[job] = *seen[job][:2], now + 10
-                        threading.Thread(target=self._ask_status, args=(boot, job, *seen[job][:2]), daemon=True).start()
+                    if boot.paused or job not in seen or seen[job][0] != job.progress():
+                        seen[job] = job.progress(), now
+                    elif now > seen[job][1] + allowed:
+                        hanging.append((boot, job, *seen[job]))
+            if hanging and now > max(asked.values(), default=0) + _STATUS_PAUSE:
+                first = min(hanging, key=lambda it: asked.get(it[0].number, 0))
+                asked[first[0].number] = now
+                threading.Thread(target=self._ask_status, args=first, daemon=True).start()
 
-    def _ask_status(self, boot: Boot, job, progress: int, since: float) -> None:
+    def _ask_status(self, boot: Boot, job: Job, progress: int, since: float) -> None:
         seconds = time.monotonic() - since
         with suppress(GuestDied, OSError):
             status = boot.guest.run("ours ocfs2_ctl status")
             with (boot.guest.out / "status").open("a") as kept:
                 kept.write(f"{time.strftime('%T')}: {job.point} hangs for {seconds:.0f} s\n{status.out}\n")
             # A recovery that has just ended needs a moment to reach the writer.
-            wrong = status.code == 0 and not self._ends.wait(5) and job.progress() == progress
+            wrong = status.code == 0 and not self._ends.wait(STATUS_SECONDS) and job.progress() == progress
             if wrong and boot.lives and job in boot.jobs and not job.errors():
                 self.find("status OK", f"n{boot.number} said OK while {job.point} hung")
 

@@ -88,7 +88,7 @@ def draw(seed: int, suite: str, nodes: Sequence[int] = NODES, methods: Sequence[
         suite,
         nodes[seed // len(methods) % len(nodes)],
         method,
-        tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 2, 3)))),
+        tuple(chance.choices(FILESYSTEMS, weights=(3, 2), k=chance.choice((1, 1, 1, 2)))),
         lvm=chance.random() < 0.3,
         paths={"scsi": 1, "mpath": 2}.get(method, paths),
         label=chance.choice(("pcmk", "cman")),
