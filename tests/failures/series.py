@@ -140,7 +140,8 @@ class Series:
         reader = cluster.running[0]
         for volume in cluster.volumes.all:
             cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").worked()
-            if (done := cluster.run(reader.number, cluster.volumes.fsck(volume))).code != 0:
+            done = cluster.run(reader.number, volume.fsck)
+            if not volume.is_clean(done.code, done.out):
                 (reader.guest.out / f"fsck.{Path(volume.point).name}").write_text(done.out)
                 self.judge.find("fsck", f"{volume.point} ({volume.filesystem}) is damaged")
         cluster.run(reader.number, cluster.volumes.mount()).worked()

@@ -1,5 +1,6 @@
 """The commands that make, mount and check the volumes of a plan. All of them run in a guest."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -13,6 +14,10 @@ GROUP: Final = "shared"
 PACKAGES: Final = (
     *("gfs2-utils", "lvm2", "lvm2-lockd", "libdlm3", "libdlmcontrol3", "libsanlock-client1"),
     *("libaio1", "libedit2", "libdevmapper1.02.1", "libdevmapper-event1.02.1"),
+)
+_GFS2_PROGRESS: Final = re.compile(
+    r"|Initializing fsck|Validating resource group index\.|Level 1 resource group check: .*|\(level 1 passed\)"
+    r"|Starting \w+|Reconciling bitmaps\.|\s*\d+ percent complete\.|\w+ completed in \S+"
 )
 _LVMLOCKD: Final = """
 modprobe dm_mod; mkdir -p /run/lvm /run/lock/lvm
@@ -31,6 +36,19 @@ class Volume:
     filesystem: str
     device: str
     point: str
+
+    @property
+    def fsck(self) -> str:
+        """The command that checks it while nobody has it mounted."""
+        return f"fsck.gfs2 -n {self.device}" if self.filesystem == "gfs2" else f"fsck.ocfs2 -fn {self.device}"
+
+    def is_clean(self, code: int | None, said: str) -> bool:
+        """By the result of that command."""
+        if self.filesystem == "ocfs2":  # it ends with 0 also after it has asked whether it shall mend something
+            return code == 0 and "All passes succeeded" in said and not re.search(r"\[[A-Z_]+\]", said)
+        # The last check is of the totals that df shows. They hold no data, and can be off after a node has failed.
+        passes, last, _ = said.partition("Starting check_statfs")
+        return code == 0 or (bool(last) and all(map(_GFS2_PROGRESS.fullmatch, passes.splitlines())))
 
 
 class Volumes:
@@ -88,12 +106,3 @@ class Volumes:
         """Leave the lockspaces of LVM."""
         stop = f"set -e; vgchange -an {GROUP}; vgchange --lock-stop {GROUP}; lvmlockctl --stop-lockspaces --wait 1"
         return stop if self._plan.lvm else "true"
-
-    @staticmethod
-    def fsck(volume: Volume) -> str:
-        """Fails unless a volume that nobody has mounted is clean."""
-        if volume.filesystem == "gfs2":
-            return f"fsck.gfs2 -n {volume.device}"
-        # It ends with 0 also after it has asked whether it shall mend something.
-        return f"""said=$(fsck.ocfs2 -fn {volume.device} 2>&1); code=$?; echo "$said"
-            [ $code = 0 ] && grep -q 'All passes succeeded' <<<"$said" && ! grep -qE '\\[[A-Z_]+\\]' <<<"$said" """
