@@ -90,7 +90,8 @@ class SynProbe:
             with suppress(OSError):  # the local firewall gives EPERM
                 self._raw.send(syn)
             with suppress(TimeoutError):
-                return await asyncio.wait_for(answer.wait(), PAUSE)
+                async with asyncio.timeout(PAUSE):
+                    return await answer.wait()
         self._read()  # the answer may have come while this process was not scheduled
         return answer.is_set()
 

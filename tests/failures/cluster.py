@@ -146,10 +146,12 @@ class Cluster(StockCluster):
             self.configure(number)
             self.run(number, fencing.set_up(self.plan, self.volumes.disks, self.sbd_disks, saved[number])).worked()
 
-        first, *others = self.members
-        set_up(first)  # it formats sbd's disks
-        for number in others:
-            set_up(number)
+        if self.plan.sbd_disks:  # one after the other, because the first formats the disks and each takes a slot
+            for number in self.members:
+                set_up(number)
+        else:
+            self.each(set_up, self.members)
+        first = min(self.members)
         self.each(lambda number: self._start_daemons(self.node(number)), self.members)
         self._be_admitted(first)
         self.run(first, self.volumes.make()).worked()

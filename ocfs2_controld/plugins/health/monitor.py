@@ -108,7 +108,8 @@ class Monitor:
             if not self.replays.expecting:
                 idle = not (self._lockspaces or self._sample.filesystems)
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(self._changed.wait(), None if idle else INTERVAL - REPLAY_INTERVAL)
+                    async with asyncio.timeout(None if idle else INTERVAL - REPLAY_INTERVAL):
+                        await self._changed.wait()
 
     async def _give_way(self) -> None:
         """Let a mount or a recovery finish first: a sample would compete with it for the interpreter lock."""

@@ -62,7 +62,8 @@ class PortTester:
         self._pings[serial] = asyncio.Event()
         self._send(Ping(serial))
         try:
-            return await asyncio.wait_for(self._pings[serial].wait(), PING_SECONDS)
+            async with asyncio.timeout(PING_SECONDS):  # wait_for of Python 3.11 can lose a cancellation
+                return await self._pings[serial].wait()
         except TimeoutError:
             return False
         finally:
