@@ -36,6 +36,8 @@ DEBIAN += mmdebstrap e2fsprogs qemu-utils
 DEBIAN += corosync iproute2 util-linux hostname
 # What judges our monitoring: promtool, and the program that writes a journal for `ocfs2_ctl history` to read.
 DEBIAN += prometheus systemd-journal-remote
+# What runs the storage plugin for Proxmox VE.
+DEBIAN += perl
 
 venv: $(STAMP)
 

@@ -77,10 +77,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     how.add_argument("--dry-run", action="store_true", help="only show what would change")
 
 
+def is_installed(program: str) -> bool:
+    """Whether a program is in PATH, or in the sbin directories, which `su` leaves out of it."""
+    return shutil.which(program, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin") is not None
+
+
 def require_programs(packages: Mapping[str, str]) -> None:
     """Raise Failure, naming all missing packages at once. The argument maps each program to its Debian package."""
-    path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
-    if missing := [program for program in packages if shutil.which(program, path=path) is None]:
+    if missing := [program for program in packages if not is_installed(program)]:
         install = " ".join(dict.fromkeys(packages[program] for program in missing))
         raise Failure(f"not installed: {', '.join(missing)}. Run: apt-get install {install}")
 

@@ -9,12 +9,12 @@ from typing import Final
 
 from libo2cb.config import Config, system_files
 from libo2cb.config.fencing import FenceDevice
-from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
+from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file, is_installed
 from libo2cb.ctl.setup.config_edit import Table
 from libo2cb.engine.port import EngineUp
 from libo2cb.errors import O2cbError
 from libo2cb.fence import shared_disk
-from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.agent import FenceAgent, install_advice
 from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
 from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, maps, wwid
@@ -79,6 +79,7 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
 
     kind = "fence_mpath" if multipath else "fence_scsi"
     like = next((table for table in old if kind in table.agent), FenceDevice(agent=kind))
+    _require_packages(like.agent, disk.MPATHPERSIST if multipath else disk.SG_PERSIST)
     agent = FenceAgent(like, fencing.timeout)
     disks = sorted(names)
     for name in disks:
@@ -105,6 +106,13 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     changes: list[Change] = list(_multipath({wwid(unit) for unit in units})) if multipath else []
     changes.append(edit_configuration(path, table, _is_replaced, {"delay": 0} if undelayed else {}))
     return Plan(tuple(disks), tuple(notes), tuple(changes))
+
+
+def _require_packages(agent: str, tool: disk.Tool) -> None:
+    """Name the agent's package together with its tool's. An installed agent tells which tool it really uses."""
+    if "/" not in agent and not is_installed(agent):
+        also = "" if is_installed(tool.option.removesuffix("_path")) else f"; and apt-get install {tool.package}"
+        raise Failure(f"{agent} is not installed: {install_advice(agent)}{also}")
 
 
 def _is_replaced(table: Table) -> bool:

@@ -184,3 +184,9 @@ def test_an_option_that_toml_changes_fails_the_check_the_test_and_the_setup(mach
     for words, code in ((["check"], 2), (["fence", "test"], 2), (["fence", "setup", "scsi", str(lun.path)], 1)):
         assert main([*words, "--config", str(machine.config)]) == code
         assert 'write power_wait = "1.10"' in "".join(capsys.readouterr())
+
+
+def test_all_missing_packages_are_named_at_once(machine, monkeypatch):
+    monkeypatch.setattr(scsi, "is_installed", lambda _: False)
+    with pytest.raises(Failure, match=r"fence-agents-scsi .*; and apt-get install sg3-utils"):
+        machine.plan(machine.lun("sda", "1").path)
