@@ -53,3 +53,24 @@ def test_a_target_without_its_directory_is_reported_and_a_node_mounts_after_a_re
         cluster.run(1, "ours ocfs2_ctl fence unfence").worked()
         cluster.until("status is OK", lambda: cluster.run(1, STATUS).code == 0)
         assert "PR_REG_START" in cluster.target.guest.run(f"cat {DATABASE}/pr/*").worked()
+
+
+def test_on_multipath_a_changed_key_is_registered_and_the_check_asks_multipathd() -> None:
+    with cluster_on(Storage(paths=2), nodes=1) as cluster:
+        disk = cluster.disks[0].device
+        writes(cluster, 1)
+        cluster.umount_all()
+        assert "(PTPL_A): 1" in cluster.run(1, "sg_persist -n -i -c /dev/sda").worked()
+        assert "multipathd" not in cluster.run(1, "ours ocfs2_ctl check").out
+
+        # As after a renaming of the node and a reboot: multipathd has stored another key.
+        cluster.run(1, f"multipathd setprkey map $(dmsetup info -c --noheadings -o name {disk}) key 0x77").worked()
+        assert "multipathd has stored the key 0x77" in cluster.run(1, "ours ocfs2_ctl check").out
+        cluster.stop(1, "ocfs2_controld", "USR1")
+        cluster.run(1, "rm /run/ocfs2/reservations.json; sg_persist -n -o -I -S 77 /dev/sda").worked()
+        cluster.run(1, "sg_persist -n -o -I -S 77 /dev/sdb").worked()
+        cluster.start(1, "ocfs2_controld")
+        writes(cluster, 1)
+        assert "0x77" not in cluster.run(1, "sg_persist -n -i -k /dev/sda").worked()
+        assert "multipathd" not in cluster.run(1, "ours ocfs2_ctl check").out
+        cluster.umount_all()
