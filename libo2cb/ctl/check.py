@@ -141,7 +141,9 @@ def _check_volumes(config: Config, engine: EngineUp | None) -> Iterator[CheckLin
             entries = volumes.read_fstab()
         except ConfigError as error:
             yield failed("fstab", str(error), f"repair {error.path}")
-        paths += [*volumes.fstab_devices(entries), *volumes.block_devices()]
+        # A volume is shown by its first path, and udev's link for a UUID or label says less than a device's name.
+        found = (*volumes.fstab_devices(entries), *volumes.block_devices())
+        paths += sorted(found, key=lambda path: path.startswith(("/dev/disk/by-uuid/", "/dev/disk/by-label/")))
         groups = volumes.shared_volume_groups()
         if config.engine.volume:
             yield o2cb.TESTED

@@ -1,5 +1,6 @@
 """The setup of Debian's sbd, with softdog. tests/failures has the failures."""
 
+import re
 from contextlib import contextmanager
 
 import pytest
@@ -52,3 +53,11 @@ def test_the_setup_spares_disks_with_data_and_mounts_wait_for_sbd():
     with set_up() as cluster:
         mounts_wait_for_sbd(cluster, 2)
         assert "msgwait 25 s" in cluster.run(1, "ours ocfs2_ctl fence test").worked()
+        assert "sbd" not in "".join(re.findall("(?m)^FAIL.*", cluster.run(1, "ours ocfs2_ctl check").out))
+
+        # The file is right, but the process was started otherwise.
+        cluster.run(1, "pid=$(cat /run/sbd.pid); kill $pid; while kill -0 $pid; do sleep 0.2; done").worked()
+        start = f"SBD_SYNC_RESOURCE_STARTUP=no sbd -d {DISK} -n n1 -P -T -p /run/sbd.pid watch >/dev/null 2>&1"
+        cluster.run(1, start).worked()
+        assert "sbd runs with Pacemaker's integration" in cluster.run(1, "ours ocfs2_ctl check").out
+        assert "cannot be restarted safely" in cluster.run(1, f"{SET_UP} {DISK}").out
