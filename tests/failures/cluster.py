@@ -71,12 +71,14 @@ class Cluster(StockCluster):
         boots: all that there have been.
         target: the iSCSI target, if it has one.
         strip: the nodes' power.
+        works: whether a node starts its jobs once it has mounted.
         notes: what has failed and was tried again.
     """
 
     def __init__(self, lab: VmLab, plan: Plan) -> None:
         self.plan = plan
         self.boots: list[Boot] = []
+        self.works = True
         self.notes: list[str] = []
         self._storage = Storage(plan.agents, plan.paths) if plan.paths else None
         self._pool = ThreadPoolExecutor(64)
@@ -212,7 +214,7 @@ class Cluster(StockCluster):
     def begin_work(self, boot: Boot) -> None:
         """Mount, and start the jobs."""
         self._mount(boot.number)
-        boot.jobs = self.workload.begin(boot.guest)
+        boot.jobs = self.workload.begin(boot.guest) if self.works else []
 
     def _start_daemons(self, boot: Boot) -> None:
         for daemon in (O2CB, OCFS2):

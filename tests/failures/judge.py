@@ -86,6 +86,7 @@ class Judge:
                 return
             assert time.monotonic() < end, f"{', '.join(late)}: no writes for {PATIENCE:.0f} s"
             time.sleep(0.5)
+        self.stop_at_damage()
 
     def _watch_status(self) -> None:
         """Ask the nodes on which a writer hangs, in turn: a guest pays a second of processor time for each status."""
@@ -133,9 +134,21 @@ class Judge:
         if damaged := set(workload.damaged_files(reader.guest, PATIENCE, again=again)) - self.lost_files:
             self.lost_files |= damaged
             self.find("files lost", f"{len(damaged)}, such as {min(damaged)}")
-        if (lost := workload.lost_increments(reader.guest, PATIENCE)) > self.lost_increments:
+        self._count_increments(workload.lost_increments(reader.guest, PATIENCE))
+
+    def stop_at_damage(self) -> None:
+        """A cluster with two writers of one counter may never come to rest, so there is no use in waiting for it.
+
+        Raises:
+            AssertionError: more increments have been lost.
+        """
+        assert not self._count_increments(self._cluster.workload.doubled_increments()), "two nodes hold one lock"
+
+    def _count_increments(self, lost: int) -> bool:
+        if more := lost > self.lost_increments:
             self.find("increments lost", str(lost - self.lost_increments))
             self.lost_increments = lost
+        return more
 
     def check_nodes(self, most: int | None) -> int:
         """Only harmed nodes have died, and at most so many of them. How many have died since the last call."""

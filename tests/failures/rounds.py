@@ -72,7 +72,13 @@ class Scene:
 
     def until_down(self, count: int = 1) -> None:
         """A node that has only lost its disks must reset by itself."""
-        self.cluster.until(f"{count} nodes are down", lambda: sum(not boot.lives for boot in self.nodes) >= count)
+
+        def are_down() -> bool:
+            time.sleep(0.5)
+            self.judge.stop_at_damage()
+            return sum(not boot.lives for boot in self.nodes) >= count
+
+        self.cluster.until(f"{count} nodes are down", are_down)
 
 
 @dataclass(frozen=True, slots=True)
@@ -406,6 +412,7 @@ def removal_and_addition_of_a_node(scene: Scene) -> None:
         scene.until_logged("life_fenced")
     cluster.drop(number)
     scene.judge.await_writes(scene.nodes[1:])
+    cluster.members = members
     (boot,) = cluster.boot_up([number])
     cluster.reload(members)
     cluster.in_background(boot, cluster.join)

@@ -3,12 +3,14 @@
 import random
 import sys
 import time
+import traceback
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 
 from tests.failures import rounds
-from tests.failures.cluster import Cluster, Spoiled
+from tests.failures.cluster import Boot, Cluster, Spoiled
 from tests.failures.judge import TIMING, Finding, Judge
 from tests.failures.ledger import Outcome, RoundRecord, SeriesRecord, commit
 from tests.failures.plan import Plan
@@ -46,9 +48,8 @@ class Series:
         if not self._judged("start", self._start):
             return
         for index, name in enumerate(names):
-            if go_on() and not self._judged(name, lambda index=index, name=name: self._round(index, name)):
-                if not self._judged("cold start", self._cold_start):
-                    return
+            if go_on() and not self._judged(name, partial(self._round, index, name)):
+                self._judged("cold start", self._cold_start)
                 break
         self._judged("fsck", self._finish)
 
@@ -64,6 +65,9 @@ class Series:
         except AssertionError as why:
             judge.findings.append(Finding("no recovery", str(why)[:1000]))
             self.cluster.each(self._save_state, self.cluster.running)
+        except Exception as error:  # noqa: BLE001 (a fault of the lab; the rounds so far still count)
+            spoiled = f"a fault of the lab: {error!r}"
+            traceback.print_exc()
         deaths = judge.check_nodes(self._most)
         findings, notes, self.cluster.notes = judge.findings[before:], self.cluster.notes, []
         judge.findings[before:] = []
@@ -83,7 +87,7 @@ class Series:
         return ended
 
     @staticmethod
-    def _save_state(boot) -> None:
+    def _save_state(boot: Boot) -> None:
         with suppress(GuestDied):
             boot.guest.machine.resume()
             (boot.guest.out / "state").write_text(boot.guest.run(_STATE, seconds=40).out)
@@ -123,20 +127,23 @@ class Series:
         self.judge.check_data(self.cluster.running[0])
 
     def _cold_start(self) -> None:
-        for boot in self.cluster.running:
-            boot.harmed = boot.shut_down = True
+        cluster = self.cluster
+        for boot in cluster.running:
+            boot.shut_down = True
             boot.guest.power_off()
-        self.cluster.members = {it: self.cluster.rig.member(it) for it in range(1, self.cluster.plan.nodes + 1)}
-        self.cluster.strip.acts.set()
-        self.cluster.heal()
-        if self.cluster.target:
-            self.cluster.target.restart()
-        self._restore()
-        self._check_data()
+        cluster.members = {number: cluster.rig.member(number) for number in range(1, cluster.plan.nodes + 1)}
+        cluster.works = False
+        cluster.strip.acts.set()
+        cluster.heal()
+        if cluster.target:
+            cluster.target.restart()
+        for boot in cluster.revive():
+            boot.up.result()
 
     def _finish(self) -> None:
         cluster = self.cluster
         cluster.each(cluster.end_work, cluster.running)
+        assert cluster.running, "no node is left"
         reader = cluster.running[0]
         for volume in cluster.volumes.all:
             cluster.run(reader.number, f"blockdev --flushbufs {volume.device}").worked()

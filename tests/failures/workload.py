@@ -114,14 +114,22 @@ class Workload:
             self._checked |= due
         return damaged
 
+    def doubled_increments(self) -> int:
+        """How many were lost for certain. This needs no node."""
+        counters = (self._values(point, kind) for point, kind in itertools.product(self._points, LOCKS))
+        return sum(len(values) - len(set(values)) for values in counters)
+
     def lost_increments(self, reader: Guest, seconds: float) -> int:
         """Of all counters. They may be running: their output is read before the disk."""
         lost = 0
         for point, kind in itertools.product(self._points, LOCKS):
-            values = [int(value) for job in self._of(point, kind) for value in job.promises()]
+            values = self._values(point, kind)
             on_disk = reader.run(["cat", f"{point}/{kind}"], seconds=seconds).worked()
             lost += lost_increments(values, int(on_disk) if on_disk.isdecimal() else 0)
         return lost
+
+    def _values(self, point: str, kind: str) -> list[int]:
+        return [int(value) for job in self._of(point, kind) for value in job.promises()]
 
     def _of(self, point: str, kind: str) -> list[Job]:
         return [job for job in self.jobs if (job.point, job.kind) == (point, kind)]
