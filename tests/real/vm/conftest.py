@@ -1,6 +1,6 @@
 """One lab for all tests on a real kernel; what their scenes cost is printed at the end."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 
@@ -28,6 +28,15 @@ def uml() -> None:
     """Skips where the User-Mode Linux of Debian's stable release does not boot."""
     try:
         refuse(STABLE)
+    except Unavailable as why:
+        pytest.skip(str(why))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None]:
+    """Skip a test whose own guests cannot be had here."""
+    try:
+        return (yield)
     except Unavailable as why:
         pytest.skip(str(why))
 

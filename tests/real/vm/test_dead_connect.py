@@ -3,11 +3,8 @@
 User-Mode Linux cannot destroy a socket and Debian's usual kernel can, so each of them tests one way to abort it.
 """
 
-from contextlib import contextmanager
-
 import pytest
 
-from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import O2CB, OCFS2
 from tests.real.vm.stock import Rig, stock
 from tests.real.vm.uml import STABLE
@@ -22,13 +19,8 @@ ip rule add ipproto tcp dport 7777 table 7
 DROP = "ip rule add blackhole ipproto"
 
 
-@contextmanager
 def three_nodes(kind):
-    try:
-        with stock(Rig(nodes=3, volumes=2, kind=kind, suite=STABLE)) as cluster:
-            yield cluster
-    except Unavailable as why:
-        pytest.skip(str(why))
+    return stock(Rig(nodes=3, volumes=2, kind=kind, suite=STABLE))
 
 
 def begin_mount(cluster, number, volume):

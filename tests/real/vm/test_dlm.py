@@ -8,15 +8,18 @@ import pytest
 
 from tests.real.vm.guest import Guest, complaints
 from tests.real.vm.lab import VmLab
+from tests.real.vm.machine import Kind
 
 
 @pytest.mark.parametrize(
-    "suite",
-    [pytest.param("", id="own", marks=pytest.mark.long), pytest.param("trixie", marks=pytest.mark.apart)],
+    ("kind", "suite"),
+    [
+        pytest.param("uml", "", id="own", marks=pytest.mark.long),
+        pytest.param("qemu", "trixie", id="trixie", marks=pytest.mark.apart),
+    ],
 )
-def test_the_suite_holds_on_the_real_dlm(vms: VmLab, suite: str) -> None:
-    vms.empty_disk()
-    with Guest(replace(vms.hardware(1), suite=suite, network=None), vms.home) as guest:
+def test_the_suite_holds_on_the_real_dlm(kind: Kind, suite: str) -> None:
+    with VmLab.up(kind, suite) as lab, Guest(replace(lab.hardware(1), network=None), lab.home) as guest:
         guest.run("modprobe -a ocfs2 ocfs2_stack_user").worked()
         here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest", "--maxfail=3")
         # What the other tests need takes a guest longer to import than this suite takes to run.
@@ -26,4 +29,3 @@ def test_the_suite_holds_on_the_real_dlm(vms: VmLab, suite: str) -> None:
         assert re.search(r"^\d\d+ passed in ", said, re.MULTILINE), said
         # Linux 6.12 warns when an entry goes that never got an address, and the suite makes such entries.
         assert not [it for it in complaints(guest.kernel) if not re.search("WARNING.*lowcomms_close|Call Trace", it)]
-    vms.empty_disk()

@@ -7,7 +7,6 @@ to hit a moment of another node's mount; here a missing connection makes that mo
 
 import pytest
 
-from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME
 from tests.real.vm.stock import Rig, stock
 from tests.real.vm.uml import FASTEST, STABLE
@@ -42,8 +41,5 @@ def lose_a_file(cluster):
 @pytest.mark.parametrize("control", ["ours", "dlm_controld"])
 def test_a_failure_while_the_dlm_assigns_slots_loses_a_journal(control, suite):
     rig = Rig(nodes=3, volumes=0, blank=1, kind="uml", suite=suite, control=control, packages=("gfs2-utils",))
-    try:
-        with stock(rig) as cluster:
-            lose_a_file(cluster)
-    except Unavailable as why:
-        pytest.skip(str(why))
+    with stock(rig) as cluster:
+        lose_a_file(cluster)

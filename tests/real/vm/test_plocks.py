@@ -6,7 +6,7 @@ from tests.real.vm import health_scenes, ping_pong
 from tests.real.vm import plock_scenes as scenes
 from tests.real.vm.stock import Rig, stock
 
-pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("uml")]
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 def test_locks_hold_across_nodes_restarts_and_a_death():
