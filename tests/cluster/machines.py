@@ -179,6 +179,7 @@ class Machines:
         self.fence_delay = 0.0
         self.mount_seconds = 300.0
         self.join_seconds = 10.0
+        self.report_after = 5.0
         self.stagger = 0.0  # as in earlier releases; most scenarios let no time pass
         self.ports: dict[int, int] = {}
         self.versions: dict[int, Version] = {}
@@ -231,6 +232,10 @@ class Machines:
         request = ocev.ClientRequest(self.connections, Fence(f"n{target}"))
         self.ocfs2(number, ocev.ClientOpened(self.connections, peer), request)
 
+    def acknowledge(self, number: int, target: int) -> None:
+        """An operator runs `dlm_tool fence_ack`, which takes a node id."""
+        self.ocfs2(number, ocev.Acknowledged(target, 0))
+
     def evict(self, number: int, target: int) -> None:
         """One node asks corosync to evict another."""
         self.engine.evict(number, target)
@@ -241,6 +246,7 @@ class Machines:
         node.o2cb = O2State(
             driver=self.driver,
             port=self.ports.get(number, PORT),
+            report_after=self.report_after,
             entry_boots=DRIVERS[self.driver].initial_entry_boots(),
         )
         pid = self._pid(number, O2CB)
@@ -267,6 +273,7 @@ class Machines:
             driver=DLM if self.driver == "dlm" else LINKS,
             join_seconds=self.join_seconds,
             stagger_seconds=self.stagger,
+            report_after=self.report_after,
         )
         node.ocfs2 = ocmind.begin(settings)
         names = {"daemon": OCFS2, "incarnation": settings.incarnation, "boot": node.boot}

@@ -68,6 +68,9 @@ class Reservations(InvariantWorld):
     def _change(self, **changes):
         self.san = replace(self.san, **changes)
 
+    def uses_reservations(self, _number):
+        return True
+
     # the disks
 
     def can_write(self, number):
@@ -97,7 +100,8 @@ class Reservations(InvariantWorld):
 
     def choices(self) -> list[Choice]:
         found = [("agent", str(call.caller), str(i)) for i, call in enumerate(self.san.calls) if self._runs(call)]
-        found += [("poll", str(n)) for n, node in self.nodes.items() if self._is_idle(node) and self._has_news(n)]
+        watching = [n for n, node in self.nodes.items() if self._is_idle(node) and self.uses_reservations(n)]
+        found += [("poll", str(n)) for n in watching if self._has_news(n)]
         return super().choices() + [choice for choice in found if not self._is_held(choice)]
 
     def _runs(self, call):
@@ -207,7 +211,7 @@ class Reservations(InvariantWorld):
     # power and processes
 
     def _found(self, node: SimNode) -> list[told.Event]:
-        return [STARTING, *super()._found(node)]
+        return [*([STARTING] if self.uses_reservations(node.number) else []), *super()._found(node)]
 
     def kill_ocfs2(self, number: int) -> None:
         """A command that is on its way to the disk still arrives."""
@@ -237,8 +241,9 @@ class Reservations(InvariantWorld):
             case ocdo.RunFence() if self.knows_it_is_fenced(node.number):
                 raise Broken(f"law 23: n{node.number} fences, and knows that it is fenced itself")
             case ocdo.CallKernel(told.Call.START, fs) if not node.writes(fs) and not self._observed(node.number).disks:
-                raise Broken(f"law 23: n{node.number} mounts before it has registered its key")
-            case ocdo.Reset():
+                if self.uses_reservations(node.number):
+                    raise Broken(f"law 23: n{node.number} mounts before it has registered its key")
+            case ocdo.Reset() if self.uses_reservations(node.number):
                 self._judge_reset(node)
         super()._ocfs2_act(node)
 

@@ -6,6 +6,7 @@
     python -m tests.simulation --driver dlm ...       any of these on stock kernels
     python -m tests.simulation --driver operator      the same with lowered votes and `fence now`
     python -m tests.simulation --driver reservations  the same with fencing by SCSI reservations
+    python -m tests.simulation --driver administration  failures amid administration, with every fence method
     python -m tests.simulation --driver o2cb          stock kernels on the membership of the O2CB engine
 
 A seed gives the same story each time, byte for byte. A run that breaks a law is named by its seed, and shown; --shrink
@@ -17,6 +18,7 @@ import itertools
 import sys
 import time
 
+from tests.simulation.administration import AdministrationRun
 from tests.simulation.coverage import TABLES, Coverage, watched
 from tests.simulation.dlm import DlmRun
 from tests.simulation.fencing import OperatorRun, ReservationsRun
@@ -25,7 +27,14 @@ from tests.simulation.o2cb import O2cbRun
 from tests.simulation.shrink import failure_of, shrunk
 
 HOUR = 3600.0
-RUNS = {"links": Run, "dlm": DlmRun, "operator": OperatorRun, "reservations": ReservationsRun, "o2cb": O2cbRun}
+RUNS = {
+    "links": Run,
+    "dlm": DlmRun,
+    "operator": OperatorRun,
+    "reservations": ReservationsRun,
+    "o2cb": O2cbRun,
+    "administration": AdministrationRun,
+}
 
 
 def replay(run: Run, *, shrink: bool) -> int:

@@ -91,8 +91,13 @@ class Run(Plotter):
         self.world.tally.steps = 0
         while self.world.tally.steps < self.steps:
             self.episode()
-        conclude(self)
+        self.conclude(self)
         return self.world.tally
+
+    @staticmethod
+    def conclude(run: "Run | Replay") -> None:
+        """End this run, or a replay of it."""
+        conclude(run)
 
 
 def _old_ones(seed: int, size: int) -> dict[int, Version]:
@@ -113,6 +118,7 @@ class Replay:
         again = type(run)(run.seed, size=run.size, steps=run.steps, recorded=run.world.recorded)
         self.seed, self.size = run.seed, run.size
         self.world, self.story, self.faults = again.world, again.story, again.faults
+        self.conclude = again.conclude
         self.given = list(decisions)
         self.decisions: list[Decision] = []
 
@@ -127,7 +133,7 @@ class Replay:
             self.decisions.append(decision)  # before: the last one may be what breaks a law
             if not self._takes_place(decision):
                 self.decisions.pop()
-        conclude(self)
+        self.conclude(self)
         return self.world.tally
 
     def _takes_place(self, decision: Decision) -> bool:
@@ -186,7 +192,7 @@ def conclude(run: Run | Replay) -> None:
     for round_ in range(6):
         for n in w.nodes:
             _revive(run, n)
-        _settle(w, r, 40.0 if round_ < 5 else 400.0)
+        settle(w, r, 40.0 if round_ < 5 else 400.0)
     at_rest(w)
     w.finish()
 
@@ -210,7 +216,8 @@ def _revive(run: Run | Replay, n: int) -> None:
     run.faults.help_out(n)
 
 
-def _settle(w: Judged, r: random.Random, seconds: float) -> None:
+def settle(w: Judged, r: random.Random, seconds: float) -> None:
+    """Let this much time pass, and everything happen that can, in random order."""
     end = w.now + seconds
     for _ in range(MOST):
         choices = w.choices()
@@ -232,9 +239,9 @@ def _settle(w: Judged, r: random.Random, seconds: float) -> None:
 
 def at_rest(w: Judged) -> None:
     """What must be so when nothing is wrong any more."""
-    everyone = {n.number for n in w.nodes.values()}
+    everyone = {n.number for n in w.engine.nodes} & w.nodes.keys()
     tables = set()
-    for n, node in w.nodes.items():
+    for n, node in sorted((n, w.nodes[n]) for n in everyone):
         if not node.power or node.ocfs2 is None or node.o2cb is None:
             raise Broken(f"law 18: n{n} is not up at rest")
         standing = {x.number: x.address for x in node.kernel.nodes if x.complete}

@@ -1,0 +1,127 @@
+"""Checks invariants 23 and 24: a node that the run has not harmed is never reset or fenced.
+
+A node may be lost for these reasons, and for no other:
+
+1. It has failed: its corosync or its daemon hangs or has crashed, or an operator has declared it off.
+2. A partition separates it from nodes that have quorum. Of two nodes with `two_node` only one may be lost, unless the
+   survivor has failed to use its head start, so that the two calls overlap.
+3. The storage has lost its key, and it has been without quorum for longer than a restart of corosync may take.
+4. A fence of its previous boot was still running when it booted.
+
+Replacing daemons, restarting corosync, rebooting, and changing the nodelist or the fence method are no reasons. A
+reason ends when the cluster has come to rest again.
+"""
+
+from libo2cb.sandbox.engine.model import Activity
+from ocfs2_controld.core import actions as ocdo
+from tests.cluster.hosts import Hosts
+from tests.cluster.invariants import Broken
+
+
+class HealthyNodes(Hosts):
+    """The cluster with that check, and with invariant 11 for machines that have left the nodelist.
+
+    Attributes:
+        harmed: the boots that may be lost, each with the reason.
+        losses: of two partitioned nodes, those that were lost, each with when and by which device call.
+    """
+
+    def __init__(self, *args, **options):
+        super().__init__(*args, **options)
+        self.harmed = {}
+        self.losses = {}
+        self._booted_at = {}
+        self._without_quorum = {}
+
+    def harm(self, number, reason):
+        if self.nodes[number].power:
+            self.harmed.setdefault(self.life(number), reason)
+
+    def came_to_rest(self):
+        self.harmed.clear()
+        self.losses.clear()
+
+    def power_on(self, number, *, singleton=False):
+        self._booted_at[number] = self.now
+        self._without_quorum.pop(number, None)
+        super().power_on(number, singleton=singleton)
+
+    # Losses.
+
+    def _lose(self, number, how, call=None):
+        life = self.life(number)
+        reason = self.harmed.get(life)
+        if call is not None and call.begun <= self._booted_at[number]:
+            return
+        if reason is None:
+            raise Broken(f"invariant 24: n{number} is healthy, and {how}")
+        if reason == "two_node" and life not in self.losses:
+            for other, at in self.losses.items():
+                if other.node != number and (call is None or call.begun > at):
+                    raise Broken(f"invariant 23: a partition has cost n{other.node}, and now n{number} {how}")
+            self.losses[life] = self.now
+
+    def _hit(self, call, number):
+        self._lose(number, f"is fenced ({call.method})", call)
+        super()._hit(call, number)
+
+    def _write(self, names, change):
+        before = self.san.disks
+        super()._write(names, change)
+        for number in self.configured:
+            node = self.nodes[number]
+            for old, new in zip(before, self.san.disks, strict=True) if node.power else ():
+                if number in old.keys - new.keys and self._observed(number).disks:
+                    self._lose(number, "loses its key")
+                elif new.reserved and not old.reserved and number not in new.keys and any(node.mounts.values()):
+                    self._lose(number, "has a mount and no key when the disk is reserved")
+                    self.lied.add(node.life)
+
+    def _ocfs2_act(self, node):
+        if isinstance(node.ocfs2_todo[0], ocdo.Reset):
+            self._lose(node.number, "resets itself")
+        super()._ocfs2_act(node)
+
+    # Harm that follows from the state of the cluster.
+
+    def judge(self):
+        engines = {n: self.engine.engines[n] for n in self.configured if self.nodes[n].power}
+        quorate = {x.side for x in engines.values() if x.state is Activity.UP and x.quorate}
+        for number, engine in engines.items():
+            if quorate - {engine.side}:
+                self.harm(number, "two_node" if len(self.configured) == 2 else "partition")
+            if engine.state is Activity.UP and engine.quorate:
+                self._without_quorum.pop(number, None)
+            elif self.now - self._without_quorum.setdefault(number, self.now) >= self.restart:
+                self._judge_keyless(number)
+        super().judge()
+
+    def _judge_keyless(self, number):
+        node = self.nodes[number]
+        if not self._observed(number).lost:
+            return
+        self.harm(number, "lost key")
+        # Being fenced excuses its writes only while the storage refuses them, and for a limited time afterwards.
+        overdue = self.now > self._without_quorum[number] + 2 * self.restart
+        informed = self._is_idle(node) and not self._has_news(number) and self.now > self._started_at[number] + 60
+        if node.life in self.lied and any(node.mounts.values()) and self.can_write(number) and overdue and informed:
+            raise Broken(f"invariant 23: n{number} was fenced, and writes again since the storage has lost its keys")
+
+    # Removed machines.
+
+    def _judge_start(self, node, fields):
+        for stray in self.strays if node.life not in self.lied else ():
+            locked_out = all(disk.reserved and stray.key not in disk.keys for disk in self.san.disks)
+            if (node.life, fields["fs"]) in stray.linked_by and not locked_out:
+                raise Broken(f"invariant 11: n{node.number} starts without the removed {stray.host.name}, which writes")
+        if set(fields["members"]) & set(fields["lost"]):
+            raise Broken(f"invariant 9: n{node.number} starts with a member that is also lost")
+        super()._judge_start(node, fields)
+
+    def _judge_fence(self, node, life):
+        """A boot of another machine under the same id says nothing of the one that is fenced."""
+        if self._action_name(node) == self.hosts[life.node].name:
+            super()._judge_fence(node, life)
+
+    def _action_name(self, node):
+        return node.ocfs2_todo[0].name

@@ -1,0 +1,252 @@
+"""A cluster whose machines come and go, and in which each machine has its own fence method.
+
+Unlike in the other simulated clusters, slow things take a definite time here: a fence call, the restart of a daemon,
+a blocked call to the kernel. A checker can therefore demand that healthy nodes stay up (healthy_nodes.py).
+"""
+
+import random
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from libo2cb.engine.port import ConfiguredNode
+from o2cb_controld import actions as o2do
+from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core import events as told
+from ocfs2_controld.core.settings import FencingKind
+from protocol.identity import Life
+from tests.cluster.dlm.judged import DlmJudged
+from tests.cluster.reservations import Reservations
+from tests.cluster.world import O2CB, SimNode, uuid
+
+MSGWAIT = 35.0
+CALL_TIMEOUT = 60.0
+CONNECT_TIMEOUT = 127.0
+"""Linux gives up a TCP connect after six retries."""
+
+
+class Method(StrEnum):
+    POWER = "power"
+    SBD = "sbd"
+    SCSI = "scsi"
+    PORT = "port"
+    MANUAL = "manual"
+
+
+@dataclass
+class Host:
+    """A machine. `method` is in its configuration file, and `in_force` is what its daemon read at its start."""
+
+    name: str
+    machine_id: str
+    method: Method
+    in_force: Method = Method.MANUAL
+    runs_sbd: bool = False
+    port_open: bool = True
+
+
+@dataclass
+class Stray:
+    """A machine that was removed from the nodelist while it ran. It keeps its mounts until it is fenced."""
+
+    host: Host
+    life: Life
+    mounts: frozenset[str]
+    key: int
+    linked_by: frozenset[tuple[Life, str]]
+
+
+@dataclass
+class DeviceCall:
+    """A call of a fence device other than the SCSI disks."""
+
+    caller: Life
+    pid: int
+    action: ocdo.RunFence
+    method: Method
+    begun: float
+
+
+@dataclass(order=True)
+class Timer:
+    at: float
+    serial: int
+    run: object = field(compare=False)
+
+
+class Hosts(Reservations, DlmJudged):
+    """The cluster, on stock kernels.
+
+    Attributes:
+        hosts: the machine that has each node id, or had it last.
+        strays: removed machines that still run.
+        calls: the device calls in progress.
+        devices_unreachable: the network to the fence devices is down, so calls hang and then fail.
+        failure_rate: the share of the other calls that fail.
+        connecting: (A, B): A's kernel is connecting to B, which is gone. Removing B's entry waits for that.
+    """
+
+    def __init__(self, size, method, seed, **options):
+        super().__init__(size, **options)
+        self.random = random.Random(f"cluster {seed}")  # noqa: S311 (the seed determines the run)
+        self.hosts = {n: Host(f"n{n}", f"machine{n}", method, runs_sbd=method is Method.SBD) for n in self.nodes}
+        self.strays = []
+        self.calls = []
+        self.devices_unreachable = False
+        self.failure_rate = 0.0
+        self.connecting = set()
+        self._timers = []
+
+    @property
+    def configured(self):
+        return [node.number for node in self.engine.nodes]
+
+    # Time.
+
+    def after(self, seconds, run):
+        self.serial += 1
+        self._timers.append(Timer(self.now + seconds, self.serial, run))
+
+    def wakes(self):
+        return [*super().wakes(), *(timer.at for timer in self._timers)]
+
+    def choices(self):
+        due = self._timers and min(self._timers).at <= self.now
+        return [*super().choices(), *([("timer", "0")] if due else [])]
+
+    def do(self, choice):
+        if choice[0] != "timer":
+            super().do(choice)
+            return
+        self._timers.remove(timer := min(self._timers))
+        timer.run()
+        self.judge()
+
+    # Machines.
+
+    def add_host(self, number, name, method):
+        """Put a new machine into the nodelist, perhaps under the id of one that was removed."""
+        self.serial += 1
+        self.hosts[number] = Host(name, f"machine{self.serial}", method, runs_sbd=method is Method.SBD)
+        boots = self.nodes[number].boots if number in self.nodes else 0
+        self.nodes[number] = SimNode(number, name, boots=boots, kernel=self.booted)
+        self.lock_protocols[number] = "tcp"
+        for stray in self.strays:
+            if stray.key == number:
+                stray.key = 1000 + self.serial
+                self._rename_key(number, stray.key)
+        self._rename_key(number, 2000 + self.serial)
+        self.engine.add_node(ConfiguredNode(number, name, f"10.0.{boots}.{10 + number}"))
+
+    def _rename_key(self, old, new):
+        """Keys depend on the names, but the model of the disks takes the node id for the key."""
+        disks = [replace(x, keys=x.keys - {old} | {new}) if old in x.keys else x for x in self.san.disks]
+        self._change(disks=tuple(disks))
+
+    def remove_host(self, number):
+        """Take a machine out of the nodelist. To the others it is gone, whether or not it runs."""
+        node = self.nodes[number]
+        mounts = frozenset(uuid(fs) for fs, points in node.mounts.items() if points)
+        if mounts and node.life not in self.lied:
+            others = [x for x in self.nodes.values() if x.power and x is not node]
+            links = frozenset((x.life, fs) for x in others for fs in mounts if number in x.linked(fs))
+            self.strays.append(Stray(self.hosts[number], node.life, mounts, number, links))
+        self.power_off(number)
+        self.engine.remove_node(number)
+
+    def power_on(self, number, *, singleton=False):
+        host = self.hosts[number]
+        host.port_open, host.runs_sbd = True, host.runs_sbd or host.method is Method.SBD
+        self.connecting -= {(a, b) for a, b in self.connecting if a == number}
+        super().power_on(number, singleton=singleton)
+
+    def start_ocfs2(self, number):
+        host = self.hosts[number]
+        host.in_force = host.method
+        self.fencing = FencingKind.MANUAL if host.method is Method.MANUAL else FencingKind.COMMAND
+        super().start_ocfs2(number)
+
+    def set_sbd(self, number, *, runs):
+        self.hosts[number].runs_sbd = runs
+
+    def uses_reservations(self, number):
+        return self.hosts[number].in_force is Method.SCSI
+
+    # The kernel.
+
+    def _waits(self, node, action):
+        if isinstance(action, o2do.RemoveNode) and (node.number, action.number) in self.connecting:
+            self.connecting.discard((node.number, action.number))
+            self.tell(f"n{node.number} kernel: the removal of n{action.number} waits for a TCP connect")
+            node.paused.add(O2CB)
+            self.after(self.random.uniform(10.0, CONNECT_TIMEOUT), lambda: self._connect_times_out(node))
+            return True
+        return super()._waits(node, action)
+
+    def _connect_times_out(self, node):
+        if self.nodes[node.number] is node and O2CB in node.paused:
+            node.paused.discard(O2CB)
+            self._o2cb_acts(node)
+            self.go_on(node.number, O2CB)
+
+    # Fence devices.
+
+    def _ocfs2_act(self, node):
+        if isinstance(node.ocfs2_todo[0], ocdo.RunFence):
+            self._action = node.ocfs2_todo[0]
+        super()._ocfs2_act(node)
+
+    def _fence_called(self, number, target):
+        method, r = self.hosts[number].in_force, self.random
+        if method is Method.SCSI:
+            super()._fence_called(number, target)
+            return
+        call = DeviceCall(self.life(number), self.nodes[number].ocfs2_pid, self._action, method, self.now)
+        self.calls.append(call)
+        if refusal := self._refusal(call):
+            self.after(1.0, lambda: self._end(call, *refusal))
+        elif self.devices_unreachable:
+            self.after(CALL_TIMEOUT, lambda: self._end(call, told.Proof.NOTHING, "connection timed out"))
+        elif r.random() < self.failure_rate:
+            self.after(r.uniform(1.0, 8.0), lambda: self._end(call, told.Proof.NOTHING, "login failed"))
+        else:
+            seconds = r.uniform(1.0, 8.0)
+            self.after(seconds, lambda: self._act(call))
+            self.after(MSGWAIT if method is Method.SBD else seconds, lambda: self._end(call, told.Proof.OFF, "off"))
+
+    def _refusal(self, call):
+        """The result of a call that the product's rules end before the device acts."""
+        if not call.action.name:
+            return told.Proof.NOTHING, "its name is not known"
+        return None
+
+    def _act(self, call):
+        """A device goes by the name. Its agent keeps running when the daemon is killed."""
+        if self.nodes[call.caller.node].life != call.caller:
+            return
+        for stray in [x for x in self.strays if x.host.name == call.action.name]:
+            if call.method is not Method.SBD or stray.host.runs_sbd:
+                self.tell(f"the removed machine {stray.host.name} is fenced")
+                self.strays.remove(stray)
+        for number in self.configured:
+            host = self.hosts[number]
+            if host.name == call.action.name and self.nodes[number].power:
+                if call.method is not Method.SBD or host.runs_sbd:
+                    self._hit(call, number)
+
+    def _hit(self, call, number):
+        if call.method is Method.PORT:
+            self.tell(f"the switch port of n{number} is closed")
+            self.hosts[number].port_open = False
+            self.lied.add(self.life(number))
+        else:
+            self.tell(f"n{number} is switched off")
+            self.power_off(number)
+
+    def _end(self, call, proof, text):
+        self.calls.remove(call)
+        node, target = self.nodes[call.caller.node], call.action.life.node
+        if node.life == call.caller and node.ocfs2_pid == call.pid:
+            self.tell(f"n{node.number} ocfs2: the fence of {call.action.name} ends: {text}")
+            self.tally.fenced += proof is told.Proof.OFF
+            self._fence_returned(node.number, target)
+            self.ocfs2(node.number, told.FenceDone(target, proof, text))

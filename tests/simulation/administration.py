@@ -1,0 +1,329 @@
+"""Seeded runs that mix failures with what administrators do, with every fence method and the default time-outs.
+
+A run has a few episodes. Each begins with a cluster at rest, lets up to four things happen within seconds or even
+steps of each other, and then has an operator repair what is broken. The checks are in cluster/healthy_nodes.py.
+"""
+
+import random
+
+from libo2cb.sandbox.engine.model import Activity
+from tests.cluster.healthy_nodes import HealthyNodes
+from tests.cluster.hosts import MSGWAIT, Method
+from tests.cluster.reservations import blank
+from tests.cluster.world import O2CB, OCFS2
+from tests.simulation.fencing import StorageFaults
+from tests.simulation.nemesis import STEPS, at_rest, begin, settle
+
+MOST_NODES = 5
+RESTART_SECONDS = 10.0
+"""How long a routine restart may last. Two in a row still end within the default time-outs."""
+
+
+class Administration(StorageFaults):
+    """The events of an episode. Each ends by itself or by `repair`, so any subset of a run's events is a valid run."""
+
+    world: HealthyNodes
+
+    def _up(self, n):
+        return n in self.world.configured and self._runs(n, Activity.UP)
+
+    def _is_whole(self, besides=0):
+        """Whether all nodes but this one are in one ring."""
+        w = self.world
+        nodes = [n for n in w.configured if n != besides]
+        return all(map(self._up, nodes)) and len({w.engine.engines[n].ring for n in nodes}) == 1
+
+    def _later(self, n, seconds, run):
+        life = self.world.life(n)
+        self.world.after(seconds, lambda: self._node(n).life == life and run())
+
+    # Time.
+
+    def on_steps(self, count):
+        w = self.world
+        for _ in range(count):
+            if choices := w.choices():
+                w.do(w.random.choice(choices))
+        return True
+
+    def on_seconds(self, seconds):
+        settle(self.world, self.world.random, seconds)
+        return True
+
+    # Failures.
+
+    def on_power_loss(self, n, connecting):
+        """With `connecting`, the other kernels were just opening a connection to it."""
+        w = self.world
+        if not self._node(n).power:
+            return False
+        if connecting:
+            w.connecting |= {(other, n) for other in w.configured if other != n and w.random.random() < 0.7}
+        w.power_off(n)
+        return True
+
+    def on_partition(self, side):
+        side = tuple(n for n in side if n in self.world.configured)
+        return len(side) < len(self.world.configured) and self.on_cut(side, ())
+
+    def on_switch_reboots(self, seconds):
+        """One switch carries corosync and the fence devices."""
+        w = self.world
+        w.engine.cut([[n] for n in w.configured])
+        w.devices_unreachable = True
+        w.after(seconds, self._switch_returns)
+        return True
+
+    def _switch_returns(self):
+        self.world.tell("the switch is back")
+        self.world.devices_unreachable = False
+        self.world.engine.heal()
+
+    def on_freeze(self, n, declared_off, seconds):
+        """A virtual machine is paused, and an operator may take it for off. Its peer's o2cb_controld is restarting."""
+        w = self.world
+        peers = [other for other in w.configured if other != n and self._up(other)]
+        if not self._up(n) or not peers:
+            return False
+        w.harm(n, "paused")
+        w.engine.hang(n)
+        if declared_off:
+            self.on_seconds(0.1)
+            self.on_replace(peers[0], (O2CB,), RESTART_SECONDS)
+            self.on_acknowledge(peers[0], n, honest=False)
+        self._later(n, seconds, lambda: self.on_resume(n, singleton=True))
+        return True
+
+    def on_slow_disk(self, n, seconds):
+        """The commands of this node's SCSI fences take long."""
+        self.world.held.add(f"n{n} agent")
+        self.world.after(seconds, lambda: self.world.held.discard(f"n{n} agent"))
+        return True
+
+    def on_storage_outage(self, n, seconds):
+        """A node loses network and storage, and the storage restarts before the node reaches it again."""
+        w = self.world
+        if not any(disk.reserved for disk in w.san.disks) or len(w.configured) < 3 or not self.on_partition((n,)):
+            return False
+        w.held.add(f"n{n} poll")
+        w.after(seconds, lambda: (w.wipe(), w.held.discard(f"n{n} poll")))
+        return True
+
+    # Administration.
+
+    def on_replace(self, n, daemons, seconds):
+        killed = [daemon for daemon in daemons if daemon not in self._node(n).paused and self.on_kill(n, daemon)]
+        self._later(n, seconds, lambda: [self.on_start(n, daemon) for daemon in killed])
+        return bool(killed)
+
+    def on_restart_corosync(self, n, seconds):
+        if not self._up(n):
+            return False
+        self.world.engine.stop_engine(n)
+        self._later(n, seconds, lambda: self.on_engine_start(n, singleton=True))
+        return True
+
+    def on_boot(self, n):
+        return n in self.world.configured and self.on_power_on(n, "", singleton=True)
+
+    def on_change_method(self, n, method):
+        """sbd is started before the daemon is replaced, and stopped afterwards."""
+        w, host = self.world, self.world.hosts[n]
+        daemons = all(w.nodes[x].ocfs2 is not None for x in w.configured)
+        if n not in w.configured or not self._is_whole() or not daemons or host.method is Method.SCSI:
+            return False
+        host.method = Method(method)
+        if host.method is Method.SBD:
+            w.set_sbd(n, runs=True)
+        self.on_replace(n, (OCFS2,), 1.0)
+        self.on_seconds(2.0)
+        if host.method is not Method.SBD:
+            w.set_sbd(n, runs=False)
+            self.on_seconds(2.0)
+        return True
+
+    def on_set_up_reservations(self, pauses):
+        """On all nodes at once, under mounts."""
+        w = self.world
+        if not self._is_whole() or w.hosts[w.configured[0]].method is Method.SCSI:
+            return False
+        for n, seconds in zip(w.configured, pauses, strict=False):
+            w.hosts[n].method = Method.SCSI
+            self.on_replace(n, (OCFS2,), seconds)
+        return True
+
+    def on_remove_node(self, n):
+        """It may have failed, be cut off, or still run."""
+        w = self.world
+        if n not in w.configured or len(w.configured) < 3 or not self._is_whole(besides=n):
+            return False
+        w.remove_host(n)
+        return True
+
+    def on_add_node(self, same_name):
+        """The new machine gets the lowest free id, as with `pvecm add`."""
+        w = self.world
+        if len(w.configured) == MOST_NODES or not self._is_whole():
+            return False
+        n = min(set(range(1, MOST_NODES + 1)) - set(w.configured))
+        name = w.hosts[n].name if same_name and n in w.hosts else f"n{n}.{len(w.addresses)}"
+        w.add_host(n, name, w.hosts[w.configured[0]].method)
+        self.on_steps(w.random.choice((0, 50)))
+        w.power_on(n, singleton=True)
+        return True
+
+    def on_repair(self):
+        """The operator mends the network, does what status asks for, and mounts again."""
+        w = self.world
+        self.on_seconds(CALL_SECONDS)
+        self.on_heal()
+        for _ in range(4):
+            for n in w.configured:
+                if self._node(n).power and w.life(n) in w.lied:
+                    w.power_off(n)
+            self.on_seconds(CALL_SECONDS)
+            self._acknowledge_strays()
+            for n in w.configured:
+                if not self.on_boot(n) and w.uses_reservations(n):
+                    self.help_out(n)
+            self.on_seconds(CALL_SECONDS)
+            if all(self._node(n).power and w.life(n) not in w.lied for n in w.configured) and not self._is_busy():
+                break
+        at_rest(w)
+        w.came_to_rest()
+        return True
+
+    def _is_busy(self):
+        w = self.world
+        states = [w.nodes[n].ocfs2 for n in w.configured]
+        stopped = any(not local.running for state in states if state for local in state.locals.values())
+        return stopped or any(state is None or state.fencing.join_obstacle or state.fences for state in states)
+
+    def _acknowledge_strays(self):
+        """Switch the removed machines off, and confirm that for every node that is off."""
+        w = self.world
+        w.strays.clear()
+        state = next(filter(None, (w.nodes[n].ocfs2 for n in w.configured if self._up(n))), None)
+        for n in w.nodes if state is not None else ():
+            if n != state.engine.local and state.table is not None:
+                lost = {x for g in state.table.groups.values() for x in g.lost if x.node == n}
+                if not self._node(n).power or any(not x.unknown and x != w.life(n) for x in lost):
+                    w.acknowledge(state.engine.local, n)
+
+
+CALL_SECONDS = 200.0
+"""Longer than the slowest fence call and the slowest call to the kernel."""
+
+
+class AdministrationRun:
+    """One seeded run. The arguments are those of `nemesis.Run`; `steps` is not used."""
+
+    def __init__(self, seed, *, size=None, steps=STEPS, recorded=False):
+        self.random = r = random.Random(seed)  # noqa: S311 (the seed determines the run)
+        drawn = r.choice((2, 2, 3, 3, 3, 4, 5))
+        self.seed, self.size, self.steps = seed, size or drawn, steps
+        self.story, self.decisions = [], []
+        self.method = r.choice((*Method, Method.SCSI))
+        options = {"tell": self.story.append, "two_node": r.random() < 0.8, "recorded": recorded}
+        self.world = w = HealthyNodes(self.size, self.method, seed, **options)
+        w.join_delay = w.restart = 30.0
+        w.fence_delay = MSGWAIT + 10.0
+        w.stagger = 0.01
+        w.report_after = 5.0 if seed % 20 == 0 else 1000.0  # reporting each wait takes half of the time of a run
+        w.san = blank(r.choice((1, 2)))
+        w.failure_rate = r.choice((0.0, 0.0, 0.3))
+        self.faults = Administration(w, self.story.append)
+
+    def fault(self, name, *args):
+        self.decisions.append((name, *args))
+        return self.faults.apply(name, *args)
+
+    def go(self):
+        """Run. Raises Broken if an invariant is violated."""
+        begin(self.world)
+        for _ in range(self.random.choice((1, 2))):
+            self._episode()
+        self.conclude(self)
+        return self.world.tally
+
+    @staticmethod
+    def conclude(run):
+        if run.decisions[-1:] != [("repair",)]:
+            run.faults.apply("repair")
+        run.world.finish()
+
+    def _episode(self):
+        r, w = self.random, self.world
+        for n in w.configured:
+            for fs, share in (("F", 0.85), ("G", 0.15)):
+                if r.random() < share:
+                    self.fault("mount", n, fs, False)
+                    self.fault("seconds", 1.0)
+        self.target = self._some_node()
+        for _ in range(r.choice((1, 2, 2, 3, 3, 4))):
+            r.choice((self._failure, self._administration))()
+            self.fault(*r.choice((("steps", r.choice((0, 5, 20, 60))), ("seconds", r.choice((0.1, 2.0, 6.0, 50.0))))))
+        self.fault("repair")
+
+    def _some_node(self):
+        return self.random.choice(self.world.configured)
+
+    def _victim(self):
+        """Events mostly concern one node, as when a failed node is removed."""
+        return self.target if self.random.random() < 0.7 else self._some_node()
+
+    def _some_nodes(self):
+        return tuple(n for n in self.world.configured if self.random.random() < 0.6) or (self._some_node(),)
+
+    def _pause(self):
+        return round(self.random.uniform(0.1, RESTART_SECONDS), 1)
+
+    def _failure(self):
+        r, n = self.random, self._victim()
+        if r.random() < 0.4:
+            self.fault("slow disk", self.world.configured[0], r.choice((3.0, 20.0)))
+        events = (
+            *[("power loss", n, r.random() < 0.3)] * 2,
+            *[("partition", (n,))] * 2,
+            ("partition", self._some_nodes()),
+            ("switch reboots", r.choice((10.0, 50.0, 90.0))),
+            ("freeze", n, r.random() < 0.5, r.choice((2.0, 8.0, 60.0))),
+            ("storage outage", n, r.choice((5.0, 40.0))),
+            r.choice((("heal",), ("boot", n), ("agent times out", 0))),
+        )
+        self.fault(*r.choice(events))
+
+    def _administration(self):
+        r = self.random
+        r.choice((*[self._update] * 3, self._change_method, self._replace_machine, self._change_storage))()
+
+    def _update(self):
+        """Packages are updated on several nodes at once."""
+        r = self.random
+        daemons, corosync = r.choice(((1.0, 0.0), (1.0, 0.0), (0.0, 1.0), (0.6, 0.4)))
+        for n in self._some_nodes() if r.random() < 0.6 else self.world.configured:
+            if r.random() < corosync:
+                self.fault("restart corosync", n, self._pause())
+            if r.random() < daemons:
+                self.fault("replace", n, r.choice(((OCFS2,), (O2CB, OCFS2))), self._pause())
+            self.fault("steps", r.choice((0, 10, 100)))
+
+    def _change_method(self):
+        method = self.random.choice([str(x) for x in Method if x is not Method.SCSI])
+        for n in self.random.choice(((self.target,), self._some_nodes())):
+            self.fault("change method", n, method)
+
+    def _replace_machine(self):
+        r = self.random
+        if r.random() < 0.8:
+            self.fault("remove node", self._victim())
+            self.fault("seconds", r.choice((0.1, 6.0)))
+            if r.random() < 0.4:
+                self._update()
+                self.fault("seconds", 12.0)
+        if r.random() < 0.6:
+            self.fault("add node", r.random() < 0.3)
+
+    def _change_storage(self):
+        if not self.fault("set up reservations", tuple(self._pause() for _ in range(MOST_NODES))):
+            self.fault("storage restarts")
