@@ -28,6 +28,7 @@ from ocfs2_controld.core.events import (
     ClientOpened,
     ClientRequest,
     DisksTested,
+    DisksWatched,
     Event,
     FenceDone,
     FencingReadiness,
@@ -43,10 +44,11 @@ from ocfs2_controld.core.events import (
     SignalReceived,
     Tick,
 )
+from ocfs2_controld.core.fencing import NO_HANDOVER, FencingState, Handover
 from ocfs2_controld.core.settings import Settings
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.fence import coordinator, storage
+from ocfs2_controld.fence import coordinator, machines, storage
 from ocfs2_controld.group import delivery, eviction, node_locks, phases, quorum, stop, views
 from ocfs2_controld.group.membership import (
     announce_identity,
@@ -58,13 +60,13 @@ from ocfs2_controld.group.membership import (
 from ocfs2_controld.mount import clients
 from ocfs2_controld.status.reasons import why_not_ready
 from ocfs2_controld.status.waits import log_long_waits
-from protocol.frozen import FrozenMap
+from protocol.frozen import FrozenMap, replace
 from protocol.group import Envelope, Expel, Goodbye, Statement
 
 
-def begin(settings: Settings) -> State:
-    """Return the state of a daemon that has just started."""
-    state = State(settings)
+def begin(settings: Settings, inherited: Handover = NO_HANDOVER) -> State:
+    """Return the state of a daemon that has just started, with what its predecessor in this boot has left."""
+    state = State(settings, fencing=FencingState(inherited=inherited))
     settings.driver.begin(state)
     return state
 
@@ -131,6 +133,8 @@ def _dispatch(s: Step, event: Event) -> None:  # noqa: C901, PLR0912, PLR0915 (o
             storage.keys_read(s, event)
         case DisksTested():
             storage.disks_tested(s, event.join)
+        case DisksWatched():
+            s.state.fencing = replace(s.state.fencing, watches=event.disks)
         case Acknowledged():
             clients.acknowledged(s, event)
         case JoinBlock():
@@ -195,8 +199,10 @@ def _settle(s: Step, events: Sequence[Event]) -> None:
     """Do everything that follows from the events, until nothing more does."""
     if s.state.shutdown is None:
         stop.reset_if_fenced(s)
+        quorum.reset_without_key(s)
         views.send_statement(s)
         announce_identity(s)
+        machines.announce_disks(s)
         report_lost_nodes(s)
         expel_silent_members(s)
         s.state.driver.before_groups(s)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from ocfs2_controld.core import answers, crossing
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.fence import storage
@@ -18,9 +19,8 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
     grace = state.settings.grace_seconds
     yield from _filesystem_deadlines(state)
     if state.view is not None and state.channel.change is None:
-        yield state.channel.since + grace
-    if (due := storage.statement_due(state)) is not None:
-        yield due
+        yield answers.statement_deadline(state)
+    yield from (due for due in (crossing.statement_due(state), storage.keyless_deadline(state)) if due is not None)
     yield from state.driver.deadlines(state)
     for fence in state.fences.values():
         yield fence.due
@@ -35,10 +35,13 @@ def _deadlines(state: State, now: float) -> Iterator[float]:
 
 def _filesystem_deadlines(state: State) -> Iterator[float]:
     # This runs after each step and most filesystems have nothing due, so keep it to plain tests.
-    for local in state.locals.values():
+    for fs, local in state.locals.items():
         if local.retry_at is not None:
             yield local.retry_at
         if local.awaited_since is not None:
             yield local.awaited_since + state.settings.grace_seconds
+            yield from (answers.answer_deadline(state, fs, node, local.awaited_since) for node in local.slow)
+            if state.driver.slow_call(state):
+                yield local.awaited_since + answers.slow_after(state)
         if local.usage is Usage.RELEASING and state.table is None:
             yield local.since + views.DEVICE_SECONDS

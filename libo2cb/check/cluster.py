@@ -115,5 +115,8 @@ def check_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
         yield (note if finding.verdict is Verdict.CHANGING else failed)(
             "daemons", what, lines.get("do", "ocfs2_ctl status")
         )
+    for peer in (peer for peer in (facts.ocfs2.nodes if facts.ocfs2 else ()) if peer.earlier_release):
+        what = f"{peer.name} runs an earlier release, so it is not safe to remove a failed node or to change fencing"
+        yield note("daemons", what, f"update ocfs2-controld on {peer.name}")
     if not found:
         yield passed("daemons", "o2cb_controld answers" if facts.classic else "o2cb_controld and ocfs2_controld answer")

@@ -40,7 +40,7 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
         command: not used.
         config: the configuration.
         node: the node's name.
-        sure: skip the two confirmation prompts.
+        sure: skip the confirmation prompts.
 
     Raises:
         Failure: the node does not await fencing, the operator did not confirm, or the daemon refuses.
@@ -59,14 +59,23 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
         raise Failure(f"{node} does not await fencing, so there is nothing to acknowledge; awaiting it: {waiting}")
     title = Facts(ocfs2=report).fs_name
     groups = names([title(g.fs) for g in report.groups if any(lost.name == node for lost in g.lost)], "")
+    minority = not report.engine.quorate or report.votes_lowered
+    if minority:
+        sys.stderr.write(
+            f"Warning: this node has no majority. {clean(node)} and the other absent nodes may be running with it.\n"
+            "If they are, this node and they will corrupt the volumes, and healthy nodes will be reset.\n"
+        )
     if not sure:
-        _confirm(node, groups)
+        _confirm(node, groups, minority=minority)
     for boot in boots:
         message = client.Fenced(node, boot)
         answer = ask(OCFS2, config.sockets.clients, server_uids(config), message)
         if answer.code and _awaits_fence(config, node, boot):
             raise Failure(f"ocfs2_controld refuses the acknowledgement for {node}: {answer.text}")
-    common.print_result(f"{clean(node)} counts as fenced; {groups or 'mounts'} can resume. See: {COMMAND} status")
+    others = names(sorted({lost.name for lost in _unfenced(report)} - {node}), "")
+    waits = [*([] if report.engine.quorate else ["quorum"]), *([f"the fence of {others}"] if others else [])]
+    outlook = f"recovery still waits for {' and '.join(waits)}" if waits else f"{groups or 'mounts'} can resume"
+    common.print_result(f"{clean(node)} counts as fenced; {outlook}. See: {COMMAND} status")
     return 0
 
 
@@ -91,8 +100,8 @@ def _unfenced_boots(report: Ocfs2Report, node: str) -> list[str]:
     return list(dict.fromkeys("" if boot == "unknown" else boot for boot in boots))
 
 
-def _confirm(node: str, groups: str) -> None:
-    """Ask for two different answers, so that neither is typed from habit. Raises Failure unless both match."""
+def _confirm(node: str, groups: str, *, minority: bool) -> None:
+    """Ask for different answers, so that none is typed from habit. Raises Failure unless all match."""
     if not sys.stdin.isatty():
         raise Failure("cannot ask for confirmation: stdin is not a terminal; use --yes-i-am-sure")
     sys.stderr.write(
@@ -103,6 +112,8 @@ def _confirm(node: str, groups: str) -> None:
         raise Failure(f"that is not {node}: nothing was acknowledged")
     if _prompt('Have you verified that it is off, and not just unreachable? Type "off": ') != "off":
         raise Failure("nothing was acknowledged")
+    if minority and _prompt('Have you verified that no majority is running elsewhere? Type "none": ') != "none":
+        raise Failure(f"nothing was acknowledged; run {COMMAND} status on the other nodes")
 
 
 def _prompt(question: str) -> str:

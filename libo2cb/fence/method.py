@@ -50,6 +50,9 @@ class FenceContext:
         run_dir: for files that last until this node reboots.
         state_dir: for files that outlast a reboot.
         simulated: this is a node of a sandbox, which shares its machine with the others.
+        target_watches: the sbd disks that the node to be fenced last said it watches; None if it could not say.
+        mounted: this node has a lockspace.
+        two_node: the node to be fenced may have quorum too.
     """
 
     local: str = ""
@@ -58,6 +61,9 @@ class FenceContext:
     run_dir: Path | None = None
     state_dir: Path | None = None
     simulated: bool = False
+    target_watches: tuple[str, ...] | None = None
+    mounted: bool = False
+    two_node: bool = False
 
     @classmethod
     def of(cls, config: Config, local: int, nodes: Iterable[ConfiguredNode], members: Collection[int]) -> Self:
@@ -126,6 +132,10 @@ class FenceMethod:
         Raises:
             DeviceError: they could not.
         """
+
+    def watched_disks(self, before: tuple[str, ...]) -> tuple[str, ...]:  # noqa: ARG002 (for subclasses)
+        """The identities of the disks through which this node can be told to stop; `before` is the last answer."""
+        return ()
 
     def observe(self, boots: Mapping[str, str]) -> None:
         """Note what a later fence needs to know about the nodes that are alive, given as name and boot id.

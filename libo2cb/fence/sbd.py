@@ -6,7 +6,7 @@ feeds a watchdog only while it can read the disk, so `msgwait` seconds after a m
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -57,6 +57,16 @@ def safe_seconds(header: Header, loop: int = 1) -> int:
         loop: the seconds between two reads of the slot.
     """
     return max(header.msgwait, 2 * header.watchdog, header.watchdog + loop + _STALE_SECONDS)
+
+
+def message_counts(watches: Collection[str] | None, delivered: Collection[str]) -> bool:
+    """Whether a message on these disks stops a node. Pure.
+
+    Args:
+        watches: the identities of the disks that it has announced; None for a release that announces none.
+        delivered: those of the disks that have the message.
+    """
+    return watches is None or 2 * sum(disk in delivered for disk in watches) > len(watches)
 
 
 def _parse_dump(disk: str, dump: str) -> tuple[Header, str, int]:

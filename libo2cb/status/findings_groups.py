@@ -135,7 +135,7 @@ def unseen_findings(facts: Facts) -> Iterator[Finding]:
         return
     reported = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
-        if not lost.fenced and lost.number not in reported:
+        if not lost.fenced and not lost.deferred and lost.number not in reported:
             lines = _lost_lines(facts, lost, unseen=True)
             by_hand = lost.do or any("fence ack" in text for _, text in lines)
             verdict = Verdict.ACTION if by_hand else Verdict.CHANGING

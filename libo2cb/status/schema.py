@@ -313,6 +313,7 @@ class Ocfs2Report(_Report):
         live_regions: heartbeat regions in this node's kernel; with the dlm driver, lockspaces.
         barred: why no lockspace can be joined here; None when one can.
         survives_corosync_restart: no peer fences this node while its corosync restarts, so it need not unmount.
+        votes_lowered: there is quorum only because the expected votes were lowered.
         admissions: with the dlm driver, the MOUNTs that wait.
         refused_joins: the last joins of lockspaces that were refused here, newest first.
         posix_locks: counts for each lockspace that has any.
@@ -335,6 +336,7 @@ class Ocfs2Report(_Report):
     live_regions: int = 0
     barred: JoinBar | None = None
     survives_corosync_restart: bool = False
+    votes_lowered: bool = False
     admissions: tuple[Admission, ...] = ()
     refused_joins: tuple[RefusedJoin, ...] = ()
     posix_locks: tuple[PosixLocks, ...] = ()

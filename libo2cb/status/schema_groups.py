@@ -83,6 +83,7 @@ class Lost(Part):
         next_try: seconds until the next attempt; None when none is due.
         held: why the fence is held back; None when it is not.
         do: what an operator does about that; None when waiting is enough.
+        deferred: nothing waits for the fence. The next first mount of a volume starts it.
     """
 
     name: Text
@@ -95,6 +96,7 @@ class Lost(Part):
     next_try: Seconds | None = None
     held: Text | None = None
     do: Text | None = None
+    deferred: bool = False
 
 
 class Holder(Part):
@@ -220,6 +222,7 @@ class PeerDaemon(Part):
         away: seconds since it left the CPG group or stopped responding; None when it is up.
         fenced_in: seconds until an away daemon's node is fenced; None when that is not due.
         up_at_least: the daemon does not report when it started, so `up` counts from when this one first saw it.
+        earlier_release: it speaks an earlier version of the group protocol, whose rules then apply to all nodes.
     """
 
     name: Text
@@ -230,6 +233,7 @@ class PeerDaemon(Part):
     away: Seconds | None = None
     fenced_in: Seconds | None = None
     up_at_least: bool = False
+    earlier_release: bool = False
 
 
 class LastDeath(Part):

@@ -126,14 +126,16 @@ class RunFence:
 
     Attributes:
         life: the boot to fence.
-        name: the node's configured name; empty if it is no longer configured. Nothing is powered off then, because a
-            made-up name could belong to another machine.
-        address: its configured address, or empty in the same case.
+        name: its machine's name; empty if that is not known. Nothing is powered off then, because a made-up name could
+            belong to another machine.
+        address: its machine's address, or empty in the same case.
+        watches: the sbd disks that it last said it watches; None if it runs a release that does not say.
     """
 
     life: Life
     name: str
     address: str
+    watches: tuple[str, ...] | None = None
 
 
 @frozen

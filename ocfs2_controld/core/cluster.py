@@ -7,7 +7,7 @@ from typing import TypeAlias
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.engine.votes import DEFAULT_VOTES, Votes
 from protocol.frozen import EMPTY, FrozenMap, frozen
-from protocol.group import Statement, ViewMember
+from protocol.group import MINOR, Statement, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring
 
 LockKey: TypeAlias = tuple[int, str, int]
@@ -85,6 +85,7 @@ class Present:
         incarnation: this run of its daemon.
         program: its software version, for display; empty if not sent.
         started: when its daemon started, in seconds since the epoch, for display; 0 if not sent.
+        minor: the minor version of the group protocol that its daemon supports.
     """
 
     member: ViewMember
@@ -93,6 +94,7 @@ class Present:
     incarnation: str
     program: str = ""
     started: int = 0
+    minor: int = MINOR
 
 
 @frozen
@@ -114,6 +116,7 @@ class Channel:
         count: the number of Statements sent, used for nonces.
         since: when this state exchange began.
         why: why corosync does not let this daemon join the CPG group; empty if it does.
+        nodes: the nodes in the ring, with or without a daemon.
     """
 
     ring: Ring | None = None
@@ -130,6 +133,7 @@ class Channel:
     count: int = 0
     since: float = 0.0
     why: str = field(default="", compare=False)
+    nodes: tuple[int, ...] = ()
 
 
 @frozen

@@ -175,6 +175,10 @@ class Driver(ABC):
         """The driver's own conditions of a START."""
         return ()
 
+    def slow_call(self, state: "State") -> str:
+        """Describe a pending call that the kernel may take minutes to complete; empty if there is none."""
+        return ""
+
     def needs_o2cb(self, state: "State", fs: str) -> bool:
         """Whether a filesystem waits for o2cb_controld for another reason than a node-entry lock."""
         return False

@@ -305,10 +305,19 @@ class KeysRead:
     Attributes:
         registered: nodeids whose key is on every disk.
         removed: nodeids whose key is on no disk, while every disk is reserved.
+        own_lost: a disk no longer has the key that this node registered in this boot.
     """
 
     registered: frozenset[int]
     removed: frozenset[int]
+    own_lost: bool = False
+
+
+@frozen
+class DisksWatched:
+    """The identities of the sbd disks on which a message would stop this node."""
+
+    disks: tuple[str, ...]
 
 
 @frozen
@@ -403,6 +412,7 @@ Event: TypeAlias = (
     | FencingReadiness
     | KeysRead
     | DisksTested
+    | DisksWatched
     | Acknowledged
     | JoinBlock
     | PortTestsOffered

@@ -5,9 +5,13 @@ from typing import Final
 
 from ocfs2_controld.core.events import FencingReadiness
 from protocol.frozen import EMPTY, FrozenMap, frozen
+from protocol.group import NO_INHERITANCE, Inheritance, Machine
+from protocol.identity import Life, Ring
 
 FENCING_MINOR: Final = 3
 """The first minor version of the group protocol with CanFence, stale storage fences and the hold during a restart."""
+MACHINES_MINOR: Final = 4
+"""The first minor version in which a fence is owed to a boot of a machine, and daemons inherit what they knew."""
 
 
 class HoldCause(Enum):
@@ -16,6 +20,7 @@ class HoldCause(Enum):
     PEER_RESTART = auto()  # its corosync was stopped
     OWN_RESTART = auto()  # ours was restarted, and is alone at first
     QUORUM_REGAINED = auto()  # it was lost together with quorum, and other nodes have just returned
+    UNOBSERVED = auto()  # it went while no daemon ran that could have seen how
 
 
 @frozen
@@ -24,6 +29,34 @@ class Hold:
 
     until: float
     cause: HoldCause
+
+
+@frozen
+class Handover:
+    """What a daemon leaves to its successor (fence/handover.py).
+
+    Attributes:
+        cluster: the cluster's name.
+        machines: as in FencingState.
+        holds: likewise.
+        inheritance: the fences that are owed, done or not needed.
+        ring: the ring that `inheritance.settled` and the following fields describe.
+        natural_quorum: it had quorum without lowered votes.
+        without_quorum_since: as in FencingState.
+        clean: the nodes outside it that had sent Goodbye.
+    """
+
+    cluster: str = ""
+    machines: FrozenMap[Life, Machine] = EMPTY
+    holds: FrozenMap[int, Hold] = EMPTY
+    inheritance: Inheritance = NO_INHERITANCE
+    ring: Ring | None = None
+    natural_quorum: bool = True
+    without_quorum_since: float | None = None
+    clean: frozenset[int] = frozenset()
+
+
+NO_HANDOVER: Final = Handover()
 
 
 @frozen
@@ -40,6 +73,11 @@ class FencingState:
         unable: members of the current change that have sent CanFence(False).
         older_peers: nodes whose last Statement came from a version that fences a node while its corosync restarts.
         forced_quorum: this minority gained quorum without a membership change, so an operator must have forced it.
+        machines: of the boots that the table refers to, and of each configured node's last boot (fence/machines.py).
+        watches: the sbd disks that this node watches.
+        key_lost: a disk has lost the reservation key that this boot had registered.
+        without_quorum_since: None with quorum, or if only the votes of cleanly stopped nodes are missing.
+        inherited: what the predecessor has left, until the first change is complete.
     """
 
     holds: FrozenMap[int, Hold] = EMPTY
@@ -51,6 +89,11 @@ class FencingState:
     unable: frozenset[int] = frozenset()
     older_peers: frozenset[int] = frozenset()
     forced_quorum: bool = False
+    machines: FrozenMap[Life, Machine] = EMPTY
+    watches: tuple[str, ...] = ()
+    key_lost: bool = False
+    without_quorum_since: float | None = None
+    inherited: Handover = NO_HANDOVER
 
     @property
     def join_obstacle(self) -> FencingReadiness | None:

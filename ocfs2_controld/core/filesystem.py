@@ -9,7 +9,7 @@ from enum import Enum, auto
 
 from ocfs2_controld.core.events import Peer
 from protocol.frozen import EMPTY, FrozenMap, frozen
-from protocol.group import NO_START, StartName
+from protocol.group import NO_START, Slow, StartName
 from protocol.identity import Life, NodeIdentity
 
 
@@ -86,6 +86,7 @@ class Local:
         stop_cause: why.
         awaited: the phase, START and answers that `awaited_since` applies to.
         awaited_since: since when every member could have answered, and one has not.
+        slow: by member, the START for which it has reported a slow call to its kernel.
         needs: identities whose lock this filesystem needs now.
         echo: the acknowledgements that this node's join waits for.
         driver_state: what only the driver reads; an immutable value.
@@ -109,6 +110,7 @@ class Local:
     stop_cause: str = ""
     awaited: tuple[object, ...] | None = None
     awaited_since: float | None = None
+    slow: FrozenMap[int, Slow] = EMPTY
     needs: frozenset[NodeIdentity] = frozenset()
     echo: Echo | None = None
     driver_state: object = None

@@ -41,6 +41,7 @@ class Settings:
         restart_seconds: how long a fence waits for a corosync that may only be restarting.
         stagger_seconds: how long a lockspace's lowest node delays its START: half of the kernel's shortest poll.
         fence_attempt: what messages call one run of the fence method.
+        machine: a hash of the machine id; empty if there is none.
     """
 
     boot: str
@@ -64,3 +65,4 @@ class Settings:
     restart_seconds: float = 0.0
     stagger_seconds: float = 0.01
     fence_attempt: str = "fence command"
+    machine: str = ""

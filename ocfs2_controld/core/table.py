@@ -38,14 +38,18 @@ from protocol.group import (
     Lost,
     Phase,
     Refuse,
+    Slow,
     Started,
     StartName,
     Stopped,
+    Watching,
     Withdraw,
 )
 from protocol.identity import UNKNOWN_BOOT, Life, Ring
 
-TaggedMessage: TypeAlias = GroupMessage | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye
+TaggedMessage: TypeAlias = (
+    GroupMessage | Fenced | FenceBegun | FenceFailed | CanFence | Lost | Identify | Goodbye | Watching | Slow
+)
 """A message that is valid only in the membership change in which it was sent."""
 Rule: TypeAlias = Callable[[Group, Life, TaggedMessage], Group]
 _LOST = attrgetter("lost")
@@ -321,13 +325,14 @@ def needs_fence(table: GroupTable) -> tuple[Life, ...]:
     return tuple(sorted(lost - set(table.fenced))) if lost else ()
 
 
-def proven_dead(life: Life) -> tuple[Life, ...]:
-    """Return the boots that a fence of this boot proves dead.
+def proven_dead(fenced: Fenced) -> tuple[Life, ...]:
+    """Return the boots that a fence proves dead.
 
-    A fence device acts on a node. Once the node is confirmed off, all its earlier boots are over too, including the
-    unknown one that a group may be waiting for.
+    A fence device acts on a machine. Once that is confirmed off, all its boots are over, including the unknown one that
+    a group may be waiting for. Unless another machine has the node id now: the unknown boot may be that one's.
     """
-    return (life,) if life.unknown else (life, Life(life.node, UNKNOWN_BOOT))
+    life = fenced.life
+    return (life,) if life.unknown or fenced.replaced else (life, Life(life.node, UNKNOWN_BOOT))
 
 
 def pruned(table: GroupTable) -> GroupTable:
@@ -405,10 +410,10 @@ def apply(table: GroupTable, ring: Ring, sender: Life, message: TaggedMessage) -
     """
     before = table
     match message:
-        case Goodbye() | Identify() | CanFence():
+        case Goodbye() | Identify() | CanFence() | Watching() | Slow():
             return table
         case Fenced():
-            dead = [x for x in proven_dead(message.life) if x not in table.fenced]
+            dead = [x for x in proven_dead(message) if x not in table.fenced]
             asked = lost_lives(table) | set(table.unseen)
             known = tuple(sorted({*table.fenced, *(x for x in dead if x in asked)}))
             if known == table.fenced:

@@ -9,10 +9,11 @@ proof, an operator's acknowledgement or a newer boot of the node counts (invaria
 A node that is fenced itself fences nobody (invariant 23). Neither does a partition that has quorum only from lowered
 expected votes, unless an operator asks: it may be a single isolated node, and would power off the majority.
 
-timing.py decides when a fence is due, and storage.py covers fences that leave the target running.
+machines.py knows whom a fence goes to, and timing.py when it is due. storage.py covers fences that leave the target
+running, and core/crossing.py two nodes that fence each other.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from errno import EIO
 from typing import TypeAlias
@@ -24,13 +25,14 @@ from ocfs2_controld.core.actions import Answer, Evict, RunFence
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.events import FenceDone, Proof
 from ocfs2_controld.core.fencing import FENCING_MINOR
+from ocfs2_controld.core.machines import is_displaced, machine_of, name_of
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
-from ocfs2_controld.fence import storage, timing
+from ocfs2_controld.fence import handover, machines, storage, timing
 from protocol.frozen import replace
-from protocol.group import NOBODY, CanFence, FenceBegun, Fenced, FenceFailed, Statement
+from protocol.group import NOBODY, CanFence, FenceBegun, FenceFailed, Statement
 from protocol.handshake import Handshake
 from protocol.identity import Life
 
@@ -62,16 +64,16 @@ def _announce(s: Step, life: Life, _: str) -> None:
 
 
 def _begin(s: Step, life: Life, _: str) -> None:
-    fence, node = s.fence(life), s.state.engine.known(life.node)
+    fence, machine = s.fence(life), machine_of(s.state, life)
     fence.phase = FencePhase.RUNNING
     fence.attempts += 1
     storage.fence_begins(s, life.node)
     s.do(log(Event.FENCE_BEGUN, "warning", life=str(life), attempt=fence.attempts))
-    s.do(RunFence(life, node.name, node.ring_address or node.address) if node is not None else RunFence(life, "", ""))
+    s.do(RunFence(life, machine.name, machine.address, machine.watches) if machine else RunFence(life, "", ""))
 
 
 def _succeed(s: Step, life: Life, text: str) -> None:
-    fence, name = s.fence(life), s.state.engine.name(life.node)
+    fence, name = s.fence(life), name_of(s.state, life)
     fence.phase, fence.text = FencePhase.DONE, text
     _answer_request(s, fence, 0, f"{name} is fenced")
     if fence.requested and life.node in s.state.engine.members and s.state.has_quorum and _is_member(s.state, life):
@@ -158,13 +160,19 @@ def request(s: Step, life: Life, connection: int) -> None:
     _dispatch(s, life, Input.REQUESTED)
 
 
-def change_completed(s: Step, statements: Iterable[Statement]) -> None:
+def change_completed(s: Step, statements: Sequence[Statement], *, is_first: bool) -> None:
     """Update what is known of the members of a new membership change."""
+    machines.change_completed(s, statements)
+    timing.adopt_holds(s, statements, is_new=is_first)
+    if is_first:
+        handover.hold_unobserved(s, statements)
     state, fencing = s.state, s.state.fencing
     older = fencing.older_peers - set(state.present)
     if state.minor < FENCING_MINOR:
         older |= {x.life.node for x in statements if Handshake(()).lowest([x.blocks]) < FENCING_MINOR}
-    state.fencing = replace(fencing, holds=timing.remaining_holds(state), unable=frozenset(), older_peers=older)
+    holds = timing.remaining_holds(state)
+    state.fencing = replace(fencing, holds=holds, unable=frozenset(), older_peers=older)
+    handover.drop_if_used(s)
 
 
 def ability_announced(s: Step, node: int, message: CanFence) -> None:
@@ -236,10 +244,12 @@ def _begun_elsewhere(state: State, life: Life) -> bool:
 
 
 def _spared(state: State, life: Life) -> bool:
-    """Whether to spare an unseen node because it may run dlm_controld.
+    """Whether a fence would hit a healthy machine: one that has taken the name, or that runs dlm_controld.
 
     A's daemon has never seen B, because B runs dlm_controld. B is healthy, and A may join nothing anyway.
     """
+    if state.settings.fencing is FencingKind.COMMAND and is_displaced(state, life):
+        return True
     return life.unknown and state.join_block is not None
 
 
@@ -262,7 +272,7 @@ def _advance(s: Step, life: Life, fence: Fence, needed: tuple[Life, ...]) -> Non
         case FencePhase.FAILED if delivered:
             s.send(FenceFailed(life))
         case FencePhase.DONE if life in needed or _is_unseen(state, life):
-            s.send(Fenced(life, fence.text))
+            s.send(machines.fenced_message(state, life, fence.text))
         case _:
             pass
 

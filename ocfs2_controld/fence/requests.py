@@ -8,6 +8,7 @@ from errno import EBUSY, EINVAL, ENOENT, ENOTCONN, EOPNOTSUPP, EPERM
 
 from libo2cb.events import Event, log
 from ocfs2_controld.core.actions import Answer
+from ocfs2_controld.core.machines import is_displaced, is_replaced
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -19,14 +20,23 @@ from protocol.identity import UNKNOWN_BOOT, Life
 def fence_now(s: Step, connection: int, name: str) -> None:
     """Fence the node of this name, or tell the client why not."""
     state = s.state
-    node = _nodeid(state, name)
+    former = _former_machine(state, name)
+    node = _nodeid(state, name) if former is None else former.node
     if refusal := _refusal(state, name, node):
         s.do(Answer(connection, *refusal))
         return
     assert node is not None  # noqa: S101 (refused above)
-    life = _target(state, node)
+    life = former or _target(state, node)
     s.do(log(Event.FENCE_REQUESTED, "warning", life=str(life), uid=state.sessions[connection].peer.uid))
     coordinator.request(s, life, connection)
+
+
+def _former_machine(state: State, name: str) -> Life | None:
+    """Return the unfenced boot of a machine of this name that is no longer in the nodelist."""
+    if state.table is None or any(node.name == name for node in state.engine.nodes):
+        return None
+    owed = (x for x in (*needs_fence(state.table), *state.table.unseen) if not is_displaced(state, x))
+    return next((x for x in owed if (machine := state.fencing.machines.get(x)) and machine.name == name), None)
 
 
 def _nodeid(state: State, name: str) -> int | None:
@@ -59,4 +69,6 @@ def _target(state: State, node: int) -> Life:
     lives = [*needs_fence(table), *(x for g in table.groups.values() for x in g.members)] if table else []
     if node in state.present:
         lives.append(state.present[node].life)
-    return next((x for x in lives if x.node == node and not x.unknown), Life(node, UNKNOWN_BOOT))
+    return next(
+        (x for x in lives if x.node == node and not x.unknown and not is_replaced(state, x)), Life(node, UNKNOWN_BOOT)
+    )

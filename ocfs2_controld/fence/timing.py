@@ -5,6 +5,7 @@ Each wait here spares a healthy node, and each is bounded. `fence ack` and `fenc
 """
 
 from collections.abc import Iterable
+from math import ceil
 
 from libo2cb.fence.two_nodes import survivor
 from ocfs2_controld.core.cluster import Engine
@@ -12,6 +13,7 @@ from ocfs2_controld.core.fencing import Hold, HoldCause
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from protocol.frozen import FrozenMap, replace
+from protocol.group import Held, Statement
 from protocol.identity import Life
 
 
@@ -70,6 +72,25 @@ def _hold(s: Step, nodes: list[int], hold: Hold) -> None:
     if nodes:
         fencing = s.state.fencing
         s.state.fencing = replace(fencing, holds=fencing.holds.merge(dict.fromkeys(nodes, hold)))
+
+
+def holds_for_statement(state: State, now: float) -> tuple[Held, ...]:
+    """Return the holds that have not expired."""
+    holds = sorted(state.fencing.holds.items())
+    return tuple(Held(node, ceil(hold.until - now), hold.cause.name) for node, hold in holds if hold.until > now)
+
+
+def adopt_holds(s: Step, statements: Iterable[Statement], *, is_new: bool) -> None:
+    """Take over the holds of the other members.
+
+    corosync restarts on C while A's daemon is being replaced. Only B has seen C stop, but it is A that fences. A daemon
+    that was running has seen for itself how quorum and the other nodes went, and takes over only such a stop.
+    """
+    longest = max(s.state.settings.restart_seconds, s.state.settings.join_delay_seconds)
+    for held in (held for statement in statements for held in statement.holds):
+        cause = HoldCause.PEER_RESTART if held.cause == HoldCause.PEER_RESTART.name else HoldCause.UNOBSERVED
+        if cause is HoldCause.PEER_RESTART or is_new:
+            _hold_for_restart(s, (held.node,), max(0, min(held.seconds, longest)), cause)
 
 
 def remaining_holds(state: State) -> FrozenMap[int, Hold]:

@@ -10,7 +10,7 @@ from ocfs2_controld.core.events import MessageDelivered
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import TaggedMessage, apply, is_bound
-from ocfs2_controld.fence import coordinator
+from ocfs2_controld.fence import coordinator, machines
 from ocfs2_controld.group import echo
 from ocfs2_controld.group.eviction import handle_expel
 from ocfs2_controld.group.log import affected_groups, log_table_change
@@ -19,15 +19,18 @@ from protocol.frozen import replace
 from protocol.group import (
     CanFence,
     Expel,
+    Fenced,
     Goodbye,
     GroupTable,
     Identify,
     Leave,
     Refuse,
+    Slow,
     Started,
     Statement,
     Stopped,
     ViewMember,
+    Watching,
     Withdraw,
 )
 
@@ -44,6 +47,8 @@ def handle_message(s: Step, event: MessageDelivered) -> None:
                 handle_expel(s, event.sender, message)
             case Goodbye() if event.sender in s.state.channel.members:
                 s.state.clean |= {event.sender.node}
+                if (present := s.state.present.get(event.sender.node)) is not None:
+                    machines.disks_announced(s, present.life, ())
             case _:
                 _handle_tagged(s, event.sender, event.envelope.change, message)
 
@@ -78,6 +83,8 @@ def _handle_tagged(s: Step, sender: ViewMember, change: str | None, message: Tag
     elif isinstance(message, Leave | Withdraw):
         s.state.driver.member_left(s, sender.node, message)
     log_table_change(s, table, after, message)
+    if isinstance(message, Fenced):
+        machines.fence_delivered(s, message)
     s.dirty.update(affected_groups(message, table) | affected_groups(message, after))
 
 
@@ -91,3 +98,8 @@ def _note_about_sender(s: Step, table: GroupTable, present: Present, message: Ta
             s.state.announced = message.identity
     if isinstance(message, CanFence):
         coordinator.ability_announced(s, sender.node, message)
+    elif isinstance(message, Watching):
+        machines.disks_announced(s, present.life, message.disks)
+    elif isinstance(message, Slow) and message.fs in s.state.locals:
+        local = s.local(message.fs)
+        local.slow = local.slow.put(sender.node, message)

@@ -19,7 +19,7 @@ def log_table_change(s: Step, old: GroupTable, new: GroupTable, message: TaggedM
     fenced = set(new.fenced) - set(old.fenced)
     if isinstance(message, Fenced):
         # If the last group that needed the fence continues at once, the table has already dropped the record.
-        fenced |= {*proven_dead(message.life)} & {*needs_fence(old)}
+        fenced |= {*proven_dead(message)} & {*needs_fence(old)}
     for life in sorted(fenced):
         how = getattr(message, "how", "a newer boot of the node, or another member's table")
         s.do(log(Event.LIFE_FENCED, "warning", life=str(life), cause=how))

@@ -5,11 +5,12 @@ from collections.abc import Sequence
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineDown, EngineUp, Members, ShutdownAsked
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
+from ocfs2_controld.core import answers
 from ocfs2_controld.core.actions import AnswerShutdown
 from ocfs2_controld.core.cluster import Engine
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.fence import timing
+from ocfs2_controld.fence import handover, machines, timing
 from ocfs2_controld.group import eviction, quorum, stop
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Identify, Lost
@@ -40,6 +41,7 @@ def handle_engine_event(s: Step, event: EngineUp | EngineDown | Configured | Mem
                 votes=event.votes,
                 detection=event.detection,
             )
+            machines.nodelist_changed(s)
             s.do(log(Logged.CONFIGURED, nodes=[f"{n.number} {n.name} {n.address}" for n in event.nodes]))
             s.dirty.update(s.state.locals)
         case Members():
@@ -82,6 +84,7 @@ def _engine_up(s: Step, event: EngineUp) -> None:
         votes=event.votes,
         detection=event.detection,
     )
+    handover.engine_connected(s)
     timing.corosync_returned(s)
     if s.state.member in s.state.channel.expelled:
         # The Expel arrived before this daemon knew its nodeid, so it did not recognize itself as the target.
@@ -114,6 +117,7 @@ def _handle_members(s: Step, event: Members) -> None:
         quorate_since=since,
     )
     timing.members_changed(s, engine)
+    handover.members_reported(s)
     _note_forced_quorum(s, engine)
     if s.state.evictions:
         stay = set(event.members) - set(event.left)
@@ -198,12 +202,12 @@ def expel_silent_members(s: Step) -> None:
     """
     state = s.state
     silent = s.now - state.channel.since
-    if silent < state.settings.grace_seconds or state.channel.change is not None or state.reset is not None:
+    if state.channel.change is not None or state.reset is not None or s.now < answers.statement_deadline(state):
         return
     view, statements = state.view, state.channel.statements
     speaker = min(statements, key=lambda m: (statements[m].table is None, m), default=None)
     if view is None or speaker != state.member:
         return
     for m in view.members:
-        if m not in statements:
+        if m not in statements and not answers.expulsion_costs_quorum(state, m.node):
             eviction.expel(s, m, f"its ocfs2_controld has not answered for {silent:.0f} s")

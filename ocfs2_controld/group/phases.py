@@ -8,7 +8,9 @@ from errno import EPERM
 
 from libo2cb.events import Event, log
 from libo2cb.wording import shown
+from ocfs2_controld.core import answers
 from ocfs2_controld.core.events import Call as KernelCall
+from ocfs2_controld.core.fencing import MACHINES_MINOR
 from ocfs2_controld.core.filesystem import Details, Local, MountEvent, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -18,7 +20,7 @@ from ocfs2_controld.group.kernel_calls import ask_kernel, take_down
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.status.reasons import name_of, title
 from protocol.frozen import FrozenMap
-from protocol.group import Group, HaveLock, Join, Phase, Refuse, Stopped, Withdraw
+from protocol.group import Group, HaveLock, Join, Phase, Refuse, Slow, Stopped, Withdraw
 from protocol.identity import Life, NodeIdentity
 
 MAX_ERRNO = 4095
@@ -44,6 +46,7 @@ def settle(s: Step, fs: str) -> None:
         _tear_down,
         _send_join_or_leave,
         _answer,
+        _report_slow_call,
         _expel_unresponsive,
         _update_needed_locks,
     ):
@@ -245,6 +248,16 @@ def _start(s: Step, fs: str, g: Group) -> None:
     state.driver.start(s, fs, g)
 
 
+def _report_slow_call(s: Step, fs: str, local: Local, g: Group) -> None:
+    """Tell the other members that this node's START waits for its kernel, so that they give it more time."""
+    state, since = s.state, local.awaited_since
+    if since is None or s.now < since + answers.slow_after(state) or state.minor < MACHINES_MINOR:
+        return
+    owes = state.me in answers.missing_answers(g) and not answers.slow_report(state, fs, state.engine.local)
+    if owes and (call := state.driver.slow_call(state)):
+        s.send(Slow(fs, g.start, call))
+
+
 def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
     """Time the members that could answer and do not, and expel them after the grace time."""
     state, me = s.state, s.state.me
@@ -260,13 +273,16 @@ def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     if awaited is None or local.awaited_since is None or s.now < local.awaited_since + state.settings.grace_seconds:
         return
-    missing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
+    missing = answers.missing_answers(g)
     done = (x.node for x in g.members if x not in missing)
     if min(x.node for x in g.members) != state.engine.local and me.node != min(done, default=0):
         return
     for life in missing:
         here = state.present.get(life.node)
-        if life != me and here is not None and here.life == life:
+        overdue = s.now >= answers.answer_deadline(state, fs, life.node, local.awaited_since)
+        if life != me and here is not None and here.life == life and overdue:
+            if answers.expulsion_costs_quorum(state, life.node):
+                continue
             silent = s.now - local.awaited_since
             asked = "STOP" if stopping else "START"
             why = f"its ocfs2_controld has not answered the {asked} of {title(state, fs)} for {silent:.0f} s"

@@ -10,7 +10,9 @@ from typing import Final
 
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
-from ocfs2_controld.group.stop import stop_all, stop_group
+from ocfs2_controld.fence import storage
+from ocfs2_controld.group.stop import reset_node, stop_all, stop_group
+from protocol.frozen import replace
 from protocol.group import Group
 
 RUNS_WITHOUT_QUORUM: Final = 3
@@ -46,3 +48,14 @@ def stop_without_quorum(s: Step) -> None:
     for fs in state.locals:
         if any(x.node not in state.engine.members for x in state.group(fs).members):
             stop_group(s, fs, "quorum is lost")
+
+
+def reset_without_key(s: Step) -> None:
+    """Time the loss of quorum, and reset a node that may be writing although it was fenced."""
+    state, since = s.state, s.state.fencing.without_quorum_since
+    safe = state.engine.quorate or bool(excused_by(state))
+    if safe != (since is None):
+        state.fencing = replace(state.fencing, without_quorum_since=None if safe else s.now)
+    due = storage.keyless_deadline(state)
+    if due is not None and due <= s.now and any(local.region for local in state.locals.values()):
+        reset_node(s, "the storage has lost this node's key, and without quorum it cannot rule out that it was fenced")

@@ -13,7 +13,7 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
-from ocfs2_controld.core.fencing import FENCING_MINOR
+from ocfs2_controld.core.fencing import FENCING_MINOR, MACHINES_MINOR
 from ocfs2_controld.core.table import advance, pruned
 from ocfs2_controld.group.reconcile_group import (
     RUNS_ON,
@@ -122,7 +122,7 @@ def _distinct_tables(tables: Sequence[tuple[Statement, GroupTable]]) -> list[tup
 
 
 def _unseen(
-    tables: Sequence[tuple[Statement, GroupTable]], knows: Mapping[Life, StartName], absent: set[int]
+    tables: Sequence[tuple[Statement, GroupTable]], knows: Mapping[Life, StartName], absent: set[int], minor: int
 ) -> set[Life]:
     """Return the unknown boots of absent nodes that may be members of a group that no node here knows.
 
@@ -134,7 +134,7 @@ def _unseen(
     newest = max(knows.values())
     best = [(s, t) for s, t in tables if knows[s.life] == newest]
     sets = [set(t.unseen) | (_unknown(absent) if s.doubt else set()) for s, t in best]
-    return {x for x in set.intersection(*sets) if x.node in absent}
+    return {x for x in set.intersection(*sets) if x.node in absent and (x.unknown or minor < MACHINES_MINOR)}
 
 
 def _doubts(
@@ -151,6 +151,20 @@ def _doubts(
         return unseen - set(before.unseen), set()
     doubted = unseen if any(s.doubt for s in statements) else unseen - set(before.unseen)
     return doubted, _unknown(absent) if any(s.minority for s in statements) else doubted
+
+
+def _owed(statements: Sequence[Statement], known: Facts) -> set[Life]:
+    """Return the lost boots whose groups no table knows any more, and that every first mount waits for (rule `owed`).
+
+    Only C has F mounted. It is cut off and removed from the nodelist, and the daemons of A and B are replaced. Tables
+    that have made a START since then know better than the notes of a predecessor.
+    """
+    if known.minor < MACHINES_MINOR:
+        return set()
+    newest = max(map(_newest, statements))
+    best = (s for s in statements if _newest(s) == newest)
+    owed = {x for s in best for x in (s.table.unseen if s.table else s.inheritance.owed) if not x.unknown}
+    return {x for x in owed - known.fenced if x not in known.statements and not known.has_rebooted(x)}
 
 
 def _begun(view: View, statements: Sequence[Statement], minor: int) -> FrozenMap[Life, ViewMember]:
@@ -177,7 +191,7 @@ def _as_version_1_0(table: GroupTable) -> GroupTable:
     return replace(table, groups=table.groups.merge(newer)) if newer else table
 
 
-def _common_minor(statements: Iterable[Statement]) -> int:
+def lowest_minor(statements: Iterable[Statement]) -> int:
     """Return the minor version of the group protocol that all senders support."""
     try:
         return Handshake(()).lowest(s.blocks for s in statements)
@@ -203,16 +217,18 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
     configured = {n for s in statements for n in s.configured}
     absent = configured - set(at)
     claims = _claims(statements)
-    minor = _common_minor(statements)
+    minor = lowest_minor(statements)
     tables = [(s, s.table) for s in statements if s.table is not None]
     if minor < RUNS_ON:
         read = {id(t): _as_version_1_0(t) for _, t in tables}
         tables = [(s, read[id(t)]) for s, t in tables]
     with_table = {s.life: (s, t) for s, t in tables}
     distinct = _distinct_tables(tables)
+    inherited = [s.inheritance for s in statements if minor >= MACHINES_MINOR]
+    settled = frozenset(n for each in inherited for n in each.settled or ()) - at.keys()
     if tables:
         knows = {s.life: _newest(s) for s, _ in tables}
-        unseen = _unseen(tables, knows, absent)
+        unseen = _unseen(tables, knows, absent, minor)
         base = max(tables, key=lambda item: (knows[item[0].life], -item[0].life.node))
         fenced = {x for _, t in distinct for x in t.fenced}
         begun = _begun(view, statements, minor)
@@ -222,21 +238,23 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
         named = max(t.named for _, t in distinct)
     else:
         # Startup fencing: no daemon has a table, so each absent configured node may be writing (invariant 11).
-        unseen = doubted = _unknown(absent)
+        unseen = doubted = _unknown(absent - settled)
         fenced, before_first_mount, away, named = set(), set(), frozenset(), NO_START
         begun = EMPTY
     known = Facts(
         by_boot,
         claims,
         at,
-        fenced - doubted - before_first_mount,
+        (fenced | {x for each in inherited for x in each.fenced}) - doubted - before_first_mount,
         frozenset(begun),
         doubted,
         before_first_mount,
         away,
         minor,
         rules,
+        settled,
     )
+    unseen = unseen | _owed(statements, known)
     names = sorted({*claims, *(fs for _, t in distinct for fs in t.groups)})
     groups: dict[str, Group] = {}
     stale: set[Life] = set()
@@ -250,14 +268,19 @@ def reconcile(view: View, statements: Sequence[Statement], rules: Rules, alone: 
             seen = replace(known, away=frozenset(winner[0].away), doubted=set() if sure else doubted)
             g, out = reconcile_group(old, fs, seen, named.following(view.ring))
         else:
-            g, out = without_tables(fs, known, named.following(view.ring), sole=fs in alone.sole), ()
+            g, out = without_tables(fs, known, named.following(view.ring), sole=fs in alone.sole)
         named = max(named, g.start)
         groups[fs] = g
         stale.update(out)
-    dead = tuple(sorted(known.fenced))
-    for fs, g in groups.items():
-        groups[fs] = advance(g, dead, named.following(view.ring))
+    table = GroupTable(FrozenMap(groups), tuple(sorted(known.fenced)), tuple(sorted(unseen)), newest, named, begun)
+    return Outcome(name_of(statements), pruned(_advanced(table, view)), tuple(sorted(stale)), minor)
+
+
+def _advanced(table: GroupTable, view: View) -> GroupTable:
+    """Advance each group through the phases in which no answer is outstanding."""
+    groups, named, newest = {}, table.named, table.newest
+    for fs, g in table.groups.items():
+        groups[fs] = advance(g, table.fenced, named.following(view.ring))
         named = max(named, groups[fs].start)
         newest = max(newest, groups[fs].made)
-    table = GroupTable(FrozenMap(groups), dead, tuple(sorted(unseen)), newest, named, begun)
-    return Outcome(name_of(statements), pruned(table), tuple(sorted(stale)), minor)
+    return replace(table, groups=FrozenMap(groups), named=named, newest=newest)

@@ -4,9 +4,10 @@ reconcile.py picks the table with the newest information about the group. This m
 Statements: who is still a member, who is lost, whose claim is stale, and whether the group must STOP and START.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from ocfs2_controld.core.driver import Rules
+from ocfs2_controld.core.fencing import MACHINES_MINOR
 from protocol.frozen import frozen, replace
 from protocol.group import Claim, Group, GroupTable, Inside, Phase, StartName, Statement
 from protocol.identity import UNKNOWN_BOOT, Life
@@ -33,6 +34,7 @@ class Facts:
     away: frozenset[int]
     minor: int
     rules: Rules
+    settled: frozenset[int] = frozenset()
 
     @property
     def members_know_writers(self) -> bool:
@@ -45,6 +47,44 @@ class Facts:
         if statement is None or fs not in statement.claims:
             return False
         return statement.claims[fs].running or (self.minor >= RUNS_ON and statement.table is None)
+
+    def has_rebooted(self, life: Life) -> bool:
+        """Whether a member is a newer boot of this boot's machine (rule `machine`).
+
+        If nobody knows that machine, as beside an earlier release, its node id has to do.
+        """
+        newer = self.boots.get(life.node)
+        if newer is None or newer == life:
+            return False
+        now = self.statements[newer].machines.get(newer)
+        records = [s.machines[life] for s in self.statements.values() if life in s.machines]
+        if self.minor < MACHINES_MINOR or now is None or not records:
+            return True
+        same_id = all(x.id == now.id for x in records if x.id and now.id)
+        return same_id and any(x.name == now.name for x in records)
+
+    def linked_by(self, claimants: Iterable[Life], fs: str) -> set[Life]:
+        """The absent boots that the kernels of these restarted daemons still link (rule `linked`).
+
+        C is cut off and removed from the nodelist, and the daemons of A and B restart. Only their kernels know of C.
+        A node that is in the ring is only unseen so far: its daemon is probably being replaced as well.
+        """
+        found: set[Life] = set()
+        for claimant in claimants if self.minor >= MACHINES_MINOR else ():
+            if not (nodes := set(self.claims[fs][claimant].links)):
+                continue
+            found |= {Life(n, UNKNOWN_BOOT) for n in nodes - self.boots.keys() - self.settled}
+            statement = self.statements[claimant]
+            known = (x for x in statement.machines if x.node in nodes and x not in self.statements)
+            harmless = self.settled.union(statement.silent)
+            found |= {x for x in known if x.node not in harmless and not self.has_rebooted(x)}
+            # Their links may be gone already. The table keeps a fence on record only while a group has lost that boot.
+            found |= {x for x in statement.inheritance.fenced if x.node not in self.boots}
+        return found
+
+    def is_out(self, life: Life) -> bool:
+        """Whether a boot must not be a member, whatever it claims: its fence has begun or has succeeded."""
+        return self.doomed(life) or (self.minor >= MACHINES_MINOR and life in self.fenced)
 
     def doomed(self, life: Life) -> bool:
         """Whether a fence of this boot is in progress. It cannot be cancelled.
@@ -81,9 +121,8 @@ def _classify_members(g: Group, fs: str, known: Facts) -> tuple[list[Life], set[
             else:
                 members.append(x)
         elif here is not None:
-            # The node's own Statement shows a newer boot, so the older one is over.
             lost.add(x)
-            known.fenced.add(x)
+            known.fenced.update(filter(known.has_rebooted, (x,)))
         elif x.node in known.away and x in g.members:
             members.append(x)
             away.append(x)
@@ -106,7 +145,7 @@ def _stale_claims(
     for x in sorted(claims):
         if x in members:
             continue
-        if known.doomed(x):
+        if known.is_out(x):
             out.append(x)
         elif claims[x].inside is Inside.MEMBER:
             (unseen if Life(x.node, UNKNOWN_BOOT) in g.lost else out).append(x)
@@ -157,7 +196,9 @@ def reconcile_group(g: Group, fs: str, known: Facts, name: StartName) -> tuple[G
     members, lost, away = _classify_members(g, fs, known)
     out, unseen = _stale_claims(g, claims, members, known)
     members += unseen
-    lost |= _still_writing(g, out, known)
+    lost |= _still_writing(g, out, known) | known.linked_by(unseen, fs)
+    if awaited := {x.node for x in g.lost if x.unknown and x not in known.fenced}:
+        lost |= {x for x in known.linked_by(claims.keys() & members, fs) if x.node in awaited}
     if g.members or g.lost or g.queue or members:
         lost |= {x for x in known.doubted if x.node not in known.boots}
     if (g.joiner or g.queue or g.lost) and set(members) <= {g.joiner}:
@@ -234,12 +275,17 @@ def missed_nobody(winner: Statement, g: Group, fs: str, known: Facts) -> bool:
     return member and known.members_know_writers
 
 
-def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> Group:
+def without_tables(fs: str, known: Facts, name: StartName, *, sole: bool) -> tuple[Group, tuple[Life, ...]]:
     """Build a group when no daemon has a table: its claimants are its members, and every absent node may be one too.
 
     Rule `sole` is the exception: the only claimant is alone and links no other node. A link is removed only after a
-    fence or a leave, and a joiner writes only once every member has linked it.
+    fence or a leave, and a joiner writes only once every member has linked it. For the same reason the links are
+    enough if a claimant's predecessor was a member in this very ring.
     """
-    members = tuple(sorted(known.claims.get(fs, ())))
-    lost = () if sole and known.members_know_writers else tuple(sorted(known.doubted))
-    return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=members if known.minor >= RUNS_ON else ())
+    claimants = sorted(known.claims.get(fs, ()))
+    members, out = tuple(x for x in claimants if not known.is_out(x)), tuple(filter(known.is_out, claimants))
+    same_ring = any(known.statements[x].inheritance.settled is not None for x in members)
+    sure = known.members_know_writers and (sole or (same_ring and known.minor >= MACHINES_MINOR))
+    lost = tuple(sorted({*out, *known.linked_by(members, fs), *(() if sure else known.doubted)}))
+    unstopped = members if known.minor >= RUNS_ON else ()
+    return Group(members, lost, phase=Phase.RECOVER, start=name, unstopped=unstopped), out

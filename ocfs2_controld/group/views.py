@@ -6,21 +6,21 @@ a Statement. When all have been delivered the change is complete, and other mess
 
 from libo2cb.engine.port import ChannelMember, ChannelMembers, ChannelRing, Reason
 from libo2cb.events import Event, log
-from ocfs2_controld.core import votes
+from ocfs2_controld.core import crossing, votes
 from ocfs2_controld.core.cluster import Eviction, Present
 from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.votes import in_doubt
-from ocfs2_controld.fence import coordinator, storage, timing
+from ocfs2_controld.fence import coordinator, handover, machines, timing
 from ocfs2_controld.group import absence, node_locks, quorum
 from ocfs2_controld.group.compatibility import find_incompatible, own_blocks
 from ocfs2_controld.group.log import log_table_change
-from ocfs2_controld.group.reconcile import NOT_ALONE, Alone, reconcile
+from ocfs2_controld.group.reconcile import NOT_ALONE, Alone, lowest_minor, reconcile
 from ocfs2_controld.group.reconcile_group import RUNS_ON
 from ocfs2_controld.group.stop import exit_daemon, is_running, reset_node, stop_all, stop_groups_of
 from protocol.frozen import EMPTY, FrozenMap, replace
-from protocol.group import Claim, GroupTable, Inside, Statement, View, ViewMember
+from protocol.group import MINOR, Claim, GroupTable, Inside, Statement, View, ViewMember
 from protocol.handshake import program_of, started_of
 
 DEVICE_SECONDS = 2.0
@@ -89,7 +89,13 @@ def ring_changed(s: Step, event: ChannelRing) -> None:
     minority = not set(configured) <= set(event.nodes) and not votes.is_majority(engine, event.nodes)
     early = channel.early if channel.ring is None else EMPTY
     s.state.channel = replace(
-        channel, ring=event.ring, expelled=frozenset(), ignoring=frozenset(), doubt=doubt, minority=minority
+        channel,
+        ring=event.ring,
+        nodes=event.nodes,
+        expelled=frozenset(),
+        ignoring=frozenset(),
+        doubt=doubt,
+        minority=minority,
     )
     begin_exchange(s)
     for sender, statement in sorted(early.items()):
@@ -119,7 +125,8 @@ def _claims(state: State) -> FrozenMap[str, Claim]:
             # others have recovered.
             continue
         elif local.region and not joining and local.usage is not Usage.IDLE:
-            claims[fs] = Claim(Inside.MEMBER, is_running(state, fs), local.started)
+            found = tuple(sorted(node for node, life in local.links.items() if life is None))
+            claims[fs] = Claim(Inside.MEMBER, is_running(state, fs), local.started, found)
         elif joining and local.region and state.me in g.members:
             # The join has finished, and the client is about to be answered.
             claims[fs] = Claim(Inside.MEMBER, local.running, local.started)
@@ -159,7 +166,7 @@ def send_statement(s: Step) -> None:
     identity = state.identity
     if identity is None or is_checking_devices(state, s.now):
         return
-    if (due := storage.statement_due(state)) is not None and s.now < due:
+    if (due := crossing.statement_due(state)) is not None and s.now < due:
         return
     state.announced = identity
     if channel.doubt:
@@ -173,12 +180,17 @@ def send_statement(s: Step) -> None:
         blocks=own_blocks(state, identity),
         # A node whose id the kernel cannot hold has never written, so a first mount does not fence it.
         configured=tuple(n.number for n in state.engine.nodes if 0 < n.number <= state.driver.rules.limits.max_node),
-        table=storage.table_for_statement(state),
+        table=crossing.table_for_statement(state),
         claims=_claims(state),
         away=tuple(sorted(state.away)),
         doubt=channel.doubt,
         minority=channel.minority,
         keyless=tuple(sorted(state.fencing.keyless or ())),
+        machines=machines.for_statement(state, identity, view),
+        silent=tuple(sorted(set(channel.nodes) - {m.node for m in view.members})),
+        holds=timing.holds_for_statement(state, s.now),
+        inheritance=handover.for_statement(state, view),
+        patient=crossing.is_patient(state),
     )
     state.channel = replace(channel, statement_sent=True, count=channel.count + 1)
     s.messages.append(statement)
@@ -273,12 +285,14 @@ def _complete_change(s: Step, view: View) -> None:
     if state.driver.rules.locks_per_boot:
         node_locks.release_for_new_boots(s, {x.life for x in statements} - {p.life for p in state.present.values()})
     old, state.table, state.minor = state.table, outcome.table, outcome.minor
-    state.present = FrozenMap({m.node: _present(m, x) for m, x in sorted(state.channel.statements.items())})
+    state.present = FrozenMap(
+        {m.node: _present(m, x, outcome.minor) for m, x in sorted(state.channel.statements.items())}
+    )
     state.last_ring = state.last_ring.merge(dict.fromkeys(state.present, view.ring))
     still = {x.node for g in outcome.table.groups.values() for x in g.away}
     state.away = FrozenMap({n: state.away.get(n, s.now) for n in sorted(still)})
     state.channel = replace(state.channel, change=outcome.change, doubt=False, minority=False)
-    coordinator.change_completed(s, statements)
+    coordinator.change_completed(s, statements, is_first=old is None)
     why = "other nodes have recovered it, or are fencing it"
     must_go = {life.node: Eviction(s.now + EVICT_SECONDS, why, daemon=False) for life in outcome.stale}
     state.evictions = FrozenMap({**{n: out for n, out in state.evictions.items() if n not in state.present}, **must_go})
@@ -291,7 +305,7 @@ def _complete_change(s: Step, view: View) -> None:
         reset_node(s, "other nodes have recovered this node, or are fencing it: it must be reset to rejoin")
 
 
-def _present(member: ViewMember, statement: Statement) -> Present:
+def _present(member: ViewMember, statement: Statement, common_minor: int) -> Present:
     return Present(
         member,
         statement.life,
@@ -299,4 +313,5 @@ def _present(member: ViewMember, statement: Statement) -> Present:
         statement.incarnation,
         program_of(statement.blocks),
         started_of(statement.blocks),
+        MINOR if common_minor >= MINOR else lowest_minor([statement]),
     )

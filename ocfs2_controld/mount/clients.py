@@ -17,12 +17,12 @@ from ocfs2_controld.core.filesystem import Details, MountEvent, Role, Session
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.fence.machines import fenced_message
 from ocfs2_controld.fence.requests import fence_now
 from ocfs2_controld.mount.limits import check_limits
 from ocfs2_controld.mount.requests import answer_unmount
-from ocfs2_controld.status.reasons import wrong_cluster
+from ocfs2_controld.status.reasons import name_of, wrong_cluster
 from protocol.client import ClientMessage, Fence, Fenced, Mount, MountResult, Replace, Unmount
-from protocol.group import Fenced as FencedMessage
 from protocol.identity import Life
 
 FSTYPE = "ocfs2"
@@ -196,8 +196,8 @@ def _lost_lives(state: State, node: str, life: str) -> list[Life]:
     A name takes precedence over a nodeid, because one node's name may be another's nodeid.
     """
     asked = _unfenced(state)
-    named = {n.number for n in state.engine.nodes if n.name == node}
-    lives = [x for x in asked if x.node in named or (not named and node in (state.engine.name(x.node), str(x.node)))]
+    is_name = any(n.name == node for n in state.engine.nodes)
+    lives = [x for x in asked if name_of(state, x) == node or (not is_name and node == str(x.node))]
     return lives if life in ("", "-", "*") else [x for x in lives if life in (str(x), x.boot)]
 
 
@@ -232,7 +232,7 @@ def acknowledged(s: Step, event: Acknowledged) -> None:
 def _acknowledge(s: Step, lives: list[Life], uid: int) -> None:
     for life in lives:
         s.do(log(Event.ACKNOWLEDGED, "warning", life=str(life), uid=uid))
-        s.send(FencedMessage(life, f"acknowledged by uid {uid}"))
+        s.send(fenced_message(s.state, life, f"acknowledged by uid {uid}"))
 
 
 def _replace(s: Step, event: ClientEvent) -> None:

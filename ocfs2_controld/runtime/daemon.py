@@ -25,6 +25,7 @@ from ocfs2_controld.core.plugin import PluginSpec
 from ocfs2_controld.mount.clients import REPLACED
 from ocfs2_controld.runtime.client_server import ClientServer
 from ocfs2_controld.runtime.executor import BatchedAction, Components, Executor, batch_kernel_calls
+from ocfs2_controld.runtime.handover_file import HandoverFile
 from ocfs2_controld.runtime.mount_table import MountMonitor
 from ocfs2_controld.runtime.ordering_client import OrderingClient
 from ocfs2_controld.runtime.plugin_host import PluginHost
@@ -51,6 +52,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
         self._state = begin(settings(config, ports.driver.driver, logger))
         self._results: list[ev.Event] = []
         self._worker = Worker("kernel")
+        self._handover = HandoverFile(config.sockets.run, logger)
         self._mounts = MountMonitor(ports.volumes, self._worker.do, logger.write, sources=ports.driver.needs_sources)
         self._queries = QueryHandler(config.kernel.driver, logger, lambda: self._state, self.now, config.fencing.kind)
         self._clients = ClientServer(
@@ -82,6 +84,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
 
         An unreadable mount table fails the start: treating it as empty would tear down active mount groups.
         """
+        self._state = begin(self._state.settings, await self._handover.read(self._epoch))
         mounts = await self._mounts.read()
         # Probe before listing the regions, because a probe that was killed leaves one behind.
         refused = await self._worker.do(self._refusal)
@@ -108,6 +111,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
         self._tasks.close()
         await self._clients.finish()
         await self._plugins.close()
+        await self._handover.close()
         await self._ports.driver.close(
             for_good=self._code not in (None, EXIT_REPLACED) and self._state.shutdown != REPLACED
         )
@@ -170,6 +174,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
         self._state, actions = step(self._state, now, events)
         self._queries.update(now)
         self._plugins.update(self._state)
+        self._handover.update(self._state)
         yield from batch_kernel_calls(actions)
         self._clients.resume_after(events)
         self._manager.schedule_update()

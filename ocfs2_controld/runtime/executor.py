@@ -122,7 +122,8 @@ class Executor:
                 ports.driver.watch_process(pid, started)
             case do.RunFence():
                 requested = action.life in state.fences and state.fences[action.life].requested
-                parts.tasks.fence(action, state.engine, requested=requested)
+                mounted = any(local.region for local in state.locals.values())
+                parts.tasks.fence(action, state.engine, requested=requested, mounted=mounted)
             case do.AnswerShutdown(question, allow, reason):
                 ports.membership.answer_shutdown(question, allow, reason)
             case do.Evict(node, why):

@@ -1,9 +1,12 @@
 """The daemon's interfaces to the outside, and the state machine's view of the configuration."""
 
+import hashlib
 import os
 import time
+from pathlib import Path
+from typing import Final
 
-from libo2cb.choose import choose_setup, lock_protocol
+from libo2cb.choose import choose_setup, in_sandbox, lock_protocol
 from libo2cb.config import Config
 from libo2cb.daemon.cli import VERSION
 from libo2cb.daemon.logs import Logger
@@ -16,6 +19,8 @@ from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.runtime.mount_table import Volumes
 from protocol.frozen import frozen
 from protocol.handshake import standard
+
+MACHINE_ID: Final = Path("/etc/machine-id")
 
 
 @frozen
@@ -61,5 +66,15 @@ def settings(config: Config, driver: Driver, logger: Logger) -> Settings:
         join_seconds=config.timeouts.join,
         survivor=config.fencing.survivor or "",
         fence_delay_seconds=config.fencing.survivor_delay,
+        machine=_machine(config),
         fence_attempt=method_for(config.fencing).description.attempt,
     )
+
+
+def _machine(config: Config) -> str:
+    """Identify this machine across its boots. systemd asks that the machine id itself never leaves it."""
+    try:
+        identity = os.fsencode(str(config.kernel.root)) if in_sandbox(config) else MACHINE_ID.read_bytes().strip()
+    except OSError:
+        return ""
+    return hashlib.sha256(b"ocfs2_controld " + identity).hexdigest()[:16] if identity else ""

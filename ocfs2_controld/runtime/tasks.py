@@ -66,9 +66,10 @@ class BackgroundTasks:
         """Find out whether anybody still uses a device; see Volumes.busy."""
         self._spawn(self._check_device(fs, path, device))
 
-    def fence(self, fence: RunFence, engine: Engine, *, requested: bool = False) -> None:
-        """Fence a node by the configured method; `requested` if an operator has asked for it."""
+    def fence(self, fence: RunFence, engine: Engine, *, requested: bool = False, mounted: bool = False) -> None:
+        """Fence a node by the configured method; `requested` by an operator, and `mounted` if we have a region."""
         context = FenceContext.of(self._config, engine.local, engine.nodes, engine.members)
+        context = replace(context, target_watches=fence.watches, mounted=mounted, two_node=engine.two_node)
         self._spawn(self._fence(fence, context, check_vote=not requested and rests_on_device(engine)))
 
     def leave(self, channel: ChannelPort) -> None:

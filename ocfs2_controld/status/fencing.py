@@ -5,10 +5,14 @@ import shlex
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import FencePhase
 from ocfs2_controld.core.fencing import Hold, HoldCause
+from ocfs2_controld.core.machines import is_displaced, name_of
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
 from protocol.frozen import frozen
 from protocol.identity import Life
+
+_JOIN_DELAYS = (HoldCause.QUORUM_REGAINED, HoldCause.UNOBSERVED)
 
 
 @frozen
@@ -21,31 +25,51 @@ class FenceDelay:
 
 def fence_delay(state: State, life: Life, now: float) -> FenceDelay | None:
     """Return what holds back the fence of this boot; None if it is in progress or only awaits its normal turn."""
-    name, obstacle = state.engine.name(life.node), state.fencing.fence_obstacle
+    name, obstacle = name_of(state, life), state.fencing.fence_obstacle
     if obstacle is not None and state.fencing.self_fenced:
         return FenceDelay(obstacle.why, obstacle.do)
     if not state.has_quorum or _under_way(state, life):
         return None
+    if is_displaced(state, life):
+        why = f"another machine has taken the name or address of {name}, and the one that failed may still write"
+        return FenceDelay(why, f"power the former {name} off, then: ocfs2_ctl fence ack {shlex.quote(name)}")
     manual = state.settings.fencing is FencingKind.MANUAL
     hold = state.hold_on(life.node)
     # The join delay has its own messages, and never delays the request for an acknowledgement.
-    join_delay = hold is not None and hold.cause is HoldCause.QUORUM_REGAINED and (manual or life.unknown)
+    join_delay = hold is not None and hold.cause in _JOIN_DELAYS and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
         return FenceDelay(_hold_reason(state, life, hold, now))
     if life.node in state.last_ring and (until := state.grace_ends(life.node, now)) > now:
         deadline = _deadline(state, life, until, now)
         return FenceDelay(f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
-    if manual:
-        return None
     if votes.votes_lowered(state):
         why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
         do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
         if state.settings.fencing is FencingKind.COMMAND:
             do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
         return FenceDelay(why, do)
-    if obstacle is not None and state.fencer in (0, state.engine.local):
+    if obstacle is not None and not manual and state.fencer in (0, state.engine.local):
         return FenceDelay(f"this node cannot fence {name}: {obstacle.why}", obstacle.do)
     return None
+
+
+def is_deferred(state: State, life: Life, now: float) -> bool:
+    """Whether nothing waits for the fence of this unseen node. The next first mount starts it, without an operator."""
+    table = state.table
+    if table is None or life not in table.unseen or state.settings.fencing is FencingKind.MANUAL:
+        return False
+    wanted = any(x.node == life.node for x in needs_fence(table)) or any(state.driver.pending_mounts(state))
+    since = state.engine.quorate_since if state.has_quorum else None
+    due = (
+        since is not None and since + state.settings.join_delay_seconds <= now and fence_delay(state, life, now) is None
+    )
+    return due and not wanted and life.node not in state.engine.members
+
+
+def deferred_notes(state: State, now: float) -> list[str]:
+    """One note for each node whose fence is deferred."""
+    names = {name_of(state, x) for x in (state.table.unseen if state.table else ()) if is_deferred(state, x, now)}
+    return [f"{name} is absent, and is fenced before the next first mount of a volume" for name in sorted(names)]
 
 
 def _under_way(state: State, life: Life) -> bool:
@@ -55,11 +79,12 @@ def _under_way(state: State, life: Life) -> bool:
 
 
 def _hold_reason(state: State, life: Life, hold: Hold, now: float) -> str:
-    name = state.engine.name(life.node)
+    name = name_of(state, life)
     cause = {
         HoldCause.PEER_RESTART: f"{name}'s corosync was stopped",
         HoldCause.OWN_RESTART: f"{name} has not been seen since corosync was restarted here",
         HoldCause.QUORUM_REGAINED: f"{name} was lost together with quorum",
+        HoldCause.UNOBSERVED: f"{name} has not been seen since ocfs2_controld was restarted",
     }[hold.cause]
     return f"{cause}; {_deadline(state, life, hold.until, now)} unless it comes back first"
 

@@ -7,10 +7,11 @@ import re
 from collections.abc import Iterable, Iterator
 
 from libo2cb.wording import shown
-from ocfs2_controld.core import votes
+from ocfs2_controld.core import answers, crossing, votes
 from ocfs2_controld.core.cluster import Fence, FencePhase
 from ocfs2_controld.core.driver import Condition
 from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.machines import name_of as name_of  # noqa: PLC0414 (used with the other wordings)
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.status.fencing import fence_delay
@@ -26,11 +27,6 @@ def title(state: State, fs: str) -> str:
 def wrong_cluster(volume: str, ours: str) -> str:
     """Return the error message for a volume of another cluster."""
     return f"Invalid cluster name: the volume belongs to cluster {volume}, this node to {ours}"
-
-
-def name_of(state: State, life: Life) -> str:
-    """Return the display name of the node that this boot belongs to."""
-    return node_name(state, life.node)
 
 
 def node_name(state: State, number: int) -> str:
@@ -66,6 +62,8 @@ def exchange_wait(state: State) -> str:
         missing = [m.node for m in view.members if m not in channel.statements] if view else []
         if channel.statement_sent and state.member.node in missing:
             return "the membership layer: it has not delivered this node's messages"
+        if crossing.statement_due(state) is not None:
+            return "the end of the fence call that this node began before the network came back"
         if missing:
             return f"an answer from ocfs2_controld on {', '.join(state.engine.name(n) for n in missing)}"
     return ""
@@ -141,7 +139,7 @@ def fence_wait(state: State, life: Life, now: float) -> str:
 
 
 def _own_fence_wait(state: State, fence: Fence, life: Life, unseen: str, now: float) -> str:
-    name = state.engine.name(life.node)
+    name = name_of(state, life)
     attempt = f"{state.settings.fence_attempt} for {name}"
     match fence.phase:
         case FencePhase.ANNOUNCED:
@@ -253,7 +251,9 @@ def _answers_wait(state: State, fs: str, g: Group) -> str:
         return f"the node-entry locks on {names(state, holders)}{ask}"
     if silent := votes.unacknowledged(state, fs):
         return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
-    return f"START of {title(state, fs)} on {names(state, missing)}" if missing else ""
+    reports = ((x, answers.slow_report(state, fs, x.node)) for x in missing)
+    slow = "".join(f"; the kernel of {name_of(state, x)} is busy with {shown(y.call)}" for x, y in reports if y)
+    return f"START of {title(state, fs)} on {names(state, missing)}{slow}" if missing else ""
 
 
 def _cluster_wait(state: State, now: float) -> str:

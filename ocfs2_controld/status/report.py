@@ -34,12 +34,13 @@ from ocfs2_controld.core.events import NOT_CHECKED
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
+from ocfs2_controld.core.votes import votes_lowered
 from ocfs2_controld.status import reasons, remedies
-from ocfs2_controld.status.fencing import fence_delay
+from ocfs2_controld.status.fencing import deferred_notes, fence_delay, is_deferred
 from ocfs2_controld.status.reasons import name_of, node_name, one_per_node, unfenced, who_fences
 from ocfs2_controld.status.waits import waits
+from protocol.group import MINOR, Phase
 from protocol.group import Group as TableGroup
-from protocol.group import Phase
 from protocol.identity import Life
 
 MemberPhase: TypeAlias = Literal["running", "stopping", "stopped", "started", "away"]
@@ -108,15 +109,16 @@ def build(state: State, now: float, facts: Facts) -> Ocfs2Report:
         waits=_waits(state, now),
         signals_refused=dict(facts.signals),
         violations=_violations(state, facts),
-        notes=(*facts.notes, *state.driver.warnings(state)),
+        notes=(*facts.notes, *state.driver.warnings(state), *deferred_notes(state, now)),
         driver=facts.driver,
         freezes=traits(facts.driver).stop_freezes,
         fencing=METHODS[facts.fence_method or state.settings.fencing.name.lower()].description,
         o2cb=state.locks.connected,
+        votes_lowered=votes_lowered(state),
         survives_corosync_restart=_survives_restart(state),
         groups=_groups(state, now, facts),
         nodes=_peers(state, now, facts),
-        unfenced=tuple(_lost(state, x, now, facts) for x in (state.table.unseen if state.table else ())),
+        unfenced=tuple(_lost(state, x, now, facts) for x in one_per_node(state.table.unseen if state.table else ())),
         last_death=_last_death(state, now, facts),
         live_regions=sum(local.region for local in state.locals.values()),
         barred=_join_block(state, 0.0 if facts.blocked_since is None else now - facts.blocked_since),
@@ -390,6 +392,7 @@ def _lost(state: State, life: Life, now: float, facts: Facts) -> Lost:
         attempts=attempts,
         last_error=error,
         next_try=due,
+        deferred=is_deferred(state, life, now),
         held=hold.why if hold else None,
         do=(hold.do or None) if hold else None,
     )
@@ -418,6 +421,7 @@ def _peer(state: State, number: int, now: float, facts: Facts) -> PeerDaemon:
         number=number,
         life=life_text(state.me) if mine else life_text(here.life) if here is not None else None,
         version=facts.process.version if mine else (here.program or None) if here is not None else None,
+        earlier_release=here is not None and here.minor < MINOR,
         up=None if up is None else max(0.0, up),
         up_at_least=up is not None and not mine and here is not None and not here.started,
         away=None if since is None or up is not None else max(0.0, now - since),

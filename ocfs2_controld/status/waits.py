@@ -6,7 +6,7 @@ from typing import Final
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
 from libo2cb.wording import shown
-from ocfs2_controld.core import votes
+from ocfs2_controld.core import answers, votes
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
@@ -85,6 +85,7 @@ def waits(state: State, now: float) -> tuple[Wait, ...]:
     return (
         *_engine_waits(state, now),
         *_fence_waits(state, now),
+        *_expulsion_waits(state, now),
         *_eviction_waits(state, now),
         *_absent_daemon_waits(state, now),
         *(wait for fs, local in sorted(state.locals.items()) for wait in _filesystem_waits(state, fs, local, now)),
@@ -110,6 +111,15 @@ def _fence_waits(state: State, now: float) -> Iterator[Wait]:
         since = fence.since if fence is not None else state.channel.since
         why, do = fence_wait(state, life, now), remedies.for_fence(state, life, now)
         yield Wait(f"fencing of {name_of(state, life)}", since, why, do, "", life.node)
+
+
+def _expulsion_waits(state: State, now: float) -> Iterator[Wait]:
+    for node, due in sorted(dict(answers.overdue(state, now)).items()):
+        if answers.expulsion_costs_quorum(state, node):
+            name = state.engine.name(node)
+            why = f"ocfs2_controld on {name} does not answer, but without its vote the others would have no quorum"
+            do = f"see ocfs2_ctl status on {name}, and restart its daemons or reboot it"
+            yield Wait(f"{name} is not expelled yet", due, why, do, "", node)
 
 
 def _eviction_waits(state: State, now: float) -> Iterator[Wait]:

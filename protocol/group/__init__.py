@@ -32,6 +32,17 @@ of an unknown message, so new messages are sent only in such a change. In 1.3:
 - A Statement's `keyless` cancels the pending fences begun by nodes that have lost access to the storage.
 - Joins are acknowledged with every driver, not only with dlm (ocfs2_controld/group/echo.py).
 - A daemon delays the fence of a node whose corosync was stopped.
+
+Version 1.4 keeps fencing right while the cluster is changed. Its messages Watching and Slow, and its rules for the
+table, are used only in a change in which all members support it. In 1.4:
+
+- A Statement's `machines` say which machine each boot belongs to. A newer boot ends an older one only if it is the same
+  machine, and a Fenced with `replaced` says nothing of the machine that has the node id now.
+- A restarted daemon states the `links` of its kernel, and an `inheritance` from its predecessor.
+- A fenced boot never becomes a member again.
+- `holds` reach the daemons that did not see their cause.
+- Of two nodes, a `patient` one waits for the other's fence call to end (ocfs2_controld/core/crossing.py).
+- Watching updates the sbd disks in the sender's machine. Slow gives the sender more time for a START.
 """
 
 from protocol.group.codec import (
@@ -47,6 +58,7 @@ from protocol.group.codec import (
     encode,
 )
 from protocol.group.messages import (
+    NO_INHERITANCE,
     CanFence,
     Claim,
     Envelope,
@@ -57,17 +69,22 @@ from protocol.group.messages import (
     Goodbye,
     GroupMessage,
     HaveLock,
+    Held,
     Identify,
+    Inheritance,
     Inside,
     Join,
     Leave,
     Lost,
+    Machine,
     Message,
     Refuse,
+    Slow,
     Started,
     Statement,
     Stopped,
     View,
+    Watching,
     Withdraw,
 )
 from protocol.group.table import NO_START, NOBODY, Group, GroupTable, Phase, StartName, ViewMember
@@ -80,6 +97,7 @@ __all__ = [
     "MAX_PIECE",
     "MINOR",
     "NOBODY",
+    "NO_INHERITANCE",
     "NO_START",
     "Assembler",
     "BadEnvelope",
@@ -95,21 +113,26 @@ __all__ = [
     "GroupMessage",
     "GroupTable",
     "HaveLock",
+    "Held",
     "Identify",
+    "Inheritance",
     "Inside",
     "Join",
     "Json",
     "Leave",
     "Lost",
+    "Machine",
     "Message",
     "Phase",
     "Refuse",
+    "Slow",
     "StartName",
     "Started",
     "Statement",
     "Stopped",
     "View",
     "ViewMember",
+    "Watching",
     "Withdraw",
     "encode",
 ]

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from protocol.frozen import FrozenMap
 from protocol.group.messages import (
+    NO_INHERITANCE,
     CanFence,
     Claim,
     Envelope,
@@ -17,23 +18,28 @@ from protocol.group.messages import (
     FenceFailed,
     Goodbye,
     HaveLock,
+    Held,
     Identify,
+    Inheritance,
     Inside,
     Join,
     Leave,
     Lost,
+    Machine,
     Message,
     Refuse,
+    Slow,
     Started,
     Statement,
     Stopped,
     View,
+    Watching,
     Withdraw,
 )
 from protocol.group.table import Group, GroupTable, Phase, StartName, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring, life
 
-MAJOR, MINOR = 1, 3
+MAJOR, MINOR = 1, 4
 MAX_PIECE = 64 * 1024
 """Maximum size of one piece of an envelope, in bytes."""
 MAX_DOCUMENT = 64 * 1024 * 1024
@@ -113,6 +119,31 @@ def _packed(t: GroupTable) -> str:
     return json.dumps(_table(t), separators=(",", ":"), sort_keys=True)
 
 
+def machines_to_json(machines: Mapping[Life, Machine]) -> Json:
+    """Encode the machines of some boots."""
+    return [[_life(x), m.name, m.address, m.id, m.watches, m.displaced] for x, m in sorted(machines.items())]
+
+
+def inheritance_to_json(inheritance: Inheritance) -> Json:
+    """Encode an inheritance."""
+    return [_lives(inheritance.owed), _lives(inheritance.fenced), inheritance.settled]
+
+
+def _optional(w: Statement) -> dict[str, Json]:
+    """The fields that later versions have added. Each is left out when it is empty."""
+    fields = {
+        "minority": w.minority,
+        "keyless": w.keyless,
+        "links": {fs: c.links for fs, c in sorted(w.claims.items()) if c.links},
+        "machines": machines_to_json(w.machines),
+        "silent": w.silent,
+        "holds": [[x.node, x.seconds, x.cause] for x in w.holds],
+        "inheritance": w.inheritance != NO_INHERITANCE and inheritance_to_json(w.inheritance),
+        "patient": w.patient,
+    }
+    return {name: value for name, value in fields.items() if value}
+
+
 def _message(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one short case per message type)
     match w:
         case Statement():
@@ -128,8 +159,7 @@ def _message(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one short c
                 "claims": {fs: [c.inside.value, c.running, _start(c.started)] for fs, c in sorted(w.claims.items())},
                 "away": list(w.away),
                 "doubt": w.doubt,
-                **({"minority": True} if w.minority else {}),
-                **({"keyless": list(w.keyless)} if w.keyless else {}),
+                **_optional(w),
             }
         case Expel():
             return {"view": _view(w.view), "member": [w.member.node, w.member.pid], "cause": w.cause}
@@ -144,7 +174,11 @@ def _message(w: Message) -> dict[str, Json]:  # noqa: C901, PLR0912 (one short c
         case Stopped() | Started():
             return {"fs": w.fs, "start": _start(w.start)}
         case Fenced():
-            return {"life": _life(w.life), "how": w.how}
+            return {"life": _life(w.life), "how": w.how, **({"replaced": True} if w.replaced else {})}
+        case Watching():
+            return {"disks": w.disks}
+        case Slow():
+            return {"fs": w.fs, "start": _start(w.start), "call": w.call}
         case FenceBegun():
             return {"life": _life(w.life), "by": [w.by.node, w.by.pid]}
         case FenceFailed():
@@ -265,9 +299,43 @@ def _to_begun(value: Json) -> tuple[Life, ViewMember]:
     return _to_life(life), _to_member(by)
 
 
-def _to_claim(value: Json) -> Claim:
+def _to_nodes(value: Json) -> tuple[int, ...]:
+    return tuple(_is_int(n) for n in _few(_is_list(value), "nodes", MAX_LIVES))
+
+
+def _to_claim(value: Json, links: Json) -> Claim:
     inside, running, started = _is_list(value, 3)
-    return Claim(Inside(_is_text(inside)), _is_bool(running), _to_start(started))
+    return Claim(Inside(_is_text(inside)), _is_bool(running), _to_start(started), _to_nodes(links))
+
+
+def _to_claims(value: Json, links: Mapping[str, Json]) -> dict[str, Claim]:
+    return {fs: _to_claim(c, links.get(fs, [])) for fs, c in _few(_is_map(value), "claims", MAX_GROUPS).items()}
+
+
+def _to_disks(value: Json) -> tuple[str, ...]:
+    return tuple(_is_text(disk) for disk in _few(_is_list(value), "disks", MAX_LIVES))
+
+
+def _to_machine(value: Json) -> tuple[Life, Machine]:
+    life, name, address, machine, watches, displaced = _is_list(value, 6)
+    disks = None if watches is None else _to_disks(watches)
+    return _to_life(life), Machine(_is_text(name), _is_text(address), _is_text(machine), disks, _is_bool(displaced))
+
+
+def machines_from_json(value: Json) -> FrozenMap[Life, Machine]:
+    """Decode the machines of some boots. Raises BadEnvelope."""
+    return FrozenMap(dict(map(_to_machine, _few(_is_list(value), "machines", MAX_LIVES))))
+
+
+def inheritance_from_json(value: Json) -> Inheritance:
+    """Decode an inheritance. Raises BadEnvelope."""
+    owed, fenced, settled = _is_list(value, 3)
+    return Inheritance(_to_lives(owed), _to_lives(fenced), None if settled is None else _to_nodes(settled))
+
+
+def _to_held(value: Json) -> Held:
+    node, seconds, cause = _is_list(value, 3)
+    return Held(_is_int(node), _is_int(seconds), _is_text(cause))
 
 
 def _to_statement(v: Mapping[str, Json]) -> Statement:
@@ -278,13 +346,18 @@ def _to_statement(v: Mapping[str, Json]) -> Statement:
         nonce=_is_text(v["nonce"]),
         identity=_to_identity(v["identity"]),
         blocks=bytes.fromhex(_is_text(v["blocks"])),
-        configured=tuple(_is_int(n) for n in _few(_is_list(v["configured"]), "nodes", MAX_LIVES)),
+        configured=_to_nodes(v["configured"]),
         table=None if v["table"] is None else _unpacked(_is_text(v["table"])),
-        claims=FrozenMap({fs: _to_claim(c) for fs, c in _few(_is_map(v["claims"]), "claims", MAX_GROUPS).items()}),
-        away=tuple(_is_int(n) for n in _few(_is_list(v["away"]), "nodes", MAX_LIVES)),
+        claims=FrozenMap(_to_claims(v["claims"], _is_map(v.get("links", {})))),
+        away=_to_nodes(v["away"]),
         doubt=_is_bool(v["doubt"]),
         minority=_is_bool(v.get("minority", False)),
-        keyless=tuple(_is_int(n) for n in _few(_is_list(v.get("keyless", [])), "nodes", MAX_LIVES)),
+        keyless=_to_nodes(v.get("keyless", [])),
+        machines=machines_from_json(v.get("machines", [])),
+        silent=_to_nodes(v.get("silent", [])),
+        holds=tuple(map(_to_held, _few(_is_list(v.get("holds", [])), "holds", MAX_LIVES))),
+        inheritance=inheritance_from_json(v["inheritance"]) if "inheritance" in v else NO_INHERITANCE,
+        patient=_is_bool(v.get("patient", False)),
     )
 
 
@@ -298,7 +371,9 @@ _READERS: dict[str, Callable[[Mapping[str, Json]], Message]] = {
     "refuse": lambda v: Refuse(_is_text(v["fs"]), _to_life(v["joiner"]), _is_int(v["errno"]), _is_text(v["reason"])),
     "stopped": lambda v: Stopped(_is_text(v["fs"]), _to_start(v["start"])),
     "started": lambda v: Started(_is_text(v["fs"]), _to_start(v["start"])),
-    "fenced": lambda v: Fenced(_to_life(v["life"]), _is_text(v["how"])),
+    "fenced": lambda v: Fenced(_to_life(v["life"]), _is_text(v["how"]), _is_bool(v.get("replaced", False))),
+    "watching": lambda v: Watching(_to_disks(v["disks"])),
+    "slow": lambda v: Slow(_is_text(v["fs"]), _to_start(v["start"]), _is_text(v["call"])),
     "fencebegun": lambda v: FenceBegun(_to_life(v["life"]), _to_member(v["by"])),
     "fencefailed": lambda v: FenceFailed(_to_life(v["life"])),
     "canfence": lambda v: CanFence(_is_bool(v["able"])),

@@ -3,7 +3,7 @@
 from enum import StrEnum
 from typing import TypeAlias
 
-from protocol.frozen import FrozenMap, frozen
+from protocol.frozen import EMPTY, FrozenMap, frozen
 from protocol.group.table import GroupTable, StartName, ViewMember
 from protocol.identity import Life, NodeIdentity, Ring
 
@@ -31,11 +31,59 @@ class Claim:
         inside: the member's role in the group.
         running: false while the group is stopped in its kernel.
         started: the newest START that it has performed.
+        links: the nodes that its kernel linked when its daemon started, until the group runs again. Since 1.4.
     """
 
     inside: Inside
     running: bool
     started: StartName
+    links: tuple[int, ...] = ()
+
+
+@frozen
+class Machine:
+    """The machine that a boot belongs to. A node id does not tell, because it can be given to another machine.
+
+    Attributes:
+        name: its name in the nodelist while that boot was a member.
+        address: its address there.
+        id: a hash of its machine id; empty if unknown.
+        watches: the sbd disks that it last said it watches; None if it runs a release that does not say.
+        displaced: another machine has taken its name or address since, so a fence would hit that one.
+    """
+
+    name: str
+    address: str
+    id: str = ""
+    watches: tuple[str, ...] | None = None
+    displaced: bool = False
+
+
+@frozen
+class Held:
+    """The sender does not fence this node for so many more seconds. `cause` is the name of a HoldCause."""
+
+    node: int
+    seconds: int
+    cause: str
+
+
+@frozen
+class Inheritance:
+    """What a daemon without a table knows from its predecessor.
+
+    Attributes:
+        owed: boots that were lost and not fenced.
+        fenced: boots that were fenced, and not recovered yet.
+        settled: the absent nodes that needed no fence; None if the ring has changed since.
+    """
+
+    owed: tuple[Life, ...] = ()
+    fenced: tuple[Life, ...] = ()
+    settled: tuple[int, ...] | None = None
+
+
+NO_INHERITANCE = Inheritance()
 
 
 @frozen
@@ -57,6 +105,11 @@ class Statement:
             It does not know what they did then.
         minority: its ring is new, and has no majority of the configured votes. Since 1.3.
         keyless: nodes whose reservation key it found missing while its own was present. Since 1.3.
+        machines: of its own boot, and of the other boots that it knows. Since 1.4, like the fields below.
+        silent: the nodes in the ring that have no daemon in the view.
+        holds: the fences that it holds back.
+        inheritance: only without a table.
+        patient: it waits for this view's other Statement until a fence call of that node can have ended.
     """
 
     view: View
@@ -72,6 +125,11 @@ class Statement:
     doubt: bool
     minority: bool = False
     keyless: tuple[int, ...] = ()
+    machines: FrozenMap[Life, Machine] = EMPTY
+    silent: tuple[int, ...] = ()
+    holds: tuple[Held, ...] = ()
+    inheritance: Inheritance = NO_INHERITANCE
+    patient: bool = False
 
 
 @frozen
@@ -154,10 +212,12 @@ class Fenced:
 
     Attributes:
         how: the evidence.
+        replaced: its node id belongs to another machine now, of which this says nothing. Since 1.4.
     """
 
     life: Life
     how: str
+    replaced: bool = False
 
 
 @frozen
@@ -184,6 +244,22 @@ class CanFence:
     """Whether the sender can fence. In each change, every member can until it reports otherwise. Since 1.3."""
 
     able: bool
+
+
+@frozen
+class Watching:
+    """The sbd disks that the sender watches have changed since its Statement. Since 1.4."""
+
+    disks: tuple[str, ...]
+
+
+@frozen
+class Slow:
+    """The sender's answer to this START waits for a call to its kernel, which `call` describes. Since 1.4."""
+
+    fs: str
+    start: StartName
+    call: str
 
 
 @frozen
@@ -220,6 +296,8 @@ Message: TypeAlias = (
     | FenceBegun
     | FenceFailed
     | CanFence
+    | Watching
+    | Slow
     | Lost
     | Identify
     | Goodbye

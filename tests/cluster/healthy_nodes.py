@@ -49,6 +49,7 @@ class HealthyNodes(Hosts):
     # Losses.
 
     def _lose(self, number, how, call=None):
+        self._note_harm()
         life = self.life(number)
         reason = self.harmed.get(life)
         if call is not None and call.begun <= self._booted_at[number]:
@@ -85,6 +86,10 @@ class HealthyNodes(Hosts):
     # Harm that follows from the state of the cluster.
 
     def judge(self):
+        self._note_harm()
+        super().judge()
+
+    def _note_harm(self):
         engines = {n: self.engine.engines[n] for n in self.configured if self.nodes[n].power}
         quorate = {x.side for x in engines.values() if x.state is Activity.UP and x.quorate}
         for number, engine in engines.items():
@@ -92,9 +97,8 @@ class HealthyNodes(Hosts):
                 self.harm(number, "two_node" if len(self.configured) == 2 else "partition")
             if engine.state is Activity.UP and engine.quorate:
                 self._without_quorum.pop(number, None)
-            elif self.now - self._without_quorum.setdefault(number, self.now) >= self.restart:
+            elif self.now - self._without_quorum.setdefault(number, self.now) > self.restart - 0.001:
                 self._judge_keyless(number)
-        super().judge()
 
     def _judge_keyless(self, number):
         node = self.nodes[number]

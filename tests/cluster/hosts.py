@@ -9,15 +9,21 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from libo2cb.engine.port import ConfiguredNode
+from libo2cb.fence.levels import own_port_verdict
+from libo2cb.fence.method import FenceContext
+from libo2cb.fence.sbd import message_counts
 from o2cb_controld import actions as o2do
+from o2cb_controld import events as o2ev
+from ocfs2_controld import timers
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as told
 from ocfs2_controld.core.settings import FencingKind
 from protocol.identity import Life
 from tests.cluster.dlm.judged import DlmJudged
-from tests.cluster.reservations import Reservations
-from tests.cluster.world import O2CB, SimNode, uuid
+from tests.cluster.reservations import Call, Reservations
+from tests.cluster.world import O2CB, OCFS2, SimNode, uuid
 
+SBD_DISKS = ("disk",)
 MSGWAIT = 35.0
 CALL_TIMEOUT = 60.0
 CONNECT_TIMEOUT = 127.0
@@ -83,6 +89,7 @@ class Hosts(Reservations, DlmJudged):
         devices_unreachable: the network to the fence devices is down, so calls hang and then fail.
         failure_rate: the share of the other calls that fail.
         connecting: (A, B): A's kernel is connecting to B, which is gone. Removing B's entry waits for that.
+        connect_seconds: the shortest and the longest such wait.
     """
 
     def __init__(self, size, method, seed, **options):
@@ -94,7 +101,14 @@ class Hosts(Reservations, DlmJudged):
         self.devices_unreachable = False
         self.failure_rate = 0.0
         self.connecting = set()
+        self.connect_seconds = (10.0, CONNECT_TIMEOUT)
+        self.join_delay = self.restart = 30.0
+        self.fence_delay = MSGWAIT + 10.0
+        self.stagger = 0.01
         self._timers = []
+        self._asked = {}
+        self._stepped_at = {}
+        self.report_after = 1e6
 
     @property
     def configured(self):
@@ -107,7 +121,35 @@ class Hosts(Reservations, DlmJudged):
         self._timers.append(Timer(self.now + seconds, self.serial, run))
 
     def wakes(self):
-        return [*super().wakes(), *(timer.at for timer in self._timers)]
+        return [*(at for _, _, at in self._alarms()), *(timer.at for timer in self._timers)]
+
+    def _alarms(self):
+        """The timer of each daemon. Unlike in the other clusters, a daemon gets no tick that it has not asked for."""
+        for number, node in self.nodes.items():
+            if node.o2cb is not None and O2CB not in node.paused and node.o2cb.wake_at is not None:
+                yield number, O2CB, node.o2cb.wake_at
+            if node.ocfs2 is not None and OCFS2 not in node.paused:
+                if self._asked.get(number, (None,))[0] is not node.ocfs2:
+                    self._asked[number] = node.ocfs2, timers.next_wake(node.ocfs2, self._stepped_at[number])
+                if (at := self._asked[number][1]) is not None:
+                    yield number, OCFS2, at
+
+    def _ocfs2_step(self, state, taken):
+        self._stepped_at[self._number_of(state)] = self.now
+        return super()._ocfs2_step(state, taken)
+
+    def _number_of(self, state):
+        return next(number for number, node in self.nodes.items() if node.ocfs2 is state)
+
+    def tick(self):
+        for number, daemon, at in list(self._alarms()):
+            if at <= self.now and daemon == O2CB:
+                self.o2cb(number, o2ev.Tick())
+            elif at <= self.now:
+                self.ocfs2(number, told.Tick())
+
+    def judge_waits(self):
+        """The other runs check that waits are reported."""
 
     def choices(self):
         due = self._timers and min(self._timers).at <= self.now
@@ -168,6 +210,13 @@ class Hosts(Reservations, DlmJudged):
     def set_sbd(self, number, *, runs):
         self.hosts[number].runs_sbd = runs
 
+    def _begin(self, node, settings):
+        return super()._begin(node, replace(settings, machine=self.hosts[node.number].machine_id))
+
+    def _found(self, node):
+        announces = self.hosts[node.number].in_force is Method.SBD
+        return [*([told.DisksWatched(SBD_DISKS)] if announces else []), *super()._found(node)]
+
     def uses_reservations(self, number):
         return self.hosts[number].in_force is Method.SCSI
 
@@ -178,7 +227,7 @@ class Hosts(Reservations, DlmJudged):
             self.connecting.discard((node.number, action.number))
             self.tell(f"n{node.number} kernel: the removal of n{action.number} waits for a TCP connect")
             node.paused.add(O2CB)
-            self.after(self.random.uniform(10.0, CONNECT_TIMEOUT), lambda: self._connect_times_out(node))
+            self.after(self.random.uniform(*self.connect_seconds), lambda: self._connect_times_out(node))
             return True
         return super()._waits(node, action)
 
@@ -198,7 +247,8 @@ class Hosts(Reservations, DlmJudged):
     def _fence_called(self, number, target):
         method, r = self.hosts[number].in_force, self.random
         if method is Method.SCSI:
-            super()._fence_called(number, target)
+            named = [node.number for node in self._view(number).nodes if node.name == self._action.name]
+            self._change(calls=(*self.san.calls, Call(number, target, victim=min(named, default=0))))
             return
         call = DeviceCall(self.life(number), self.nodes[number].ocfs2_pid, self._action, method, self.now)
         self.calls.append(call)
@@ -217,6 +267,14 @@ class Hosts(Reservations, DlmJudged):
         """The result of a call that the product's rules end before the device acts."""
         if not call.action.name:
             return told.Proof.NOTHING, "its name is not known"
+        node = self.nodes[call.caller.node]
+        context = FenceContext(mounted=bool(node.kernel.regions), two_node=node.ocfs2.engine.two_node)
+        if verdict := own_port_verdict(
+            context, lambda: call.method is Method.PORT and not self.hosts[node.number].port_open
+        ):
+            return verdict, "its own port is closed"
+        if call.method is Method.SBD and not message_counts(call.action.watches, SBD_DISKS):
+            return told.Proof.NOTHING, "it has not said that it runs sbd"
         return None
 
     def _act(self, call):
@@ -229,9 +287,9 @@ class Hosts(Reservations, DlmJudged):
                 self.strays.remove(stray)
         for number in self.configured:
             host = self.hosts[number]
-            if host.name == call.action.name and self.nodes[number].power:
-                if call.method is not Method.SBD or host.runs_sbd:
-                    self._hit(call, number)
+            obeys = call.method is not Method.SBD or host.runs_sbd
+            if host.name == call.action.name and self.nodes[number].power and obeys:
+                self._hit(call, number)
 
     def _hit(self, call, number):
         if call.method is Method.PORT:

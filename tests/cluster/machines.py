@@ -22,10 +22,12 @@ from o2cb_controld.state import State as O2State
 from ocfs2_controld import controller as ocmind
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core import events as ocev
+from ocfs2_controld.core.fencing import NO_HANDOVER, Handover
 from ocfs2_controld.core.settings import FencingKind, Settings
 from ocfs2_controld.core.state import State as OcState
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.links.driver import LINKS
+from ocfs2_controld.fence import handover
 from protocol import ordering
 from protocol.blocks import decode
 from protocol.blocks import encode as blocks_of
@@ -88,6 +90,7 @@ class SimNode:
     ocfs2_todo: deque[ocdo.Action] = field(default_factory=deque)
     ocfs2_inbox: list[ocev.Event] = field(default_factory=list)
     ocfs2_pid: int = 0
+    handover: Handover = NO_HANDOVER
     paused: set[str] = field(default_factory=set)
     o2cb_inbox: list[o2ev.ControllerEvent] = field(default_factory=list)
     connection: int = 0
@@ -173,6 +176,7 @@ class Machines:
         self.pids = 100
         self.connections = 0
         self.manual_fences = False
+        self.hands_over = True
         self.grace = 30.0
         self.join_delay = 0.0
         self.restart = 0.0
@@ -275,12 +279,15 @@ class Machines:
             stagger_seconds=self.stagger,
             report_after=self.report_after,
         )
-        node.ocfs2 = ocmind.begin(settings)
+        node.ocfs2 = self._begin(node, settings)
         names = {"daemon": OCFS2, "incarnation": settings.incarnation, "boot": node.boot}
         self.fact(number, Process.STARTED, pid=node.ocfs2_pid, **names)
         self.ocfs2(number, self._mount_table(node), *self._found(node))
         self.engine.listen(number, OCFS2, node.ocfs2_pid)
         self.engine.join(number, OCFS2, node.ocfs2_pid)
+
+    def _begin(self, node: SimNode, settings: Settings) -> OcState:
+        return ocmind.begin(settings, node.handover)
 
     def _found(self, node: SimNode) -> list[ocev.Event]:
         """The kernel state that a starting daemon reads."""
@@ -315,6 +322,8 @@ class Machines:
     def kill_ocfs2(self, number: int) -> None:
         """Kill -9: its descriptors are closed, also those it had not read; its clients see the end."""
         node = self.nodes[number]
+        if node.ocfs2 is not None:
+            node.handover = handover.leave(node.ocfs2) if self.hands_over else NO_HANDOVER
         node.ocfs2 = None
         self.fact(number, Process.KILLED, daemon=OCFS2)
         node.paused.discard(OCFS2)

@@ -28,11 +28,15 @@ STARTING = told.FencingReadiness("scsi", "the disks have not been read yet")
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A fence call. `step` is what it has decided by its last read; its target is 0 once its daemon has died."""
+    """A fence call. `step` is what it has decided by its last read; its target is 0 once its daemon has died.
+
+    `victim` is the node that has the target's name, where that may differ from the target.
+    """
 
     caller: int
     target: int
     step: rules.FenceStep | None = None
+    victim: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +144,7 @@ class Reservations(InvariantWorld):
                 report = told.FencingReadiness("scsi", why, do, may_fence)
             case _:
                 report = told.FencingReadiness("scsi")
-        return step, (report, told.KeysRead(*rules.presence(self.san.disks, cluster)))
+        return step, (report, told.KeysRead(*rules.presence(self.san.disks, cluster), own_lost=bool(own.lost)))
 
     def poll(self, number, *, operator=False):
         """One pass of the plugin; with `operator`, after `ocfs2_ctl fence unfence`."""
@@ -177,10 +181,9 @@ class Reservations(InvariantWorld):
         call = self.san.calls[index]
         match call.step:
             case None:
-                step = rules.fence_step(
-                    call.target, self._observed(call.caller), self.san.disks, self._view(call.caller)
-                )
-                if isinstance(step, rules.Done) and self.can_write(call.target):
+                victim = call.target if call.victim is None else call.victim
+                step = rules.fence_step(victim, self._observed(call.caller), self.san.disks, self._view(call.caller))
+                if isinstance(step, rules.Done) and victim and self.can_write(victim):
                     raise Broken(f"law 23: n{call.caller} takes n{call.target} for fenced, which can write")
                 self._put_call(index, replace(call, step=step))
             case rules.Preempt(name, key):

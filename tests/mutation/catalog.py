@@ -1,5 +1,6 @@
 """The edits: textual, each in one place of a mind, each against a law or a rule of the design."""
 
+from tests.mutation.administration import OF_ADMINISTRATION
 from tests.mutation.dlm import OF_DLM
 from tests.mutation.edit import Mutation
 from tests.mutation.fencing import OF_FENCING
@@ -341,7 +342,7 @@ MUTATIONS: tuple[Mutation, ...] = (
         "the-unseen-are-dead",
         "law 11",
         CHANGE,
-        "        unseen = doubted = _unknown(absent)\n",
+        "        unseen = doubted = _unknown(absent - settled)\n",
         "        unseen = doubted = set()\n",
     ),
     _m(
@@ -559,14 +560,14 @@ MUTATIONS: tuple[Mutation, ...] = (
         "nobody-is-put-out-for-its-statement",
         "rule expel",
         MEMBERSHIP,
-        "        if m not in statements:\n            eviction.expel",
-        "        if False:\n            eviction.expel",
+        "        if m not in statements and not",
+        "        if False and not",
     ),
     _m(
         "nobody-is-put-out-for-its-answer",
         "rule expel",
         GROUPWORK,
-        "        if life != me and here is not None and here.life == life:",
+        "        if life != me and here is not None and here.life == life and overdue:",
         "        if False:",
     ),
     _m(
@@ -771,4 +772,5 @@ MUTATIONS: tuple[Mutation, ...] = (
     ),
     *OF_DLM,
     *OF_FENCING,
+    *OF_ADMINISTRATION,
 )

@@ -395,7 +395,7 @@ OF_DLM = (
         "who-has-to-reset-is-off",
         "law 11, rule doomed",
         RECONCILE_GROUP,
-        "    lost |= _still_writing(g, out, known)\n",
+        "_still_writing(g, out, known) | ",
         "",
     ),
     Mutation(

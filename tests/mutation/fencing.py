@@ -3,6 +3,7 @@
 from tests.mutation.edit import Mutation
 
 COORDINATOR = "ocfs2_controld/fence/coordinator.py"
+CROSSING = "ocfs2_controld/core/crossing.py"
 REQUESTS = "ocfs2_controld/fence/requests.py"
 STORAGE = "ocfs2_controld/fence/storage.py"
 TIMING = "ocfs2_controld/fence/timing.py"
@@ -85,15 +86,21 @@ OF_FENCING: tuple[Mutation, ...] = (
     Mutation(
         "both-state-before-the-disk-decides",
         "law 23, rule keyless",
-        STORAGE,
-        "if undecided else None",
-        "if False else None",
+        CROSSING,
+        "    if channel.statement_sent or not state.fences:",
+        "    if True:",
     ),
-    Mutation("a-statement-is-delayed-for-ever", "law 24", STORAGE, "grace_seconds / 2", "grace_seconds * 99"),
+    Mutation(
+        "a-statement-is-delayed-for-ever",
+        "law 24",
+        CROSSING,
+        "since + FENCE_CALL_SECONDS",
+        "since + 99 * FENCE_CALL_SECONDS",
+    ),
     Mutation(
         "a-failed-call-is-stated-as-pending",
         "law 23, rule keyless",
-        STORAGE,
+        CROSSING,
         "    return replace(table, begun=FrozenMap(begun))",
         "    return table",
     ),

@@ -92,7 +92,9 @@ class States:
         kernel, o2cb, ocfs2 = plain(node.kernel), part(node.o2cb, lasting=id(node.o2cb) in lasting), None
         mine = [kernel, o2cb, plain((node.power, node.boots, tuple(node.mounts), node.reading))]
         mine.append(plain(_Connected(abs(node.connection), node.connection < 0) if full else None))
-        if node.ocfs2 is not None:
+        if node.ocfs2 is None:
+            mine.append(plain(node.handover))
+        else:
             whole = self._canon.whole(node.ocfs2, self._split, self._whole, lasting=id(node.ocfs2) in lasting)
             ocfs2 = whole.value
             mine.append(whole)
@@ -110,7 +112,7 @@ class States:
         beside = n, mounts, node.ocfs2_pid, node.connection, clients
         saved = (
             *(node.power, node.boots, kernel.value, mounts, o2cb.value, ocfs2, *queues),
-            *(node.ocfs2_pid, node.connection, *more, clients, node.reading),
+            *(node.ocfs2_pid, node.connection, *more, clients, node.reading, node.handover),
         )
         return self._piece(mine, saved, beside)
 
@@ -196,6 +198,7 @@ def _is_at(x: SimNode, saved: tuple[Any, ...]) -> bool:
     power, boots, kernel, mounts, o2cb, ocfs2, o2todo, octodo, inbox, pid, connection, to_o2cb, to_ocfs2 = saved[:13]
     return (
         x.ocfs2 is ocfs2
+        and (ocfs2 is not None or x.handover == saved[15])
         and x.o2cb is o2cb
         and x.kernel is kernel
         and (x.power, x.boots, x.ocfs2_pid, x.connection, x.reading) == (power, boots, pid, connection, saved[14])
@@ -215,7 +218,7 @@ def _is_at(x: SimNode, saved: tuple[Any, ...]) -> bool:
 
 def _load_node(x: SimNode, saved: tuple[Any, ...]) -> None:
     x.power, x.boots, x.kernel, mounts, x.o2cb, x.ocfs2, o2todo, octodo, inbox, x.ocfs2_pid, x.connection = saved[:11]
-    to_o2cb, to_ocfs2, clients, x.reading = saved[11:]
+    to_o2cb, to_ocfs2, clients, x.reading, x.handover = saved[11:]
     x.mounts = {fs: list(points) for fs, points in mounts}
     x.o2cb_todo, x.ocfs2_todo, x.ocfs2_inbox = deque(o2todo), deque(octodo), list(inbox)
     x.to_o2cb, x.to_ocfs2 = deque(to_o2cb), deque(to_ocfs2)

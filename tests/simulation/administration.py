@@ -7,8 +7,9 @@ steps of each other, and then has an operator repair what is broken. The checks 
 import random
 
 from libo2cb.sandbox.engine.model import Activity
+from ocfs2_controld.core.table import needs_fence
 from tests.cluster.healthy_nodes import HealthyNodes
-from tests.cluster.hosts import MSGWAIT, Method
+from tests.cluster.hosts import Method
 from tests.cluster.reservations import blank
 from tests.cluster.world import O2CB, OCFS2
 from tests.simulation.fencing import StorageFaults
@@ -42,8 +43,9 @@ class Administration(StorageFaults):
     def on_steps(self, count):
         w = self.world
         for _ in range(count):
-            if choices := w.choices():
-                w.do(w.random.choice(choices))
+            if not (choices := w.choices()):
+                break
+            w.do(w.random.choice(choices))
         return True
 
     def on_seconds(self, seconds):
@@ -127,7 +129,7 @@ class Administration(StorageFaults):
         return n in self.world.configured and self.on_power_on(n, "", singleton=True)
 
     def on_change_method(self, n, method):
-        """sbd is started before the daemon is replaced, and stopped afterwards."""
+        """The node starts sbd before its daemon is replaced, and stops it afterwards."""
         w, host = self.world, self.world.hosts[n]
         daemons = all(w.nodes[x].ocfs2 is not None for x in w.configured)
         if n not in w.configured or not self._is_whole() or not daemons or host.method is Method.SCSI:
@@ -203,12 +205,13 @@ class Administration(StorageFaults):
         """Switch the removed machines off, and confirm that for every node that is off."""
         w = self.world
         w.strays.clear()
-        state = next(filter(None, (w.nodes[n].ocfs2 for n in w.configured if self._up(n))), None)
-        for n in w.nodes if state is not None else ():
-            if n != state.engine.local and state.table is not None:
-                lost = {x for g in state.table.groups.values() for x in g.lost if x.node == n}
-                if not self._node(n).power or any(not x.unknown and x != w.life(n) for x in lost):
-                    w.acknowledge(state.engine.local, n)
+        for at in w.configured:
+            state = self._node(at).ocfs2
+            owed = {*needs_fence(state.table), *state.table.unseen} if state and state.table else ()
+            for life in sorted(owed):
+                if not self._node(life.node).power or not (life.unknown or life == w.life(life.node)):
+                    w.acknowledge(at, life.node)
+            self.on_steps(500)
 
 
 CALL_SECONDS = 200.0
@@ -226,10 +229,6 @@ class AdministrationRun:
         self.method = r.choice((*Method, Method.SCSI))
         options = {"tell": self.story.append, "two_node": r.random() < 0.8, "recorded": recorded}
         self.world = w = HealthyNodes(self.size, self.method, seed, **options)
-        w.join_delay = w.restart = 30.0
-        w.fence_delay = MSGWAIT + 10.0
-        w.stagger = 0.01
-        w.report_after = 5.0 if seed % 20 == 0 else 1000.0  # reporting each wait takes half of the time of a run
         w.san = blank(r.choice((1, 2)))
         w.failure_rate = r.choice((0.0, 0.0, 0.3))
         self.faults = Administration(w, self.story.append)

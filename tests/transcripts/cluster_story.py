@@ -61,6 +61,8 @@ class Story:
                 self.options["two_node"] = True
             case ["careful" | "hasty"]:
                 self.settings["careful"] = words == ["careful"]
+            case ["no", "handover"]:
+                self.settings["hands_over"] = False
             case ["locks"]:
                 self.settings["tells_locks"] = True
             case ["grace", seconds]:

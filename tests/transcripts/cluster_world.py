@@ -7,6 +7,7 @@ once more.
     set fencing none | manual          how lost nodes are fenced (a command, unless said)
     set grace | join delay | mount seconds | restart | fence delay | stagger SECONDS
     set two nodes | set locks          two_node quorum; locks are told of, too
+    set no handover                    a daemon leaves nothing to its successor, as when /run is full
     set careful | set hasty            actions one by one; or a whole step at once, as unless said
     set port n3 7778                   n3 uses another port from its next start on
     set version n3 1.1                 ... or claims another version of both protocols

@@ -51,6 +51,7 @@ SHELLS = {
     "ocfs2_controld.drivers.dlm.port",
     "ocfs2_controld.drivers.links.port",
     "ocfs2_controld.runtime.executor",
+    "ocfs2_controld.runtime.handover_file",
     "ocfs2_controld.runtime.tasks",
     "ocfs2_controld.drivers.links.process_watch",
     "ocfs2_controld.runtime.ordering_client",

@@ -1,6 +1,7 @@
 """The interface of a kind of fence device."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Collection
 
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import FenceAgent
@@ -50,6 +51,14 @@ class Device(ABC):
 
     def check_ready(self) -> None:  # noqa: B027 (most devices need nothing)
         """Verify that what the device needs on its node is there. Only called on the node itself."""
+
+    def watched_disks(self, before: Collection[str]) -> Collection[str]:  # noqa: ARG002 (for sbd)
+        """See FenceMethod. Only called on the node itself."""
+        return ()
+
+    def is_cut_off(self) -> bool:
+        """Whether the device says that it keeps its node from the storage. Only called on the node itself."""
+        return False
 
     def fence_seconds(self) -> float | None:
         """How long a successful fence waits by design, not counting the agent's `delay`.

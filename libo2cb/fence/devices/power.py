@@ -64,6 +64,10 @@ class PowerDevice(Device):
         power_wait = self.agent.timing.power_wait
         time.sleep(max(0.0, power_wait - seconds) if ordered else power_wait)
 
+    def is_cut_off(self) -> bool:
+        """Only a switch port or the like can be off while its node runs."""
+        return self.unfences and self.agent.status(quiet=True) == "off"
+
     def _is_on(self) -> bool:
         """Recorded before we act, so that the retry of an interrupted call can believe "already off"."""
         try:

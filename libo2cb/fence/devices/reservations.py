@@ -64,8 +64,10 @@ class ReservationDevice(Device):
                 case rules.Preempt() if step in tried:
                     why = f"key {step.key:#x} is still on {step.disk}: {tried[step] or 'it was registered again'}"
                     raise DeviceError(why, "check that the storage supports PREEMPT AND ABORT")
+                case rules.Preempt() if delay:
+                    time.sleep(delay)  # once, and not in each call of the agent; then everything is decided anew
+                    delay, due = 0, list(self._disks)
                 case rules.Preempt(disk, key):
-                    time.sleep(0 if tried else delay)  # once, and not in each call of the agent
                     tried[step] = self._disks[disk].preempt(key, self.agent)
                     due = [disk]
 

@@ -1,8 +1,8 @@
 """fence_sbd. A message in a node's slot says nothing of the node itself.
 
 So "off" counts only once the node's watchdog must have fired, and only if the node runs sbd with a watchdog. The node
-sees to the second part itself: it mounts nothing until `check_ready` passes. It keeps running as long as it reads a
-majority of the disks, so the message has to be on a majority.
+announces which disks its sbd watches, and mounts nothing until `check_ready` passes. It keeps running as long as it
+reads a majority of those disks, so the message has to be on a majority.
 
 The agent only supplies the options; we call sbd for each disk ourselves. sbd takes a failed write for a delivery, and
 the agent reports the slot of the last disk alone, or fails if one disk is missing.
@@ -11,8 +11,9 @@ the agent reports the slot of the last disk alone, or fails if one disk is missi
 import os
 import threading
 import time
-from collections.abc import Callable
-from functools import cached_property
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from functools import cached_property, partial
 from queue import SimpleQueue
 from typing import Final
 
@@ -59,9 +60,11 @@ class SbdDevice(PowerDevice):
         return self._sbd.slot(disk, self.agent.option("plug"))
 
     def _on_majority(
-        self, call: Callable[[str], sbd.Slot], *, wait_for_all: bool = False
+        self, call: Callable[[str], sbd.Slot], *, enough: Callable[[list[sbd.Slot]], bool] = lambda _: True
     ) -> tuple[list[sbd.Slot], list[DeviceError]]:
         """The results and the failures of a call for each disk. They run at once, so a hung disk delays nothing.
+
+        It returns once the results are a majority and `enough`, or all calls have ended.
 
         Raises:
             DeviceError: the call has not succeeded on a majority.
@@ -79,7 +82,7 @@ class SbdDevice(PowerDevice):
         slots: list[sbd.Slot] = []
         troubles: list[DeviceError] = []
         count, needed = len(self._disks), len(self._disks) // 2 + 1
-        while len(slots) + len(troubles) < count and (wait_for_all or len(slots) < needed):
+        while len(slots) + len(troubles) < count and (len(slots) < needed or not enough(slots)):
             if isinstance(answer := answers.get(), DeviceError):
                 troubles.append(answer)
             else:
@@ -91,19 +94,28 @@ class SbdDevice(PowerDevice):
 
     def fence(self) -> Proof:
         """Write "off" to each disk, read it back from a majority, and wait until the watchdog must have fired."""
+        name, watches = self.agent.node, self.context.target_watches
         before, _ = self._on_majority(self._read)
+        if watches is not None and not watches:
+            raise _unwatched(f"{name} has not said that it runs sbd", name)
         if any(slot.message not in _FENCED for slot in before):
             self.evidence.saw_on(forgive=True)
         elif self.evidence.read() is not Trust.SEEN_ON:
             raise self._unproven()
         time.sleep(self.agent.timing.delay)
         # Even if the slots say off already: an earlier call may have been cut short.
-        slots, troubles = self._on_majority(self._deliver)
+        slots, troubles = self._on_majority(self._deliver, enough=partial(self._stops, watches))
+        if not self._stops(watches, slots):
+            raise _unwatched(f"the sbd of {name} watches other disks than {' and '.join(self._disks)}", name)
         for line in (*(f"{slot.disk} says off" for slot in slots), *map(str, troubles)):
             self.agent.note("off", line)
         beyond_msgwait = max(slot.safe_seconds - slot.header.msgwait for slot in slots)
         time.sleep(beyond_msgwait + self.agent.timing.power_wait)
         return Proof.OFF
+
+    @staticmethod
+    def _stops(watches: Collection[str] | None, slots: Iterable[sbd.Slot]) -> bool:
+        return sbd.message_counts(watches, {slot.identity for slot in slots})
 
     def _deliver(self, disk: str) -> sbd.Slot:
         """Returns msgwait after the message was written."""
@@ -118,7 +130,7 @@ class SbdDevice(PowerDevice):
     def test(self, *, runs: bool) -> str:
         """Read the node's slot and the time-outs on every disk."""
         name, node = self.agent.name, self.agent.node
-        slots, troubles = self._on_majority(self._read, wait_for_all=True)
+        slots, troubles = self._on_majority(self._read, enough=lambda _: False)
         off = 2 * sum(slot.message in _FENCED for slot in slots) > len(self._disks)
         if off and runs:
             self.evidence.saw_off_while_running()
@@ -144,6 +156,14 @@ class SbdDevice(PowerDevice):
         slots, _ = self._on_majority(self._read)
         return max(slot.safe_seconds for slot in slots) + self.agent.timing.power_wait
 
+    def watched_disks(self, before: Collection[str]) -> Collection[str]:
+        """A disk that has failed stays in the list: sbd resets the node if it cannot read a majority."""
+        if not self.context.simulated:
+            return {*before, *sbd.watched_identities()} if sbd.feeds_watchdog() else ()
+        with suppress(DeviceError):
+            return before or [slot.identity for slot in self._on_majority(self._read, enough=lambda _: False)[0]]
+        return ()
+
     def check_ready(self) -> None:
         """Verify that sbd feeds a watchdog, and reads the slot that the other nodes would write to."""
         name = self.agent.option("plug")
@@ -164,3 +184,8 @@ class SbdDevice(PowerDevice):
                     do = f'set SBD_OPTS="-n {name}" in /etc/default/sbd, and reboot this node'
                     raise DeviceError(f"sbd reads the slot of {owner}, not of {name}, {unfenceable}", do)
                 _verified.add((watcher, name))
+
+
+def _unwatched(why: str, node: str) -> DeviceError:
+    do = f"make sure that {node} is off, then: ocfs2_ctl fence ack {node}"
+    return DeviceError(f"{why}, so a message there proves nothing", do, urgent=True)

@@ -73,6 +73,12 @@ class AgentsMethod(FenceMethod):
             if table.is_sbd:
                 device_for(table, self.fencing, self.context).check_ready()
 
+    def watched_disks(self, before: tuple[str, ...]) -> tuple[str, ...]:
+        """Ask this node's sbd devices."""
+        tables = (table for table in self.fencing.devices_of(self.context.local) if table.is_sbd)
+        devices = (device_for(table, self.fencing, self.context) for table in tables)
+        return tuple(sorted({disk for device in devices for disk in device.watched_disks(before)}))
+
     def check_setup(self) -> Iterator[CheckLine]:
         """Look for exposed passwords, and for an sbd that stops too early."""
         yield from dict.fromkeys(_check_secrets(self.fencing))

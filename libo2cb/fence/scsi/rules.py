@@ -5,18 +5,21 @@ write, and to fence a node is to remove its key (PREEMPT AND ABORT). The disk se
 from a node without a key, so of two nodes that fence each other exactly one wins. The victim keeps running, though, and
 the disk would let it register again. Hence the rules:
 
-1. A fence counts only if a fresh reading shows every disk reserved, with keys of surviving nodes alone.
+1. A fence counts only if a fresh reading shows every disk reserved, with the keys of other nodes alone. It removes no
+   key without quorum, and none that belongs to another node.
 2. A fence never registers, and takes the disks in the same order on all nodes. The loser stops at the first disk.
 3. A node is fenced if the key that it registered in this boot is gone and the disk is reserved. A key that is missing
    for any other reason calls for the operator, and the node fences nobody.
 4. A node registers only with quorum, and never by itself in a boot that has lost its key.
-5. A disk is reserved only after every node with a mount has registered.
+5. A disk is reserved only after every node with a mount has registered, and every node of the ring has said
+   whether it has one.
 6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
 
 The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
 reads again.
 """
 
+import shlex
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
@@ -77,6 +80,7 @@ class Node:
         mounted: it has a lockspace, or had one and is not fenced yet.
         disks: the world-wide identifiers of its shared disks, where they are known.
         uncovered: a volume that it uses on another disk; empty if there is none.
+        undeclared: it is in our partition, but has not said whether it has a lockspace.
     """
 
     number: int
@@ -88,6 +92,7 @@ class Node:
     mounted: bool = False
     disks: frozenset[str] = frozenset()
     uncovered: str = ""
+    undeclared: bool = False
 
 
 @frozen
@@ -101,6 +106,8 @@ class Cluster:
         contested: another partition may have quorum too, by two_node or by lowered expected votes.
         being_fenced: a fence of this node is under way, perhaps of its previous boot.
         shifted: keys come from positions in the nodelist, and some node has registered by an earlier position.
+        has_quorum: our partition has quorum, whether or not its daemons have finished their exchange.
+        replaced: the name of an unfenced machine whose node id now belongs to another; empty if there is none.
     """
 
     local: int
@@ -109,6 +116,8 @@ class Cluster:
     contested: bool = False
     being_fenced: bool = False
     shifted: bool = False
+    has_quorum: bool = True
+    replaced: str = ""
 
     @property
     def mounted(self) -> bool:
@@ -299,6 +308,11 @@ def _too_early(unreserved: Sequence[Reading], cluster: Cluster) -> Blocked | Non
     """A reservation would make the writes of an unregistered node fail."""
     if not cluster.quorate:
         return Blocked(f"{unreserved[0].disk} is reserved once this node has quorum")
+    for name in (node.name for node in cluster.nodes if node.undeclared):
+        why = (
+            f"{unreserved[0].disk} is not reserved, because {name} may have a mount: its ocfs2_controld is not running"
+        )
+        return Blocked(why, f"start it there; or, if {name} has no mount: ocfs2_ctl fence ack {shlex.quote(name)}")
     for each in unreserved:
         others = (node for node in cluster.nodes if node.mounted and node.number != cluster.local)
         # A registration that is still under way could repeat its command after that node has been fenced.
@@ -311,7 +325,7 @@ def _too_early(unreserved: Sequence[Reading], cluster: Cluster) -> Blocked | Non
 def fence_step(victim: int, own: Registration, readings: Sequence[Reading], cluster: Cluster) -> FenceStep:
     """The next step in fencing a node. Done counts only if all the readings were made after the last Preempt.
 
-    Every key that is not a survivor's is removed, because the victim may have registered one that we do not expect.
+    Every key that no other node owns is removed, because the victim may have registered one that we do not expect.
 
     Args:
         victim: its node id.
@@ -334,12 +348,17 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
     victims = {node.key for node in cluster.nodes if node.number == victim}
     for each in readings:
         if extra := each.keys - kept:
-            return Preempt(each.disk, min(extra & victims or extra))
+            # A is cut off during its fence of C. The others have taken over, and C may be back with them.
+            stop = Blocked("this node has lost quorum during the fence")
+            return Preempt(each.disk, min(extra & victims or extra)) if cluster.has_quorum else stop
     return Done()
 
 
 def _out_of_reach(victim: int, cluster: Cluster) -> Blocked | None:
     """A disk that the victim could still write to after its key is gone from ours."""
+    if cluster.replaced and all(node.number != victim for node in cluster.nodes):
+        why = f"the node id of {cluster.replaced} belongs to another machine now, so its key is not known"
+        return Blocked(why, f"power it off, then: ocfs2_ctl fence ack {shlex.quote(cluster.replaced)}")
     ours = next((node.disks for node in cluster.nodes if node.number == cluster.local), frozenset())
     for node in (node for node in cluster.nodes if node.number in {victim, cluster.local}):
         if node.uncovered:
@@ -356,7 +375,8 @@ def _surviving_keys(
     # A key that we have only derived may really be the victim's: n1 has left the nodelist, and n4 now has the position
     # by which n3 registered. Such a key is trusted only while every key has exactly one owner.
     owners = Counter(node.key for node in cluster.nodes if node.key)
-    if cluster.shifted or _all_keys(readings) - owners.keys() or any(count > 1 for count in owners.values()):
+    unclear = bool(cluster.shifted or _all_keys(readings) - owners.keys() or any(n > 1 for n in owners.values()))
+    if unclear:
         if silent := [node.name for node in survivors if node.mounted and not node.announced]:
             return Blocked(f"the keys do not match the nodelist, and {', '.join(silent)} has not announced its own")
         survivors = [node for node in survivors if node.announced]
@@ -364,7 +384,18 @@ def _surviving_keys(
     for node in cluster.nodes:
         if node.number == victim and node.key in kept and (node.announced or not cluster.shifted):
             return Blocked(f"{node.name} shares its key {node.key:#x} with a surviving node")
-    return kept
+    return kept | _keys_of_absent(victim, cluster, unclear=unclear)
+
+
+def _keys_of_absent(victim: int, cluster: Cluster, *, unclear: bool) -> frozenset[int]:
+    """B's corosync restarts during the fence of C. If B does not come back, it gets a fence of its own."""
+    target = next((node for node in cluster.nodes if node.number == victim), None)
+    if target is None:
+        return frozenset()
+    absent = [node for node in cluster.nodes if not node.member]
+    if unclear:  # the victim may have the key that we expect of another node, or that one had before its fence
+        absent = [node for node in absent if node.announced and (target.announced or node.mounted)]
+    return frozenset(node.key for node in absent) - {target.key}
 
 
 def presence(readings: Sequence[Reading], cluster: Cluster) -> tuple[frozenset[int], frozenset[int]]:

@@ -171,6 +171,11 @@ class DlmDriver(Driver):
         why = _forget_wait(state, fs)
         return (Condition("forgotten", not why, why),)
 
+    def slow_call(self, state: State) -> str:
+        """Since Linux 6.12 the removal of a node waits until a TCP connect to it has timed out."""
+        pending = min((life for life, _ in dlm_state(state).forgetting), default=None)
+        return "" if pending is None else f"the removal of {name_of(state, pending)}"
+
     def needs_o2cb(self, state: State, fs: str) -> bool:
         """Whether admission or the removal of a node entry needs o2cb_controld."""
         return any(x.fs == fs for x in self.pending_mounts(state)) or bool(recovery.unforgotten(state, fs))

@@ -242,7 +242,7 @@ class Reservations(Plugin):
         absent = sharing.missing_keys(readings, self._cluster(), self._exchange.present)
         self._missing_keys = {why: missing.get(why, now) for why in absent}
         if not rules.unreadable(readings):
-            self.context.post(KeysRead(*rules.presence(readings, self._cluster())))
+            self.context.post(KeysRead(*rules.presence(readings, self._cluster()), own_lost=bool(self._own.lost)))
         await self._save()
         return readings
 

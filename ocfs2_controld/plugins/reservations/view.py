@@ -4,8 +4,11 @@ from collections.abc import Mapping
 
 from libo2cb.fence.scsi.rules import Cluster, Node
 from ocfs2_controld.core.filesystem import Usage
+from ocfs2_controld.core.machines import is_replaced, name_of
 from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import votes_lowered
+from protocol.identity import UNKNOWN_BOOT, Life
 from protocol.reservations import Announcement
 
 
@@ -27,12 +30,14 @@ def cluster(
         positional: our configuration derives keys from positions in the nodelist.
     """
     engine, mounted = state.engine, _mounted(state)
+    unseen = state.table.unseen if state.table else ()
+    owed = (*needs_fence(state.table), *unseen) if state.table else ()
 
     def node(number: int) -> Node:
         announcement = announced.get(number) or Announcement(derived.get(number, 0))
         return Node(
             number,
-            engine.name(number),
+            name_of(state, Life(number, UNKNOWN_BOOT)),
             announcement.key,
             announced=number in announced,
             registering=announcement.registering,
@@ -40,6 +45,7 @@ def cluster(
             mounted=number in mounted,
             disks=frozenset(announcement.disks),
             uncovered=announcement.uncovered,
+            undeclared=number in engine.members and Life(number, UNKNOWN_BOOT) in unseen,
         )
 
     nodes = tuple(map(node, sorted({each.number for each in engine.nodes} | engine.members | mounted)))
@@ -50,6 +56,8 @@ def cluster(
         contested=engine.two_node or votes_lowered(state),
         being_fenced=state.table is not None and any(life.node == engine.local for life in state.table.begun),
         shifted=positional and any(each.key != derived.get(each.number, 0) for each in nodes),
+        has_quorum=engine.quorate,
+        replaced=next((name_of(state, life) for life in owed if is_replaced(state, life)), ""),
     )
 
 

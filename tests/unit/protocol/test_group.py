@@ -26,19 +26,24 @@ from protocol.group import (
     Group,
     GroupTable,
     HaveLock,
+    Held,
     Identify,
+    Inheritance,
     Inside,
     Join,
     Leave,
     Lost,
+    Machine,
     Phase,
     Refuse,
+    Slow,
     Started,
     StartName,
     Statement,
     Stopped,
     View,
     ViewMember,
+    Watching,
     Withdraw,
     encode,
 )
@@ -75,7 +80,10 @@ tables = st.builds(
     named=starts,
     begun=st.dictionaries(lives, st.builds(ViewMember, numbers, numbers), max_size=3).map(FrozenMap),
 )
-claims = st.builds(Claim, st.sampled_from(Inside), st.booleans(), starts)
+nodes = st.lists(numbers, max_size=3).map(tuple)
+disks = st.lists(texts, max_size=3).map(tuple)
+machines = st.builds(Machine, texts, texts, texts, st.none() | disks, st.booleans())
+claims = st.builds(Claim, st.sampled_from(Inside), st.booleans(), starts, nodes)
 statements = st.builds(
     Statement,
     view=views,
@@ -90,7 +98,12 @@ statements = st.builds(
     away=st.lists(numbers, max_size=3).map(tuple),
     doubt=st.booleans(),
     minority=st.booleans(),
-    keyless=st.lists(numbers, max_size=3).map(tuple),
+    keyless=nodes,
+    machines=st.dictionaries(lives, machines, max_size=3).map(FrozenMap),
+    silent=nodes,
+    holds=st.lists(st.builds(Held, numbers, numbers, texts), max_size=3).map(tuple),
+    inheritance=st.builds(Inheritance, many_lives, many_lives, st.none() | nodes),
+    patient=st.booleans(),
 )
 words = st.one_of(
     statements,
@@ -102,7 +115,9 @@ words = st.one_of(
     st.builds(Refuse, texts, lives, numbers, texts),
     st.builds(Stopped, texts, starts),
     st.builds(Started, texts, starts),
-    st.builds(Fenced, lives, texts),
+    st.builds(Fenced, lives, texts, st.booleans()),
+    st.builds(Watching, disks),
+    st.builds(Slow, texts, starts, texts),
     st.builds(FenceBegun, lives, st.builds(ViewMember, numbers, numbers)),
     st.builds(FenceFailed, lives),
     st.builds(CanFence, st.booleans()),
@@ -188,7 +203,7 @@ def raw(body: bytes) -> bytes:
         ({"words": []}, "'change' is missing"),
         ({"change": 7, "words": []}, "a string was expected, not 7"),
         ({"change": None, "words": {}}, "a list was expected"),
-        ({"change": None, "words": [{"word": "sing"}]}, "the message 'sing' is not part of protocol 1.3"),
+        ({"change": None, "words": [{"word": "sing"}]}, "the message 'sing' is not part of protocol 1.4"),
         ({"change": "c", "words": [{"word": "join"}]}, "'fs' is missing"),
         ({"change": "c", "words": [{"word": "join", "fs": 1}]}, "a string was expected"),
         ({"change": "c", "words": [{"word": "fenced", "life": [True, "b"], "how": ""}]}, "a number was expected"),
@@ -207,7 +222,7 @@ def test_any_body_is_a_document_or_an_error(body: bytes) -> None:
 
 
 def test_another_protocol_is_refused_by_name() -> None:
-    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is incompatible with our version, 1\.3"):
+    with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is incompatible with our version, 1\.4"):
         Assembler().feed(struct.pack("<4sBBHHI", b"o2gm", 9, 0, 0, 1, 1) + b"{}")
     with pytest.raises(BadEnvelope, match="magic"):
         Assembler().feed(struct.pack("<4sBBHHI", b"http", 1, 0, 0, 1, 1) + b"{}")

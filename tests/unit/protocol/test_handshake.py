@@ -49,7 +49,7 @@ def sentence(refusal: Refusal | None) -> str:
 
 
 def test_the_bytes_of_the_first_blocks() -> None:
-    assert standard(7777).blocks() == bytes.fromhex("0140 0200 611e  0180 0400 0100 0000  0280 0400 0100 0300")
+    assert standard(7777).blocks() == bytes.fromhex("0140 0200 611e  0180 0400 0100 0000  0280 0400 0100 0400")
 
 
 def test_only_with_the_driver_dlm_a_block_tells_of_the_lock_manager() -> None:
@@ -66,7 +66,7 @@ def test_nodes_with_one_lock_manager_fit(one: bytes, other: bytes) -> None:
 EVERYWHERE = "; it must be the same on every node of the cluster"
 ONE_DRIVER = "; write the same kernel.driver into controld.toml on every node: two lock managers corrupt a volume"
 TOO_OLD = (
-    "group protocol version: node A has 1.3, but node B has 1.0; "
+    "group protocol version: node A has 1.4, but node B has 1.0; "
     'with kernel.driver "dlm" every node needs 1.2 and that driver: update node B, or change the driver'
 )
 HAS = "lock manager: node A has dlm tcp 7777, but node B has "
@@ -201,9 +201,9 @@ def test_a_refusal_names_key_values_and_nodes() -> None:
         ({MUST: b"\x01"}, "unknown block 0x4064: node A has none, but node B has 0x01"),
         ({NEGOTIATED: bytes(Version(1, 0))}, "unknown block 0x8064: node A has none"),
         ({O2CB_PORT: None}, "o2cb port: node A has 7777, but node B has none"),
-        ({GROUP: None}, "group protocol version: node A has 1.3, but node B has none"),
+        ({GROUP: None}, "group protocol version: node A has 1.4, but node B has none"),
         ({PROTOCOL: bytes(Version(2, 0))}, "protocol version: node A has 1.0, but node B has 2.0"),
-        ({GROUP: bytes(Version(0, 9))}, "group protocol version: node A has 1.3, but node B has 0.9"),
+        ({GROUP: bytes(Version(0, 9))}, "group protocol version: node A has 1.4, but node B has 0.9"),
         ({PROTOCOL: b"\x01\x00"}, "protocol version: node A has 1.0, but node B has 0x0100"),
         ({O2CB_PORT: b""}, "o2cb port: node A has 7777, but node B has nothing"),
         ({O2CB_PORT: b"\x61\x1e\x00"}, "o2cb port: node A has 7777, but node B has 0x611e00"),
@@ -240,10 +240,10 @@ def test_a_node_alone_is_refused_for_a_version_that_cannot_be_read() -> None:
 def test_the_group_runs_at_the_lowest_minor() -> None:
     ours = standard(7777)
     raw = ours.blocks()
-    newer = changed(raw, {GROUP: bytes(Version(1, 4))})
+    newer = changed(raw, {GROUP: bytes(Version(1, 5))})
     newest = changed(raw, {GROUP: bytes(Version(1, 6)), PROTOCOL: bytes(Version(1, 2))})
-    assert ours.lowest([newest, newer]) == 4
-    assert ours.lowest([newest, newer, raw]) == 3
+    assert ours.lowest([newest, newer]) == 5
+    assert ours.lowest([newest, newer, raw]) == 4
     assert ours.lowest([newest], PROTOCOL) == 2
 
 

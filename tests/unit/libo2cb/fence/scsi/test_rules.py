@@ -56,11 +56,33 @@ def test_the_victim_is_no_survivor_although_it_is_a_member():
     assert fence(disks({1, 2, 3}), cluster()) == Preempt("a", 2)
 
 
-def test_keys_of_absent_and_unknown_nodes_go_after_that_of_the_victim():
+def test_unknown_keys_go_after_that_of_the_victim_and_those_of_absent_nodes_stay():
     view = cluster(n2={**LOST, "key": 8}, n3={"member": False})
     assert fence(disks({1, 3, 7, 8}), view) == Preempt("a", 8)
-    assert fence(disks({1, 3, 7}), view) == Preempt("a", 3)
-    assert fence(disks({1, 7}), view) == Preempt("a", 7)
+    assert fence(disks({1, 3, 7}), view) == Preempt("a", 7)
+    assert fence(disks({1, 3}), view) == Done()
+
+
+def test_the_key_of_an_absent_node_goes_if_the_victim_may_have_it():
+    assert fence(disks({1, 3}), cluster(n2={**LOST, "key": 3}, n3={"member": False})) == Preempt("a", 3)
+    unannounced = {**LOST, "announced": False}
+    assert fence(disks({1, 3}), cluster(n2=unannounced, n3={"member": False}, shifted=True)) == Preempt("a", 3)
+    assert fence(disks({1, 3}), cluster(n2=unannounced, n3=LOST, shifted=True)) == Done()
+
+
+def test_no_key_is_removed_without_quorum():
+    view = cluster(n2=LOST, has_quorum=False)
+    assert fence(disks({1, 2, 3}), view) == Blocked("this node has lost quorum during the fence")
+    assert fence(disks({1, 3}), view) == Done()
+
+
+def test_a_machine_whose_node_id_was_given_away_needs_the_operator():
+    assert "fence ack old" in fence_step(0, OWN, disks({1, 2, 3}), cluster(replaced="old")).do
+
+
+def test_no_disk_is_reserved_while_a_node_of_the_ring_may_have_a_mount():
+    assert "fence ack n2" in unfence(OWN, disks({1}, reserved=False), cluster(n2={"undeclared": True})).do
+    assert unfence(OWN, disks({1}), cluster(n2={"undeclared": True})) == Done()
 
 
 @pytest.mark.parametrize(

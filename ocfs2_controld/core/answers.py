@@ -1,0 +1,72 @@
+"""How long the members may take to answer, and whether one that is overdue may be expelled. Pure."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import lost_lives
+from ocfs2_controld.core.votes import is_majority
+from protocol.group import Group, Slow
+from protocol.identity import Life
+
+KERNEL_SECONDS: Final = 150.0
+"""The extra time for a member whose kernel is slow. By default Linux gives up a TCP connect after 127 s."""
+FENCE_CALL_SECONDS: Final = 300.0
+"""How long one of two nodes may delay its Statement for a fence call (core/crossing.py)."""
+
+
+def statement_deadline(state: State) -> float:
+    """When a member whose Statement is missing is expelled."""
+    own = state.channel.statements.get(state.member)
+    extra = FENCE_CALL_SECONDS if own is not None and own.patient else 0.0
+    return state.channel.since + state.settings.grace_seconds + extra
+
+
+def missing_answers(g: Group) -> tuple[Life, ...]:
+    """The members that a group's STOP or START waits for."""
+    return g.unstopped or tuple(x for x in g.members if x not in g.answers)
+
+
+def slow_report(state: State, fs: str, node: int) -> Slow | None:
+    """What a member has said about its answer to the group's current START."""
+    report = state.local(fs).slow.get(node)
+    return report if report is not None and report.start == state.group(fs).start else None
+
+
+def answer_deadline(state: State, fs: str, node: int, since: float) -> float:
+    """When a member is expelled that could have answered since this time."""
+    return since + state.settings.grace_seconds + (KERNEL_SECONDS if slow_report(state, fs, node) else 0.0)
+
+
+def slow_after(state: State) -> float:
+    """After how many seconds this node reports a slow call: well before anybody would expel it."""
+    return min(state.settings.report_after, state.settings.grace_seconds / 4)
+
+
+def overdue(state: State, now: float) -> Iterator[tuple[int, float]]:
+    """The other members that have missed a deadline, each with that deadline."""
+    if state.channel.change is None:
+        view, due = state.view, statement_deadline(state)
+        if view is not None and state.member in state.channel.statements and due <= now:
+            yield from ((m.node, due) for m in view.members if m not in state.channel.statements)
+        return
+    for fs, local in state.locals.items():
+        if local.awaited_since is not None:
+            for life in missing_answers(state.group(fs)):
+                due = answer_deadline(state, fs, life.node, local.awaited_since)
+                if life != state.me and due <= now:
+                    yield life.node, due
+
+
+def expulsion_costs_quorum(state: State, node: int) -> bool:
+    """Whether the others would lose their majority by expelling this node.
+
+    An expelled member of a group resets, or is fenced. Of five nodes one has failed, and the kernels of three are slow
+    to recover. Expelling them one after another would turn a long wait into one that only an operator can end.
+    """
+    if state.table is None:
+        return False
+    users = {x.node for g in state.table.groups.values() for x in g.members}
+    lost = {x.node for x in lost_lives(state.table) if not x.unknown} - state.present.keys()
+    staying = state.engine.members - lost - (users & {m.node for m in state.channel.expelled})
+    return node in users and is_majority(state.engine, staying) and not is_majority(state.engine, staying - {node})

@@ -1,0 +1,58 @@
+"""Two nodes fence each other, and the partition heals. Pure.
+
+A node whose fence has begun does not continue when the partition heals, because a call cannot be cancelled. With
+two_node that would reset both, even if neither call has any effect: one switch carries corosync and the power
+controllers, and reboots. So the state exchange waits for the calls, and the volumes stay stopped meanwhile:
+
+- A node whose call is running delays its Statement to the target until the call has ended, or the disk has decided.
+- A Statement lists only those of its sender's fences that are running or have succeeded.
+- A node that may be such a target is *patient*: it does not expel its peer for that delay. Older releases do, so beside
+  them only a SCSI fence delays the Statement, for half of the grace time.
+"""
+
+from ocfs2_controld.core.answers import FENCE_CALL_SECONDS
+from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.settings import FencingKind
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import needs_fence
+from protocol.frozen import FrozenMap, replace
+from protocol.group import GroupTable
+from protocol.identity import Life
+
+
+def is_patient(state: State) -> bool:
+    """Whether this node has lost its only peer without fencing it, so that the peer may be fencing this one."""
+    if not state.engine.two_node or state.table is None or state.settings.fencing is not FencingKind.COMMAND:
+        return False
+    return any(x.node in state.last_ring for x in (*needs_fence(state.table), *state.table.unseen))
+
+
+def statement_due(state: State) -> float | None:
+    """Return until when this daemon delays its Statement; None if it does not."""
+    channel, keyless = state.channel, state.fencing.keyless
+    if channel.statement_sent or not state.fences:
+        return None
+    targets = {life.node for life, fence in state.fences.items() if fence.phase is FencePhase.RUNNING}
+    undecided = [member for member in channel.members if member.node in targets - (keyless or frozenset())]
+    # A peer expels nobody before it has sent its own Statement.
+    waiting = (m for m in undecided if m not in channel.statements or channel.statements[m].patient)
+    if state.engine.two_node and any(m not in channel.expelled for m in waiting):
+        return channel.since + FENCE_CALL_SECONDS
+    return channel.since + state.settings.grace_seconds / 2 if undecided and keyless is not None else None
+
+
+def table_for_statement(state: State) -> GroupTable | None:
+    """Return the table for this daemon's Statement, without the fences that it has announced but is not running.
+
+    Both nodes' calls fail, and the network is back before their FenceFailed has been delivered.
+    """
+    table = state.table
+    if table is None or not table.begun or (state.fencing.keyless is None and not state.engine.two_node):
+        return table
+    begun = {life: by for life, by in table.begun.items() if by != state.member or _has_effect(state, life)}
+    return replace(table, begun=FrozenMap(begun))
+
+
+def _has_effect(state: State, life: Life) -> bool:
+    fence = state.fences.get(life)
+    return fence is not None and fence.phase in (FencePhase.RUNNING, FencePhase.DONE)

@@ -1,0 +1,49 @@
+"""Which machine a fence is owed to. Pure queries; fence/machines.py keeps the records."""
+
+from ocfs2_controld.core.state import State
+from protocol.frozen import replace
+from protocol.group import Machine
+from protocol.identity import Life
+
+
+def machine_of(state: State, life: Life) -> Machine | None:
+    """The machine to fence for this boot; None if not even its name is known.
+
+    An unknown boot belongs to whichever machine has the node id, or had it last. It is taken to watch the sbd disks
+    that this machine's last boot announced, until that boot is known to have ended.
+    """
+    machines = state.fencing.machines
+    if life in machines:
+        return machines[life]
+    earlier = [machine for x, machine in sorted(machines.items()) if x.node == life.node]
+    if (node := state.engine.known(life.node)) is None:
+        return earlier[-1] if earlier else None
+    entry = Machine(node.name, node.ring_address or node.address)
+    if not life.unknown:
+        return entry  # only a daemon of an earlier release has met this boot
+    same = [machine.watches for machine in earlier if machine.name == node.name and not machine.displaced]
+    return replace(entry, watches=common_disks(same) if same else ())
+
+
+def name_of(state: State, life: Life) -> str:
+    """The name that fence methods receive for this boot, and that status shows and `fence ack` accepts."""
+    machine = machine_of(state, life)
+    return state.engine.name(life.node) if machine is None else machine.name
+
+
+def common_disks(announcements: list[tuple[str, ...] | None]) -> tuple[str, ...] | None:
+    """The disks in all of these announcements, because it is not known which one is the latest."""
+    made = [disks for disks in announcements if disks is not None]
+    return tuple(disk for disk in made[0] if all(disk in other for other in made)) if made else None
+
+
+def is_displaced(state: State, life: Life) -> bool:
+    """Whether a fence of this boot would hit another machine, so that only an operator can end it."""
+    machine = state.fencing.machines.get(life)
+    return machine is not None and machine.displaced
+
+
+def is_replaced(state: State, life: Life) -> bool:
+    """Whether this boot's node id belongs to another machine now."""
+    machine, node = state.fencing.machines.get(life), state.engine.node(life.node)
+    return machine is not None and node is not None and (machine.displaced or machine.name != node.name)

@@ -1,0 +1,94 @@
+"""Replacing a daemon changes no decision: what it leaves to its successor, and what that makes of it. Pure.
+
+The handover is a file in the run directory (runtime/handover_file.py). It may be missing or a moment behind, so it only
+ever spares a wait that the predecessor had been spared too, or adds one.
+
+That an absent node needs no fence holds only for one ring. C was fenced, and A's daemon is down while C comes back,
+mounts, and is cut off again. Only the new ring shows that to A's next daemon.
+"""
+
+from collections.abc import Iterable
+
+from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.table import needs_fence
+from protocol.frozen import FrozenMap, replace
+from protocol.group import NO_INHERITANCE, Inheritance, Statement, View
+
+
+def leave(state: State) -> Handover:
+    """What a successor would need now. A daemon that has completed no change passes on what it got."""
+    table, engine, fencing = state.table, state.engine, state.fencing
+    if table is None or fencing.inherited != NO_HANDOVER:
+        return fencing.inherited
+    owed = sorted({*needs_fence(table), *table.unseen})
+    absent = {n.number for n in engine.nodes} - engine.members
+    current = state.last_ring.get(engine.local) == engine.ring == state.channel.ring and not state.channel.doubt
+    settled = absent - {x.node for x in owed} - state.away.keys()
+    inheritance = Inheritance(
+        owed=tuple(x for x in owed if not x.unknown),
+        fenced=tuple(x for x in table.fenced if not x.unknown),
+        settled=tuple(sorted(settled)) if current else None,
+    )
+    return Handover(
+        engine.cluster,
+        fencing.machines,
+        fencing.holds,
+        inheritance,
+        engine.ring,
+        natural_quorum=engine.quorate and not fencing.forced_quorum,
+        without_quorum_since=fencing.without_quorum_since,
+        clean=state.clean & absent,
+    )
+
+
+def engine_connected(s: Step) -> None:
+    """Take over the machines and the holds, unless corosync serves another cluster now."""
+    state, fencing, inherited = s.state, s.state.fencing, s.state.fencing.inherited
+    if inherited.cluster == state.engine.cluster and state.table is None:
+        state.fencing = replace(fencing, machines=inherited.machines, holds=inherited.holds.merge(fencing.holds))
+    elif inherited.cluster != state.engine.cluster:
+        state.fencing = replace(fencing, inherited=NO_HANDOVER)
+
+
+def members_reported(s: Step) -> None:
+    """Take over what the predecessor knew of this ring.
+
+    A ring that had no quorum of its own and has one now got it from an operator, perhaps while no daemon ran.
+    """
+    state, inherited = s.state, s.state.fencing.inherited
+    if inherited.ring == state.engine.ring:
+        forced = state.engine.quorate and not inherited.natural_quorum
+        since = inherited.without_quorum_since
+        state.fencing = replace(state.fencing, forced_quorum=forced, without_quorum_since=since)
+        state.clean |= inherited.clean
+    drop_if_used(s)
+
+
+def drop_if_used(s: Step) -> None:
+    """The first membership event and the first complete change come in either order, and both need the handover."""
+    state = s.state
+    if state.fencing.inherited != NO_HANDOVER and state.table is not None and state.engine.ring is not None:
+        state.fencing = replace(state.fencing, inherited=NO_HANDOVER)
+
+
+def for_statement(state: State, view: View) -> Inheritance:
+    """What this daemon adds to its Statement while it has no table."""
+    inherited = state.fencing.inherited
+    if state.table is not None:
+        return NO_INHERITANCE
+    return inherited.inheritance if inherited.ring == view.ring else replace(inherited.inheritance, settled=None)
+
+
+def hold_unobserved(s: Step, statements: Iterable[Statement]) -> None:
+    """Hold the fence of the nodes that went while no daemon was there to see whether their corosync was restarting."""
+    state, fencing, settings = s.state, s.state.fencing, s.state.settings
+    inherited, seconds = fencing.inherited, max(settings.restart_seconds, settings.join_delay_seconds)
+    same = inherited.ring == state.channel.ring and inherited.natural_quorum
+    seen_failing = {x.node for x in inherited.inheritance.owed} if same else set()
+    seen_by_others = {life.node for x in statements if x.table is not None for life in x.machines}
+    nodes = {x.node for x in fencing.machines} - state.present.keys() - seen_failing - seen_by_others
+    if seconds:
+        holds = FrozenMap(dict.fromkeys(nodes, Hold(s.now + seconds, HoldCause.UNOBSERVED)))
+        state.fencing = replace(fencing, holds=holds.merge(fencing.holds))

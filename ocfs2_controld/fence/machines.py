@@ -1,0 +1,111 @@
+"""A fence is owed to a boot of a machine, not to a node id. This module keeps the records of the machines. Pure.
+
+C is cut off with a mount, and is deleted from the nodelist. A new machine gets its node id. The fence must still go to
+C's name, and the new machine's boot proves nothing about C (group/reconcile_group.py). If the new machine has taken the
+name as well, no device can be asked.
+
+Each daemon records the members of its changes, under the names in its own nodelist. Statements pass the records on.
+"""
+
+from collections.abc import Sequence
+
+from ocfs2_controld.core.fencing import MACHINES_MINOR
+from ocfs2_controld.core.machines import common_disks, is_replaced
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.step import Step
+from ocfs2_controld.core.table import lost_lives
+from protocol.frozen import FrozenMap, replace
+from protocol.group import Fenced, Machine, Statement, View, Watching
+from protocol.identity import Life, NodeIdentity
+
+
+def _listed(state: State, identity: NodeIdentity, machine: Machine | None) -> Machine:
+    """A member's machine, with the name and address that this node's fence method knows it by."""
+    node = state.engine.node(identity.number)
+    name, address = (node.name, node.ring_address or node.address) if node else (identity.name, identity.address)
+    return Machine(name, address) if machine is None else replace(machine, name=name, address=address)
+
+
+def for_statement(state: State, identity: NodeIdentity, view: View) -> FrozenMap[Life, Machine]:
+    """The record of this boot, and those of the boots that will not send their own."""
+    own = Machine("", "", state.settings.machine, state.fencing.watches)
+    members = set(view.members)
+    staying = {p.life for p in state.present.values() if p.member in members}
+    others = {life: machine for life, machine in state.fencing.machines.items() if life not in staying}
+    return FrozenMap(others | {state.me: _listed(state, identity, own)})
+
+
+def change_completed(s: Step, statements: Sequence[Statement]) -> None:
+    """Record the members, and merge what they know of other boots."""
+    state = s.state
+    members = {x.life: _listed(state, x.identity, x.machines.get(x.life)) for x in statements}
+    if state.minor < MACHINES_MINOR:  # nobody could announce that its disks have changed
+        members = {life: replace(machine, watches=None) for life, machine in members.items()}
+    others = {life: machine for life, machine in state.fencing.machines.items() if life not in members}
+    for statement in statements:
+        for life in statement.machines.keys() - members.keys():
+            others[life] = _merged(others.get(life), statement.machines[life])
+    taken = {word for machine in members.values() for word in (machine.name, machine.address)}
+    for life, machine in others.items():
+        if machine.name in taken or machine.address in taken:
+            others[life] = replace(machine, displaced=True)
+    _store(state, others | members)
+
+
+def _merged(ours: Machine | None, theirs: Machine) -> Machine:
+    if ours is None or ours == theirs:
+        return theirs
+    watches = common_disks([ours.watches, theirs.watches])
+    return replace(ours, id=ours.id or theirs.id, watches=watches, displaced=ours.displaced or theirs.displaced)
+
+
+def _store(state: State, machines: dict[Life, Machine]) -> None:
+    """Keep the boots that are members or await a fence, and the last boot of each absent node."""
+    table = state.table
+    assert table is not None  # noqa: S101 (a change has been completed)
+    lost = lost_lives(table).union(table.unseen)
+    needed = {p.life for p in state.present.values()} | (lost - set(table.fenced))
+    absent = (
+        {n.number for n in state.engine.nodes} | {x.node for x in lost} | state.away.keys()
+    ) - state.present.keys()
+    kept = FrozenMap({x: m for x, m in sorted(machines.items()) if x in needed or x.node in absent})
+    if kept != state.fencing.machines:
+        state.fencing = replace(state.fencing, machines=kept)
+
+
+def nodelist_changed(s: Step) -> None:
+    """Follow a change of the name or address of a running member."""
+    state, machines = s.state, s.state.fencing.machines
+    running = (p for n, p in state.present.items() if n in state.engine.members and state.engine.node(n))
+    changed = {p.life: _listed(state, p.identity, machines[p.life]) for p in running if p.life in machines}
+    state.fencing = replace(state.fencing, machines=machines.merge(changed))
+
+
+def announce_disks(s: Step) -> None:
+    """Tell the others when this node's sbd has started or stopped. This precedes any Join of the same step."""
+    state = s.state
+    own = state.fencing.machines.get(state.me)
+    if own is not None and own.watches != state.fencing.watches and state.complete and state.minor >= MACHINES_MINOR:
+        s.send(Watching(state.fencing.watches))
+
+
+def disks_announced(s: Step, life: Life, disks: tuple[str, ...]) -> None:
+    """Note which sbd disks a boot watches."""
+    fencing = s.state.fencing
+    if (machine := fencing.machines.get(life)) is not None and machine.watches is not None:
+        s.state.fencing = replace(fencing, machines=fencing.machines.put(life, replace(machine, watches=disks)))
+
+
+def fence_delivered(s: Step, message: Fenced) -> None:
+    """What a fenced machine has announced says nothing of its next boot."""
+    state, fenced = s.state, message.life
+    for life in state.fencing.machines:
+        covered = life.node == fenced.node and fenced.unknown and not is_replaced(state, life)
+        if (life == fenced or covered) and life not in {p.life for p in state.present.values()}:
+            disks_announced(s, life, ())
+    _store(state, dict(state.fencing.machines))
+
+
+def fenced_message(state: State, life: Life, how: str) -> Fenced:
+    """The message that this boot has ended."""
+    return Fenced(life, how, replaced=state.minor >= MACHINES_MINOR and is_replaced(state, life))

@@ -1,0 +1,128 @@
+"""The file in the run directory through which a daemon hands over to its successor (fence/handover.py).
+
+Its times are those of the system's monotonic clock, which both daemons share because they run in one boot.
+"""
+
+import asyncio
+import json
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from libo2cb.daemon.logs import Logger
+from libo2cb.events import Event, log
+from libo2cb.threads import Worker
+from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
+from ocfs2_controld.core.state import State
+from ocfs2_controld.core.table import lost_lives
+from ocfs2_controld.fence import handover
+from protocol.frozen import FrozenMap
+from protocol.group import codec
+from protocol.identity import Ring
+
+FILE: Final = "handover.json"
+VERSION: Final = 1
+MAX_BYTES: Final = 1 << 20
+CLOSE_SECONDS: Final = 1.0
+"""How long an exiting daemon waits for its last write."""
+
+
+def encode(notes: Handover, boot: str, epoch: float) -> str:
+    """The file's content. `epoch` is the monotonic time at which the writer's own clock showed 0."""
+    ring, since = notes.ring, notes.without_quorum_since
+    content = {
+        "version": VERSION,
+        "boot": boot,
+        "cluster": notes.cluster,
+        "machines": codec.machines_to_json(notes.machines),
+        "holds": [[node, epoch + hold.until, hold.cause.name] for node, hold in notes.holds.items()],
+        "inheritance": codec.inheritance_to_json(notes.inheritance),
+        "ring": ring and [ring.sequence, ring.representative],
+        "natural_quorum": notes.natural_quorum,
+        "without_quorum_since": None if since is None else epoch + since,
+        "clean": sorted(notes.clean),
+    }
+    return json.dumps(content)
+
+
+def decode(content: bytes, boot: str, epoch: float) -> Handover:
+    """What the file says; nothing if it is damaged, or of another boot or version."""
+    try:
+        data = json.loads(content)
+        if (data["version"], data["boot"]) != (VERSION, boot):
+            return NO_HANDOVER
+        ring, since = data["ring"], data["without_quorum_since"]
+        return Handover(
+            str(data["cluster"]),
+            codec.machines_from_json(data["machines"]),
+            FrozenMap({int(node): Hold(until - epoch, HoldCause[cause]) for node, until, cause in data["holds"]}),
+            codec.inheritance_from_json(data["inheritance"]),
+            None if ring is None else Ring(*map(int, ring)),
+            natural_quorum=data["natural_quorum"] is True,
+            without_quorum_since=None if since is None else since - epoch,
+            clean=frozenset(map(int, data["clean"])),
+        )
+    except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
+        return NO_HANDOVER
+
+
+class HandoverFile:
+    """Reads the predecessor's file, and keeps it up to date in a thread of its own."""
+
+    def __init__(self, run_dir: Path, logger: Logger) -> None:
+        self._path = run_dir / FILE
+        self._logger = logger
+        self._worker = Worker("handover")
+        self._epoch = 0.0
+        self._sources: tuple[object, ...] = ()
+        self._saved = NO_HANDOVER
+        self._writing: asyncio.Future[None] | None = None
+        self._failed = False
+
+    async def read(self, epoch: float) -> Handover:
+        """Return what the predecessor has left, on the clock of a daemon that has started at `epoch`."""
+        self._epoch = epoch
+        with suppress(OSError):
+            self._saved = decode(await self._worker.do(self._read), self._logger.origin.boot, epoch)
+        return self._saved
+
+    def _read(self) -> bytes:
+        with self._path.open("rb") as file:
+            return file.read(MAX_BYTES)
+
+    def update(self, state: State) -> None:
+        """Write the file if its content has changed. Most steps concern only mounts, and cost next to nothing here."""
+        table = state.table
+        fences = table and (lost_lives(table), table.fenced, table.unseen)
+        sources = (state.engine, state.channel, state.fencing, state.away, state.clean, fences)
+        if sources == self._sources:
+            return
+        self._sources, notes = sources, handover.leave(state)
+        if notes != self._saved:
+            self._saved = notes
+            content = encode(notes, self._logger.origin.boot, self._epoch)
+            self._writing = self._worker.do(partial(self._write, content))
+            self._writing.add_done_callback(self._written)
+
+    def _write(self, content: str) -> None:
+        new = self._path.with_suffix(".new")
+        try:
+            new.write_text(content)
+            new.replace(self._path)
+        except OSError:
+            self._path.unlink(missing_ok=True)  # no file is better than an outdated one
+            raise
+
+    def _written(self, writing: asyncio.Future[None]) -> None:
+        error = None if writing.cancelled() else writing.exception()
+        if error is not None and not self._failed:
+            cause = f"cannot write {self._path}: {error}; after a restart of the daemon, absent nodes are fenced again"
+            self._logger.write(log(Event.NOTE, "warning", cause=f"{cause}; do: free space there"))
+        self._failed = error is not None
+
+    async def close(self) -> None:
+        """Finish the last write."""
+        if self._writing is not None:
+            await asyncio.wait([self._writing], timeout=CLOSE_SECONDS)
+        self._worker.close()

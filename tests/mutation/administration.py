@@ -1,0 +1,179 @@
+"""The edits against the rules that keep fencing right while the cluster is changed: each removes one."""
+
+from tests.mutation.edit import Mutation
+from tests.mutation.fencing import COORDINATOR, CROSSING, RECONCILE, RECONCILE_GROUP, RULES, STORAGE
+
+ANSWERS = "ocfs2_controld/core/answers.py"
+HANDOVER = "ocfs2_controld/fence/handover.py"
+LEVELS = "libo2cb/fence/levels.py"
+MACHINE_QUERIES = "ocfs2_controld/core/machines.py"
+MACHINES = "ocfs2_controld/fence/machines.py"
+PHASES = "ocfs2_controld/group/phases.py"
+SBD = "libo2cb/fence/sbd.py"
+
+OF_ADMINISTRATION: tuple[Mutation, ...] = (
+    Mutation(
+        "a-node-id-proves-a-reboot",
+        "law 11",
+        RECONCILE_GROUP,
+        "return same_id and any(x.name == now.name for x in records)",
+        "return True",
+    ),
+    Mutation("a-name-proves-a-reboot", "law 11", RECONCILE_GROUP, "return same_id and any(", "return any("),
+    Mutation(
+        "the-links-of-a-restarted-daemon-are-ignored", "law 11", RECONCILE_GROUP, "*known.linked_by(members, fs), ", ""
+    ),
+    Mutation(
+        "the-links-of-an-unseen-member-are-ignored", "law 11", RECONCILE_GROUP, " | known.linked_by(unseen, fs)", ""
+    ),
+    Mutation(
+        "owed-fences-are-forgotten-with-the-table",
+        "law 11",
+        RECONCILE,
+        "unseen | _owed(statements, known)",
+        "set(unseen)",
+    ),
+    Mutation(
+        "the-fence-goes-to-the-name-in-the-nodelist",
+        "law 11",
+        MACHINE_QUERIES,
+        "    if life in machines:",
+        "    if False:",
+    ),
+    Mutation(
+        "a-machine-that-took-the-name-is-fenced", "law 24", COORDINATOR, "and is_displaced(state, life):", "and False:"
+    ),
+    Mutation(
+        "a-fence-covers-the-next-machine",
+        "law 11",
+        MACHINES,
+        "replaced=state.minor >= MACHINES_MINOR and is_replaced(state, life)",
+        "replaced=False",
+    ),
+    Mutation("sbd-counts-unannounced", "law 23", SBD, "return watches is None or 2 *", "return True or 2 *"),
+    Mutation(
+        "a-stopped-sbd-is-not-announced",
+        "law 23",
+        MACHINES,
+        "        s.send(Watching(state.fencing.watches))",
+        "        pass",
+    ),
+    Mutation(
+        "an-earlier-release-must-announce-sbd",
+        "law 24",
+        MACHINES,
+        "    if state.minor < MACHINES_MINOR:",
+        "    if False:",
+    ),
+    Mutation(
+        "an-announcement-outlasts-its-boot",
+        "law 23",
+        MACHINES,
+        "            disks_announced(s, life, ())",
+        "            pass",
+    ),
+    Mutation("a-disk-is-reserved-beside-an-unseen-node", "law 24", RULES, "if node.undeclared)", "if False)"),
+    Mutation(
+        "a-scsi-fence-goes-on-without-quorum", "law 23", RULES, "if cluster.has_quorum else stop", "if True else stop"
+    ),
+    Mutation(
+        "a-scsi-fence-removes-the-keys-of-absent-nodes",
+        "law 23",
+        RULES,
+        "kept | _keys_of_absent(victim, cluster, unclear=unclear)",
+        "kept",
+    ),
+    Mutation("a-closed-port-fences-back", "law 23", LEVELS, " or not is_cut_off():", " or True:"),
+    Mutation(
+        "a-delayed-statement-is-expelled", "law 24", ANSWERS, "if own is not None and own.patient else", "if False else"
+    ),
+    Mutation("a-call-is-stated-to-a-patient-peer", "law 24", CROSSING, " or channel.statements[m].patient)", ")"),
+    Mutation(
+        "a-fenced-boot-is-a-member-again",
+        "law 9",
+        RECONCILE_GROUP,
+        "(self.minor >= MACHINES_MINOR and life in self.fenced)",
+        "False",
+    ),
+    Mutation(
+        "a-new-daemon-takes-a-fenced-boot-back",
+        "law 9",
+        HANDOVER,
+        "fenced=tuple(x for x in table.fenced if not x.unknown)",
+        "fenced=()",
+    ),
+    Mutation(
+        "a-node-without-key-and-quorum-stays-up",
+        "law 23",
+        STORAGE,
+        "if since is None or not state.fencing.key_lost:",
+        "if True:",
+    ),
+    Mutation(
+        "a-node-without-key-resets-with-its-corosync",
+        "law 24",
+        STORAGE,
+        "since + max(settings.restart_seconds, settings.grace_seconds)",
+        "since",
+    ),
+    Mutation(
+        "holds-are-not-passed-on", "law 24", COORDINATOR, "    timing.adopt_holds(s, statements, is_new=is_first)\n", ""
+    ),
+    Mutation(
+        "holds-are-not-inherited",
+        "law 3",
+        HANDOVER,
+        "holds=inherited.holds.merge(fencing.holds)",
+        "holds=fencing.holds",
+    ),
+    Mutation(
+        "a-node-that-left-unobserved-is-fenced-at-once",
+        "law 24",
+        COORDINATOR,
+        "        handover.hold_unobserved(s, statements)",
+        "        pass",
+    ),
+    Mutation(
+        "a-fenced-node-is-fenced-again-after-a-restart",
+        "law 24",
+        RECONCILE,
+        "_unknown(absent - settled)",
+        "_unknown(absent)",
+    ),
+    Mutation(
+        "a-remembered-fence-outlasts-its-ring",
+        "law 11",
+        HANDOVER,
+        "if inherited.ring == view.ring else",
+        "if True else",
+    ),
+    Mutation(
+        "a-restart-makes-a-mounted-volume-wait-for-the-unseen",
+        "law 24",
+        RECONCILE_GROUP,
+        "(same_ring and known.minor >= MACHINES_MINOR)",
+        "False",
+    ),
+    Mutation(
+        "lowered-votes-are-forgotten-in-a-restart",
+        "law 23",
+        HANDOVER,
+        "forced = state.engine.quorate and not inherited.natural_quorum",
+        "forced = False",
+    ),
+    Mutation("a-slow-kernel-is-expelled", "law 24", PHASES, "        s.send(Slow(fs, g.start, call))", "        pass"),
+    Mutation(
+        "a-slow-kernel-is-waited-for-without-limit",
+        "law 3",
+        ANSWERS,
+        "(KERNEL_SECONDS if slow_report",
+        "(99 * KERNEL_SECONDS if slow_report",
+    ),
+    Mutation(
+        "an-expulsion-costs-the-quorum",
+        "law 24",
+        ANSWERS,
+        "return node in users and is_majority",
+        "return False and is_majority",
+    ),
+)

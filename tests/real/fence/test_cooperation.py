@@ -1,0 +1,82 @@
+"""Fences that depend on the state of their target or of their caller. The agents are Debian's."""
+
+from dataclasses import replace
+
+import pytest
+
+from libo2cb.fence import sbd
+from libo2cb.fence.method import Target
+from libo2cb.fence.methods import method_for
+from libo2cb.fence.proof import Proof
+from tests.real.fence.agents import agent, device, plug, script
+from tests.real.fence.test_agents import fencing
+from tests.real.fence.test_devices import UUID, context
+
+pytestmark = pytest.mark.slow
+
+
+def method(directory, *tables, **known):
+    return method_for(fencing(*tables), replace(context(directory, ["n1"]), **known))
+
+
+@pytest.mark.parametrize(
+    ("own", "known", "proof"),
+    [
+        ("off", {"mounted": True}, Proof.SELF_FENCED),
+        ("off", {"two_node": True}, Proof.NOTHING),
+        ("off", {}, Proof.OFF),
+        ("on", {"mounted": True}, Proof.OFF),
+    ],
+)
+def test_a_node_asks_its_own_switch_port_before_it_closes_another(tmp_path, own, known, proof):
+    dummy, ports = agent("fence_dummy", tmp_path), {"n1": plug(tmp_path / "p1", own), "n2": plug(tmp_path / "p2")}
+    tables = [device(name, dummy, "unfence = true", status_file=port) for name, port in ports.items()]
+    assert method(tmp_path, *tables, **known).fence(Target("n2")).proved is proof
+    assert ports["n2"].read_text() == ("off" if proof is Proof.OFF else "on")
+
+
+@pytest.fixture
+def table(tmp_path):
+    """A stand-in for one sbd disk, whose watchdog needs no time. test_sbd_disk.py has the real program."""
+    (tmp_path / "slots").write_text("0 n1 clear\n1 n2 clear\n")
+    text = f"""case $3 in
+        dump) printf 'UUID : {UUID}\\nTimeout (watchdog) : 0\\nTimeout (msgwait) : 0\\nTimeout (loop) : 0\\n' ;;
+        list) cat {tmp_path}/slots ;;
+        message) sed -i "/$4/s/clear/$5/" {tmp_path}/slots ;;
+        esac"""
+    return device("*", agent("fence_sbd", tmp_path), devices=tmp_path / "disk", sbd_path=script(tmp_path / "sbd", text))
+
+
+@pytest.mark.parametrize(
+    ("watches", "refusal"),
+    [
+        ((UUID,), ""),
+        (None, ""),
+        ((), "n2 has not said that it runs sbd"),
+        (("another",), "watches other disks"),
+        ((UUID, "second", "third"), "watches other disks"),
+    ],
+)
+def test_sbd_counts_only_on_a_majority_of_the_disks_that_the_target_watches(
+    table, tmp_path, monkeypatch, watches, refusal
+):
+    monkeypatch.setattr(sbd, "_STALE_SECONDS", 0)
+    result = method(tmp_path, table, target_watches=watches).fence(Target("n2"))
+    assert result.ok == (not refusal)
+    assert refusal in result.summary
+    assert result.ok or "ocfs2_ctl fence ack n2" in result.summary
+
+
+def test_a_node_watches_a_failed_disk_until_its_sbd_ends(table, tmp_path, monkeypatch):
+    monkeypatch.setattr(sbd, "PROC", tmp_path / "proc")
+    for pid, title in ((7, "sbd: inquisitor"), (8, f"sbd: watcher: {tmp_path}/disk - slot: 0 - uuid: {UUID}")):
+        (sbd.PROC / str(pid) / "fd").mkdir(parents=True)
+        (sbd.PROC / str(pid) / "comm").write_text("sbd\n")
+        (sbd.PROC / str(pid) / "cmdline").write_text(title)
+    (watchdog := sbd.PROC / "7" / "fd" / "4").symlink_to("/dev/watchdog")
+    watched = method(tmp_path, table).watched_disks
+    assert watched(()) == (UUID,)
+    (sbd.PROC / "8" / "comm").unlink()
+    assert watched((UUID,)) == (UUID,)
+    watchdog.unlink()
+    assert watched((UUID,)) == ()

@@ -1,0 +1,70 @@
+"""The file through which a daemon hands over to its successor."""
+
+import asyncio
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
+from ocfs2_controld.fence import handover
+from ocfs2_controld.runtime.handover_file import FILE, HandoverFile, decode, encode
+from protocol.frozen import FrozenMap
+from protocol.group import Inheritance, Machine
+from protocol.identity import Life, Ring
+from tests.unit.group_scenes import mounted
+
+VERSION_1 = b"""{"version": 1, "boot": "b", "cluster": "demo",
+"machines": [[[3, "c"], "n3", "10.0.0.3", "9f", ["disk"], false]], "holds": [[3, 130.0, "PEER_RESTART"]],
+"inheritance": [[[3, "c"]], [[4, "d"]], [5]], "ring": [8, 1], "natural_quorum": false,
+"without_quorum_since": 90.0, "clean": [5]}"""
+NOTES = Handover(
+    "demo",
+    FrozenMap({Life(3, "c"): Machine("n3", "10.0.0.3", "9f", ("disk",))}),
+    FrozenMap({3: Hold(30.0, HoldCause.PEER_RESTART)}),
+    Inheritance((Life(3, "c"),), (Life(4, "d"),), (5,)),
+    Ring(8, 1),
+    natural_quorum=False,
+    without_quorum_since=-10.0,
+    clean=frozenset({5}),
+)
+
+
+def test_version_1_is_read_and_written_as_it_was():
+    assert decode(VERSION_1, "b", 100.0) == NOTES
+    assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1)
+
+
+def test_deadlines_stay_the_same_on_the_clock_of_a_later_daemon():
+    assert decode(VERSION_1, "b", 125.0).holds[3].until == 5.0
+
+
+@pytest.mark.parametrize("content", [b"", b"[]", b"\xff", VERSION_1[:-9], VERSION_1.replace(b"[8, 1]", b"[8]")])
+def test_a_damaged_file_says_nothing(content):
+    assert decode(content, "b", 0.0) == NO_HANDOVER
+
+
+def test_the_file_of_another_boot_or_version_says_nothing():
+    assert decode(VERSION_1, "another", 0.0) == NO_HANDOVER
+    assert decode(VERSION_1.replace(b'"version": 1', b'"version": 2'), "b", 0.0) == NO_HANDOVER
+
+
+def test_a_file_that_cannot_be_updated_is_removed_and_reported_once(tmp_path):
+    state, lines = mounted().nodes[1].ocfs2, []
+    logger = SimpleNamespace(origin=SimpleNamespace(boot="b"), write=lines.append)
+
+    async def write(*states):
+        file = HandoverFile(tmp_path, logger)
+        inherited = await file.read(0.0)
+        for each in states:
+            file.update(each)
+        await file.close()
+        return inherited
+
+    assert asyncio.run(write(state)) == NO_HANDOVER
+    (tmp_path / FILE).with_suffix(".new").mkdir()
+    changed = [replace(state, engine=replace(state.engine, cluster=name)) for name in "ab"]
+    assert asyncio.run(write(*changed)) == handover.leave(state)
+    assert not (tmp_path / FILE).exists()
+    assert len(lines) == 1
