@@ -237,6 +237,21 @@ def test_on_a_terminal_a_fence_is_asked_twice(node: Node, typed: str, sent: bool
     assert node.words() == (["FENCED"] if sent else [])
 
 
+@pytest.mark.parametrize(("typed", "sent"), [("n3\noff\nnone\n", True), ("n3\noff\noff\n", False)])
+@pytest.mark.parametrize("lowered", [True, False])
+def test_without_a_majority_a_fence_is_asked_once_more(node, monkeypatch, capsys, *, typed, sent, lowered):
+    report = samples.dead().ocfs2
+    engine = report.engine.model_copy(update={"quorate": lowered})
+    node.tells(Facts(samples.o2cb(), report.model_copy(update={"engine": engine, "votes_lowered": lowered}))).start()
+    monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True, raising=False)
+    assert (run(node, "--fenced", "n3") == 0) is sent
+    assert node.words() == (["FENCED"] if sent else [])
+    said = capsys.readouterr()
+    assert "n3 and the other absent nodes may be running with it" in said.err
+    assert ("recovery still waits for quorum" in said.out) == (sent and not lowered)
+
+
 def test_replace_asks_both_daemons_or_the_one_named(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.start()
     assert run(node, "--replace", "o2cb_controld") == 0

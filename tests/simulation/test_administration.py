@@ -1,0 +1,22 @@
+"""Seeded runs that mix failures with administration."""
+
+import pytest
+
+from tests.search.broken import break_minds
+from tests.simulation.administration import AdministrationRun
+from tests.simulation.many import everywhere, failures
+from tests.simulation.shrink import failure_of
+
+
+def test_no_healthy_node_is_lost_and_no_writer_is_overlooked():
+    assert failures(0, 16, kind=AdministrationRun) == []
+
+
+def test_a_removed_rule_is_found_by_chance(monkeypatch):
+    break_minds(monkeypatch, ["a-disk-is-reserved-beside-an-unseen-node"])
+    assert any("has a mount and no key" in str(failure_of(AdministrationRun(seed))) for seed in range(37, 70))
+
+
+@pytest.mark.apart
+def test_a_thousand_seeds_violate_no_invariant():
+    assert list(everywhere(0, 1000, AdministrationRun)) == []
