@@ -226,14 +226,16 @@ class Cluster(StockCluster):
         self.run(number, "ours ocfs2-cluster", 2 * PATIENCE).worked()
 
     def _mount(self, number: int) -> None:
-        """A failure of another node may fail a mount."""
+        """A failure of another node may fail a mount. In a cluster that does no work, none is to be expected."""
 
         def mounted() -> bool:
             done = self.run(number, self.volumes.activate() + self.volumes.mount())
-            if done.code != 0:
+            if done.code != 0 and self.works:
                 self.notes.append(f"n{number} had to mount again: {' '.join(done.out.split())[-200:]}")
                 time.sleep(2)
-            return done.code == 0
+                return False
+            done.worked()
+            return True
 
         self.until(f"n{number} mounts", mounted)
 

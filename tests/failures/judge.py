@@ -142,7 +142,9 @@ class Judge:
         Raises:
             AssertionError: more increments have been lost.
         """
-        assert not self._count_increments(self._cluster.workload.doubled_increments()), "two nodes hold one lock"
+        if self._count_increments(self._cluster.workload.doubled_increments()):
+            self.check_data(self._cluster.running[0])  # it may never mount again
+            raise AssertionError("two nodes have held one lock")
 
     def _count_increments(self, lost: int) -> bool:
         if more := lost > self.lost_increments:
