@@ -21,7 +21,6 @@ from tests.real.vm.lab import VmLab
 
 _STATE = """
 timeout 20 ours ocfs2_ctl status; grep . /sys/kernel/dlm/*/recover_*; ss -tn; ps -eo pid,stat,wchan:30,args
-echo w >/proc/sysrq-trigger; sleep 1
 """
 
 
