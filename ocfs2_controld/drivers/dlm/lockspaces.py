@@ -33,11 +33,13 @@ from ocfs2_controld.status import remedies
 from ocfs2_controld.status.reasons import fence_wait, unfenced, why_mount_waits
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap, replace
-from protocol.group import Leave, Withdraw
+from protocol.group import Leave, Phase, Withdraw
 from protocol.ordering import check_lockspace
 
 MAX_REFUSED: Final = 16
 """Refused joins that status remembers."""
+_PHASES: Final = (Phase.LOCK, Phase.STOP, Phase.START)
+"""Those of a join, in order."""
 
 
 def handle_uevent(s: Step, fs: str, waits: Waits, *, clean: bool = False) -> None:
@@ -71,23 +73,23 @@ def settle_join(s: Step) -> None:
     state, join = s.state, dlm_state(s.state).join
     if join is None or (Call.START.name, 0) in state.local(join.fs).calls:
         return
-    join = _count_turns(s, join)
+    join = _note_progress(s, join)
     if hopeless := _reason_to_refuse(state, join, s.now):
         refuse(s, join.fs, *hopeless)
     elif state.local(join.fs).usage is Usage.IDLE and state.join_block is None and untested(state) is None:
         set_usage(s, join.fs, Usage.JOINING)
 
 
-def _count_turns(s: Step, join: WaitingJoin) -> WaitingJoin:
-    """Begin the time-out anew whenever the join moves up in its group's queue.
+def _note_progress(s: Step, join: WaitingJoin) -> WaitingJoin:
+    """Begin the time-out anew whenever this join, or one before it in the queue, has finished a phase.
 
-    After a power cut all nodes mount at once. The last would otherwise fail although each join before it was quick.
+    After a power cut all nodes mount at once. The last would otherwise fail although no step before it was stuck.
     """
     g = s.state.group(join.fs)
     order = g.queue if g.joiner is None else (g.joiner, *g.queue)
-    if s.state.me not in order:
+    if s.state.me not in order or s.state.local(join.fs).echo is not None:  # the echo has set a deadline of its own
         return join
-    ahead = order.index(s.state.me)
+    ahead = len(_PHASES) * order.index(s.state.me) - (_PHASES.index(g.phase) if g.phase in _PHASES else 0)
     if join.ahead is None:
         join = replace(join, ahead=ahead)
     elif ahead < join.ahead:

@@ -45,7 +45,7 @@ class WaitingJoin:
         fs: the lockspace.
         deadline: when it is refused.
         tested: the DLM's port has been tested.
-        ahead: the fewest joins of other nodes that have been before it in the queue; None until it is queued.
+        ahead: the fewest phases that have lain between the group and the beginning of its turn; None until queued.
     """
 
     fs: str

@@ -30,14 +30,14 @@ class DlmJudged(Judged, DlmInvariantWorld):
         super()._mounted(node, name)
 
     def judge_waits(self) -> None:
-        """Invariant 20: a join blocks its node's other mounts and umounts no longer than configured, for each turn."""
+        """Invariant 20: a join blocks its node's other mounts and umounts no longer than configured, for each phase."""
         super().judge_waits()
         for n, node in self.nodes.items():
             self._judge_leisure(node)
             event = ModelPort(node).waiting()
             idle = node.ocfs2 is not None and OCFS2 not in node.paused and not node.ocfs2_todo and not node.ocfs2_inbox
             waits = idle and not node.kernel.uevent and event is not None and event[1] is Waits.JOIN
-            if waits and self.now > self._read_at[n] + self.join_seconds * len(self.nodes):
+            if waits and self.now > self._read_at[n] + self.join_seconds * 3 * len(self.nodes):
                 raise Broken(f"law 20: on n{n} the join of {short(event[0])} waits past its time")
 
     def _judge_leisure(self, node: SimNode) -> None:

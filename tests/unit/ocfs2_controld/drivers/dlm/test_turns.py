@@ -1,4 +1,4 @@
-"""Nodes that mount one volume at the same moment take turns. Each turn has `timeouts.join`, 10 s, for itself."""
+"""Nodes that mount one volume at the same moment take turns. Each phase of a turn has `timeouts.join`, 10 s."""
 
 from tests.transcripts.cluster_story import Story
 
@@ -14,6 +14,15 @@ def three_join_and_two_are_slow(*lines):
 def test_the_turns_of_the_others_do_not_count():
     nodes = three_join_and_two_are_slow("wait 8", "start n1 o2cb", "wait 8", "start n2 o2cb", "wait 1")
     assert all(node.mounts.get("F") for node in nodes.values())
+
+
+def test_nor_do_the_earlier_phases_of_a_join():
+    story = Story()
+    slow_lock = ("kill n1 o2cb", "join n1 F", "wait 8")
+    slow_stop = ("hold n2 ocfs2.channel", "start n1 o2cb", "wait 8", "release n2 ocfs2.channel", "wait 1")
+    for line in ("set driver dlm", "running 2 F n2", *slow_lock, *slow_stop):
+        story.command(line)
+    assert story.world.nodes[1].mounts.get("F")
 
 
 def test_a_turn_that_takes_too_long_fails():
