@@ -83,7 +83,7 @@ class Scene:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """A kind of round, the plans that it fits, and how often it is drawn."""
+    """A kind of round, the plans that it fits, and how often it is drawn; with 0 only if it is named."""
 
     play: Callable[[Scene], None]
     fits: Callable[[Plan], object]
@@ -104,10 +104,10 @@ def _round(fits: Callable[[Plan], object] = lambda _: True, weight: float = 1):
 def choose(plan: Plan, count: int, only: Sequence[str] = ()) -> list[str]:
     """The rounds of a series. No kind comes twice before all have come."""
     chance = random.Random(f"rounds {plan.seed}")  # noqa: S311 (no secret)
-    names = [name for name in only or ROUNDS if ROUNDS[name].fits(plan)]
+    names = [name for name in only or ROUNDS if ROUNDS[name].fits(plan) and (only or ROUNDS[name].weight)]
     chosen: list[str] = []
     while names and len(chosen) < count:
-        chosen += sorted(names, key=lambda name: chance.expovariate(ROUNDS[name].weight))
+        chosen += sorted(names, key=lambda name: chance.expovariate(ROUNDS[name].weight or 1))
     return chosen[:count]
 
 
@@ -320,8 +320,13 @@ def _write_during_the_fence(scene: Scene, hold: Callable[[], None], release: Cal
         scene.judge.find("late write", f"a write of n{boot.number} reached the disk after its fence")
 
 
-@_round(lambda plan: plan.reservations, weight=2)
+@_round(lambda plan: plan.reservations, weight=0)
 def write_held_in_the_target(scene: Scene) -> None:
+    """LIO fails this, so it runs only on request.
+
+    It files every command under the key of the reservation's holder (target_scsi3_pr_reservation_check). So PREEMPT AND
+    ABORT aborts no command of another node, and those of all nodes if the holder is fenced.
+    """
     target = scene.cluster.target
     _write_during_the_fence(scene, lambda: target.hold(0), lambda: target.release(0))
 
@@ -414,7 +419,7 @@ def removal_and_addition_of_a_node(scene: Scene) -> None:
     scene.judge.await_writes(scene.nodes[1:])
     cluster.members = members
     (boot,) = cluster.boot_up([number])
-    cluster.reload(members)
+    cluster.reload(members, scene.nodes[1].number)
     cluster.in_background(boot, cluster.join)
 
 

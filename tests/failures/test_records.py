@@ -30,7 +30,8 @@ def test_the_printed_command_repeats_a_series():
 
 
 def test_every_kind_of_round_is_drawn():
-    assert {name for seed in range(200) for name in rounds.choose(draw(seed, ""), 8)} == rounds.ROUNDS.keys()
+    drawn = {name for seed in range(200) for name in rounds.choose(draw(seed, ""), 8)}
+    assert rounds.ROUNDS.keys() - drawn == {"write-held-in-the-target"}
 
 
 @pytest.mark.parametrize(

@@ -212,8 +212,8 @@ class Cluster:
         text = configuration(self.members.values(), Settings(NAME, token=TOKEN, two_node=len(self.members) == 2))
         self.guests[number].run(f"printf %s {shlex.quote(text)} >/etc/corosync/corosync.conf").worked()
 
-    def reload(self, members: Mapping[int, Member]) -> None:
-        """Write a new nodelist on all nodes that are on, and have them read it.
+    def reload(self, members: Mapping[int, Member], via: int | None = None) -> None:
+        """Write a new nodelist on all nodes that are on, and have this one, or the first, tell them to read it.
 
         Raises:
             AssertionError: corosync refuses.
@@ -222,7 +222,7 @@ class Cluster:
         on = [number for number, guest in self.guests.items() if guest.machine.lives()]
         self.each(self._configure, on)
         self._reloaded.update(on)
-        self.guests[on[0]].run(["corosync-cfgtool", "-R"]).worked()
+        self.guests[via or on[0]].run(["corosync-cfgtool", "-R"]).worked()
 
     def add(self, number: int) -> None:
         """One more node in everybody's nodelist."""

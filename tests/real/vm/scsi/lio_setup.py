@@ -27,8 +27,6 @@ def _backstore(lun: int, disk: Path) -> Path:
         table = f"0 {file.seek(0, 2) // 512} linear {disk} 0"
     subprocess.run(("dmsetup", "create", f"lun{lun}", "--noudevsync", "--table", table), check=True)
     store = _make(_TREE / f"core/iblock_0/lun{lun}", control=f"udev_path=/dev/dm-{lun}", enable=1)
-    # With this status for aborted commands, PREEMPT AND ABORT never returned when their initiator died meanwhile.
-    _make(store / "attrib", emulate_tas=0)
     serial = f"{lun:025x}"
     _make(store / "wwn", vpd_unit_serial=serial)
     saved = DATABASE / "pr" / f"aptpl_{serial}"
