@@ -4,6 +4,7 @@ A node's own devices are tested by the other nodes, which would use them. Many m
 """
 
 import asyncio
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -11,7 +12,7 @@ from typing import Final
 from libo2cb.events import Event, log
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
-from libo2cb.fence.tester import SOCKET
+from libo2cb.fence.tester import SOCKET, outcome
 from libo2cb.status.schema import FenceTest, Ocfs2Report
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.cluster import Engine, FencePhase
@@ -33,6 +34,7 @@ class FenceMonitor(Plugin):
         self._interval = config.fencing.test_every
         self._path = config.sockets.run / SOCKET
         self._log = context.logger.write
+        self._state: State | None = None
         self._engine = Engine()
         self._fence_running = False
         self._peers: dict[str, bool] = {}  # whether each is a member
@@ -51,6 +53,7 @@ class FenceMonitor(Plugin):
 
     def update(self, state: State) -> None:
         """Track the nodes. One that joins is retested: only now can we check that its device reports it as on."""
+        self._state = state
         fences = any(fence.phase is FencePhase.RUNNING for fence in state.fences.values())
         if state.engine is self._engine and fences == self._fence_running:
             return
@@ -72,7 +75,28 @@ class FenceMonitor(Plugin):
     def extend_report(self, report: Ocfs2Report) -> Ocfs2Report:
         """Add the latest test results to the report."""
         tests = tuple(test for name in self._peers for test in self._results.get(name, ()))
+        if self._state is not None:
+            do = "give all nodes the same shared disks: ocfs2_ctl fence setup sbd DEVICE"
+            tests += tuple(outcome(report.local_name or "", "sbd", why, do) for why in self._other_disks(self._state))
         return report.model_copy(update={"fencing": report.fencing.model_copy(update={"tests": tests})})
+
+    def _other_disks(self, state: State) -> Iterator[str]:
+        """Compare the sbd disks that the daemons announce. A slot on our disk does not show that its node reads it."""
+
+        def configured(node: str) -> list[str | None]:
+            tables = self.context.config.fencing.devices_of(node)
+            return [dict(table.options).get("devices") for table in tables if table.is_sbd]
+
+        if not (ours := state.fencing.watches):
+            return
+        own = configured(state.engine.name(state.engine.local))
+        for peer in state.present.values():
+            machine = state.fencing.machines.get(peer.life)
+            if machine and (others := set(machine.watches or ()) - set(ours)) and configured(machine.name) == own:
+                yield (
+                    f"the fence disks differ, so a fence can fail: the sbd of {machine.name} watches"
+                    f" {' and '.join(sorted(others))}, and this node's watches {' and '.join(ours)}"
+                )
 
     def _on_connection(self, _: asyncio.StreamReader, asker: asyncio.StreamWriter) -> None:
         self._clients.append(asker)

@@ -221,7 +221,7 @@ def test_a_target_that_cannot_save_its_keys_is_reported_in_each_boot_and_keeps_n
                 typed(lab["n1"], "-I")
 
 
-@pytest.mark.long
+@pytest.mark.apart
 def test_nodes_that_each_reserve_a_disk_of_their_own_say_so_before_one_fails(tmp_path):
     """These disks have no identifier, so only the missing key shows it."""
     with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:

@@ -10,11 +10,11 @@ from libo2cb.ctl.setup import sbd as setup
 from libo2cb.ctl.setup.changes import Command
 from libo2cb.fence import sbd
 from libo2cb.tools.common import Failure
+from tests.process.lab import OCFS2, Lab, NodeSettings
 from tests.real.fence.agents import PACKAGES, agent, device, script
 from tests.real.fence.test_devices import fence, trial
+from tests.real.fence.test_reservation_daemons import configure, typed, until_action
 from tests.real.vm import cache
-
-pytestmark = pytest.mark.long
 
 
 @pytest.fixture
@@ -42,7 +42,10 @@ def disk(new_disk):
 
 @pytest.fixture
 def program(tmp_path, monkeypatch):
-    root = cache.unpacked(*cache.lacking("sbd"), *PACKAGES)
+    try:
+        root = cache.unpacked(*cache.lacking("sbd"), *PACKAGES)
+    except cache.Unavailable as why:
+        pytest.skip(str(why))
     libraries = f"{root}/usr/lib:{root}/usr/lib/x86_64-linux-gnu"
     path = script(tmp_path / "sbd", f'LD_LIBRARY_PATH={libraries} exec {root}/usr/sbin/sbd -R "$@"')
     monkeypatch.setattr(sbd, "PROGRAM", str(path))
@@ -59,6 +62,7 @@ def creations(directory, disk):
     return [each.words for each in changes if isinstance(each, Command) and "create" in each.words]
 
 
+@pytest.mark.apart
 @pytest.mark.usefixtures("program")
 def test_a_disk_that_holds_data_is_not_overwritten(tmp_path, disk):
     with open(disk, "r+b") as file:  # noqa: PTH123 (a device)
@@ -93,6 +97,7 @@ def test_a_blank_disk_is_prepared_once_and_a_fence_takes_msgwait(tmp_path, disk,
         creations(tmp_path, disk)
 
 
+@pytest.mark.long
 def test_of_three_disks_a_fence_needs_two_and_outlasts_the_watchdog(tmp_path, new_disk, program):
     tool, links = sbd.Sbd(str(program)), [tmp_path / name for name in "abc"]
     for link in links:
@@ -114,3 +119,21 @@ def test_of_three_disks_a_fence_needs_two_and_outlasts_the_watchdog(tmp_path, ne
     assert "a fence still works with the other disks" in trial(tmp_path, table).text
     result = fence(tmp_path, table)
     assert (result.ok, result.seconds >= 6) == (True, True)
+
+
+@pytest.mark.apart
+@pytest.mark.process
+def test_nodes_whose_path_leads_to_different_disks_say_so_although_each_has_all_slots(tmp_path, new_disk, program):
+    tool = sbd.Sbd(str(program))
+    with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
+        for node in lab.nodes.values():
+            disk = new_disk()
+            for words in (("create",), ("allocate", "n1"), ("allocate", "n2")):
+                tool.run([disk], *words)
+            table = device("*", agent("fence_sbd", tmp_path), devices=disk, sbd_path=program)
+            configure(node, f'kind = "agents"\n{table}')
+            node.start("o2cb_controld")
+            node.start(OCFS2)
+        lab["n1"].ready()
+        until_action(lab["n1"], "the sbd of n2 watches")
+        assert "the fence disks differ" in typed(lab["n1"], "--fence-test", code=2)
