@@ -152,7 +152,7 @@ def _run(path: str, program: str, arguments: str, timeout: float) -> FenceResult
     result = FenceResult(None, "", 0.0)
     for _ in range(MAX_ATTEMPTS):
         result = execute(Path(command[0]).name, command, timeout, kept=OUTPUT_BYTES)
-        if result.code in {0, None, 126, 127} or not Path(path).exists():
+        if result.code in {0, None, _CONFLICT, 126, 127} or not Path(path).exists():
             break
     return result
 
@@ -260,7 +260,7 @@ class Disk:
         unsaved = results and all(result.code == _NOT_READY for result in results)
         return Connection(complaint=results[0].text if unsaved else "")
 
-    def register(self, key: int, *, present: bool) -> str:
+    def register(self, key: int, *, present: bool, adopted: bool = False) -> str:
         """Register a key for this connection, without reserving the disk.
 
         The command is our own. The agents take a listed key for success, and fence_mpath cannot replace the key that
@@ -269,6 +269,7 @@ class Disk:
         Args:
             key: this node's.
             present: the disk lists it already, perhaps for an earlier connection.
+            adopted: the agent has noted it in this boot. A mount may be waiting, and agents are slow to start.
 
         Returns:
             The error with which the disk has answered although it has registered the key; empty if there was none.
@@ -286,7 +287,8 @@ class Disk:
                 raise _failure(path, self._program, self.tool, result)
         if moved:
             self._take_over(key)
-        self.adopt(key)
+        if not adopted:
+            self.adopt(key)
         return next((result.text for result in failed.values()), "")
 
     def _take_over(self, key: int) -> None:

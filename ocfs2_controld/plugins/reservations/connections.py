@@ -61,9 +61,10 @@ class Connections:
         reading = replace(disk.read(), refused=test.answer.refused)
         return reading, None if reading.error else test
 
-    async def register(self, disk: Disk, key: int, *, present: bool) -> None:
+    async def register(self, disk: Disk, key: int, reading: Reading) -> None:
         """See `Disk.register`. The next reading tests the result."""
-        self._complaints[disk.path] = await in_thread(partial(disk.register, key, present=present), "reservations")
+        call = partial(disk.register, key, present=key in reading.keys, adopted=reading.refused)
+        self._complaints[disk.path] = await in_thread(call, "reservations")
         self._tests.pop(disk.path, None)
 
     def faults(self) -> Iterator[tuple[str, str]]:

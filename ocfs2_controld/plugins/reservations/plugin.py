@@ -255,7 +255,7 @@ class Reservations(Plugin):
                 if isinstance(step, rules.Reserve):
                     await in_thread(partial(disk.reserve, key), "reservations")
                 else:
-                    await self._connections.register(disk, key, present=key in reading.keys)
+                    await self._connections.register(disk, key, reading)
                     self._own = rules.registered(self._own, [await in_thread(disk.read, "reservations")])
             except DeviceError as trouble:
                 return DeviceError(f"cannot {verb} {disk.path}: {trouble}", trouble.do)

@@ -26,7 +26,8 @@ def reserve(storage, node, **options):
 
 @contextmanager
 def cluster(storage, count, **options):
-    with Lab.up(count, NodeSettings(driver="dlm"), daemons=False) as lab:
+    # A join waits for a dozen disk commands, and each of them starts a Python here.
+    with Lab.up(count, NodeSettings(driver="dlm", join=60.0), daemons=False) as lab:
         for node in lab.nodes.values():
             if storage:
                 reserve(storage, node, **options)
