@@ -4,7 +4,8 @@ A node whose fence has begun does not continue when the partition heals, because
 two_node that would reset both, even if neither call has any effect: one switch carries corosync and the power
 controllers, and reboots. So the state exchange waits for the calls, and the volumes stay stopped meanwhile:
 
-- A node whose call is running delays its Statement to the target until the call has ended, or the disk has decided.
+- A node whose call is running delays its Statement to the target until the call has ended. That also keeps a
+  rebooted target from registering a SCSI key that the call would remove again.
 - A Statement lists only those of its sender's fences that are running or have succeeded.
 - A node that may be such a target is *patient*: it does not expel its peer for that delay. Older releases do, so beside
   them only a SCSI fence delays the Statement, for half of the grace time.
@@ -33,7 +34,7 @@ def statement_due(state: State) -> float | None:
     if channel.statement_sent or not state.fences:
         return None
     targets = {life.node for life, fence in state.fences.items() if fence.phase is FencePhase.RUNNING}
-    undecided = [member for member in channel.members if member.node in targets - (keyless or frozenset())]
+    undecided = [member for member in channel.members if member.node in targets]
     # A peer expels nobody before it has sent its own Statement.
     waiting = (m for m in undecided if m not in channel.statements or channel.statements[m].patient)
     if state.engine.two_node and any(m not in channel.expelled for m in waiting):

@@ -83,6 +83,13 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         "kept | _keys_of_absent(victim, cluster, unclear=unclear)",
         "kept",
     ),
+    Mutation(
+        "a-statement-waits-only-for-the-key-to-go",
+        "law 23",
+        CROSSING,
+        "node in targets]",
+        "node in targets - (keyless or set())]",
+    ),
     Mutation("a-closed-port-fences-back", "law 23", LEVELS, " or not is_cut_off():", " or True:"),
     Mutation(
         "a-delayed-statement-is-expelled", "law 24", ANSWERS, "if own is not None and own.patient else", "if False else"

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from libo2cb.sandbox.engine.model import Activity as Power
 from ocfs2_controld.core import actions as ocdo
+from ocfs2_controld.core.table import needs_fence
+from ocfs2_controld.core.votes import votes_lowered
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.world import Choice, SimNode
 from tests.search.dlm import DlmSearchWorld
@@ -29,6 +31,15 @@ class OperatorWorld(DlmSearchWorld):
             for target in self.nodes.keys() - {n} if b.request else ():
                 yield Option(("request", str(n), str(target)), False, "request")
 
+    def options(self) -> Iterator[Option]:
+        """With lowered votes only an operator ends the wait for a node that is off."""
+        yield from super().options()
+        for n, node in self.nodes.items():
+            state = node.ocfs2
+            if state is not None and state.complete and not state.in_flight and votes_lowered(state):
+                off = {x.node for x in needs_fence(state.table) if not self.nodes[x.node].power}
+                yield from (Option(("ack", str(n), str(target))) for target in sorted(off))
+
     def _due(self, node: SimNode) -> bool:
         """The restart of corosync takes less time than the hold."""
         return not self.scene.budget.stop and super()._due(node)
@@ -37,6 +48,8 @@ class OperatorWorld(DlmSearchWorld):
         match choice:
             case ("lower", n):
                 self.lower_votes(int(n))
+            case ("ack", n, target):
+                self.acknowledge(int(n), int(target))
             case ("stop", n):
                 self.engine.stop_engine(int(n))
             case ("request", n, target):

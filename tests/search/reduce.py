@@ -119,7 +119,10 @@ class Reduction:
             return None
         if other.spends and other not in set(self._world.options()):
             return None
-        if not self._steps.go_on(other) or not self._steps.forgive():
+        try:
+            if not self._steps.go_on(other) or not self._steps.forgive():
+                return None
+        except ModelError:  # the daemon has ended, and its port is gone
             return None
         return self._canon.key(self._states.save())
 

@@ -231,6 +231,19 @@ def test_a_scsi_fence_stops_when_its_caller_loses_quorum():
     assert cluster.world.san.disks[0].keys == {1, 2, 3}
 
 
+def test_a_scsi_fence_that_is_slow_to_end_does_not_remove_the_key_of_the_next_boot():
+    cluster = Cluster(3, Method.SCSI)
+    cluster.on_slow_disk(1, 10)
+    cluster.on_power_loss(3, connecting=False)
+    cluster.on_seconds(1)
+    for _ in range(2):  # it reads the disk and removes the key, but has not read the result yet
+        cluster.world.do(("agent", "1", "0"))
+    cluster.world.poll(1)
+    cluster.on_boot(3)
+    cluster.on_seconds(20)
+    assert cluster.world.san.disks[0].keys == {1, 2, 3}
+
+
 def test_a_node_whose_switch_port_is_closed_does_not_fence_back():
     cluster = Cluster(2, Method.PORT)
     cluster.on_partition((2,))
