@@ -11,6 +11,9 @@ import pytest
 from tests.mutation.catalog import MUTATIONS
 
 
+_USERS = ("libo2cb", "o2cb_controld", "ocfs2_controld", "tests")
+
+
 def break_minds(monkeypatch: pytest.MonkeyPatch, names: Sequence[str]) -> None:
     """Make these edits, each of which has to be inside of a function.
 
@@ -44,8 +47,8 @@ def _edit(monkeypatch: pytest.MonkeyPatch, name: str, texts: Sequence[tuple[str,
         code = compile(ast.Module([node], []), str(module.__file__), "exec")
         exec(code, module.__dict__, made)  # noqa: S102 (our own text, and an edit of the catalog)
         original = getattr(module, function)
-        for user in [m for n, m in sys.modules.items() if n.partition(".")[0].endswith("_controld")]:
-            if getattr(user, function, None) is original:
+        for user in [m for n, m in sys.modules.items() if n.partition(".")[0] in _USERS]:
+            if vars(user).get(function) is original:
                 monkeypatch.setattr(user, function, made[function])
 
 
