@@ -10,7 +10,6 @@ import pytest
 
 from tests.mutation.catalog import MUTATIONS
 
-
 _USERS = ("libo2cb", "o2cb_controld", "ocfs2_controld", "tests")
 
 

@@ -347,8 +347,9 @@ DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GRO
 
 
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
-    # The reduction knows neither of the disks that all nodes share, nor of quorum that comes without a new ring.
-    reduced = not (more.get("luns") or budget.lower or budget.stop or budget.request)
+    # The reduction's argument covers neither shared disks, nor lowered votes, nor a restart of corosync. With it a
+    # finding is real, but a clean result is no proof. So the worlds that finish without it do not use it.
+    reduced = name not in ("duel", "now", "now-storage")
     return Scene(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=reduced, **more)
 
 
@@ -419,7 +420,7 @@ _OPEN = (
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
-_OPEN_FENCING = tuple(s.name for s in FENCING if s.name.removeprefix("fencing-") not in ("duel", "now", "now-storage"))
+_OPEN_FENCING = ("fencing-three", "fencing-duel-timeout", "fencing-duel-killed", "fencing-duel-wipe")
 OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return", *_OPEN_FENCING)
 """What was never searched to its end: after all others, with the time that these leave."""
 _LONGEST = (
@@ -454,7 +455,7 @@ SHORT = (
     "group3-join",
     "group3-fence-fails",
     "group4-halves",
-    *("fencing-now", "fencing-now-storage", "o2cb-death", "o2cb-removed"),
+    *("fencing-now", "fencing-now-storage", "fencing-unfence", "o2cb-death", "o2cb-removed"),
     *("dlm-ordering-o-killed", "dlm-ordering-join-c-killed", "dlm-ordering-two-lockspaces", "dlm-again"),
     *("dlm-group2-join-leave", "dlm-group2-give-up", "dlm-group2-c-killed", "dlm-group2-death", "dlm-group3-death"),
 )
