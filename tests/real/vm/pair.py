@@ -31,6 +31,7 @@ PACKAGES: Final = {
 DISK: Final = "/dev/disk/by-id/wwn-0x5000"
 DISK_BYTES: Final = 250 << 20
 """Small, because an emulated machine takes minutes to zero the journals of a larger volume."""
+_DPKG: Final = "dpkg --force-unsafe-io -i *.deb"
 _WRITER: Final = """[Unit]
 RequiresMountsFor=/srv/vm
 [Service]
@@ -61,14 +62,14 @@ def machines(lab: VmLab) -> Iterator[tuple[System, System]]:
         yield n1, n2
 
 
-def installed(suite: str, *before: str) -> Path:
+def installed(suite: str, *before: str, packages: tuple[str, ...] = (), install: str = _DPKG) -> Path:
     """What these commands and an install of the package add to a machine. An emulated one would take minutes."""
-    package = built(suite)
+    package, packages = built(suite), packages or PACKAGES[suite]
 
     def make(new: Path) -> None:
-        with fresh(suite, PACKAGES[suite]) as chroot:
+        with fresh(suite, packages) as chroot:
             shutil.copy(package, chroot.files)
-            chroot.run("; ".join((*before, "dpkg --force-unsafe-io -i *.deb", "rm /usr/sbin/policy-rc.d"))).worked()
+            chroot.run("; ".join((*before, install, "rm /usr/sbin/policy-rc.d"))).worked()
             for large in ("var/lib/apt", "var/cache"):
                 shutil.rmtree(chroot.changes / large, ignore_errors=True)
             for name in ("etc", "usr", "var"):
@@ -76,7 +77,7 @@ def installed(suite: str, *before: str) -> Path:
         for name in ("hosts", "resolv.conf"):
             (new / "etc" / name).unlink()
 
-    return cache.entry(f"programs-installed-{cache.digest([str(package), *PACKAGES[suite], *before])}", make)
+    return cache.entry(f"programs-installed-{cache.digest([str(package), *packages, *before, install])}", make)
 
 
 def debians(suite: str, *names: str) -> dict[str, bytes]:

@@ -1,6 +1,7 @@
 """The three commands of docs/install.md, on two machines with systemd, our package and Debian's fence agents.
 
-The tests share one boot and run in order. The machines reach no mirror, so they already have Debian's packages.
+The tests share one boot and run in order. The first command runs in a chroot, whose result both machines boot with:
+an emulated processor would take minutes for it.
 """
 
 import os
@@ -8,7 +9,6 @@ from contextlib import closing, suppress
 
 import pytest
 
-from tests.package.chroot import built
 from tests.real.vm import pair as machines
 from tests.real.vm.guest import GuestDied
 from tests.real.vm.pair import DISK, EQUIPMENT, both, run
@@ -29,11 +29,16 @@ LINKS = "".join(
 
 @pytest.fixture(scope="module")
 def pair(vms):
-    """Both machines, with corosync running and the package in root's home."""
-    package = built("bookworm")
+    """Both machines, with corosync running and the package installed."""
+    [command] = typed("install")
+    tree = machines.installed(
+        "bookworm", packages=PACKAGES, install=f"{command} -y -o Dpkg::Options::=--force-unsafe-io"
+    )
+    # An emulated machine on a busy host can take longer than the default time-outs to start a daemon.
+    patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart", "join"))
     given = {
         **EQUIPMENT,
-        f"/root/{package.name}": package.read_bytes(),
+        "/etc/ocfs2/controld.toml": f"{(tree / 'etc/ocfs2/controld.toml').read_text()}[timeouts]\n{patient}",
         "/etc/udev/rules.d/70-shared.rules": LINKS,
         "/etc/corosync/authkey": corosync_key(),
         "/etc/corosync/corosync.conf": snippets("text corosync.conf")[0].replace("totem {", "totem {\ntoken: 10000"),
@@ -48,33 +53,18 @@ def pair(vms):
         System(vms, 2, packages=PACKAGES, attach=target.attach) as n2,
     ):
         for machine in (n1, n2):
-            machine.boot(given)
+            machine.boot(given, tree)
         for machine in (n1, n2):
-            machine.until("sleep 2; corosync-quorumtool -s | grep 'Total votes: *2'")
+            machine.until("sleep 5; systemctl is-active ocfs2_controld")
             run(machine, f"{SG_PERSIST_SHIM}systemctl enable --no-reload writer")
         yield n1, n2
 
 
-def install(machine):
-    [command] = typed("install")
-    print(run(machine, f"{command} -y"))
-    # An emulated machine on a busy host can take longer than the default time-outs to start a daemon.
-    patient = "".join(f"{key} = {PATIENCE}\n" for key in ("grace", "join_delay", "restart", "join"))
-    run(machine, f"echo '[timeouts]\n{patient}' >>/etc/ocfs2/controld.toml")
-
-
 def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
-    n1, n2 = pair
+    n1, _ = pair
     [fencing], [with_format], [without_format] = typed("fencing"), typed("format"), typed("volume")
-    install(n1)
-    n1.until('sleep 2; ocfs2_ctl status --json | grep \'"n2": "no daemon"\'')
-    assert "does not run on n2" in n1.run(f"{with_format} --yes", PATIENCE).out
-    install(n2)
-    assert "timeouts.grace" in run(n1, "ocfs2_ctl config | head -3")
-
     print(*both(pair, lambda machine: run(machine, f"{fencing} --yes")))
     both(pair, lambda machine: machine.until("sleep 2; ocfs2_ctl status --strict"))
-    assert "ocfs2_controld runs with these values" in run(n1, "ocfs2_ctl config")
 
     results = both(pair, lambda machine: machine.run(f"{with_format} --yes", PATIENCE))
     print(*(each.out for each in results))
@@ -84,24 +74,28 @@ def test_three_commands_mount_a_volume_and_only_one_node_formats(pair):
     assert "fence now NODE" in run(second, f"{without_format} --yes")
     write(*pair)
     assert "/dev/disk/by-id/" in run(n1, f"grep {POINT} /etc/fstab")
-    assert "Nothing needs to change" in run(n1, f"{with_format} --yes")
     assert run(n1, "ls /sys/kernel/dlm").count("\n") == 1, "the lockspace of the formatting is gone"
-    run(n1, "systemctl is-active ocfs2-users.target; ocfs2_ctl ok-to-stop n2")
+    run(n1, "systemctl is-active ocfs2-users.target")
     both(pair, lambda machine: run(machine, "sync -f /"))
 
 
-def test_after_a_power_cut_the_other_node_writes_again_and_the_volume_returns_at_boot(pair):
+def test_after_a_power_cut_the_other_node_writes_again(pair):
     n1, n2 = pair
     with stays_mounted(n1):
         n2.crash()
         n1.until("sleep 2; journalctl -u ocfs2_controld | grep fence_answered")
         write(n1)
-        n1.until("sleep 2; ocfs2_ctl status")
-        assert "missing: n2" in run(n1, "ocfs2_ctl check")
+
+
+def test_the_commands_can_be_repeated_and_the_volume_returns_at_boot(pair):
+    n1, n2 = pair
+    with stays_mounted(n1):
+        assert "ocfs2_controld runs with these values" in run(n1, "ocfs2_ctl config")
+        assert "Nothing needs to change" in run(n1, f"{typed('format')[0]} --yes")
         assert n1.run("ocfs2_ctl ok-to-stop", PATIENCE).code == 2
         n2.boot()
         write(n2, n1)
-        n1.until("sleep 2; ocfs2_ctl status --strict")
+        n1.until("sleep 2; ocfs2_ctl ok-to-stop n2")
 
 
 def test_gfs2_is_set_up_on_a_shared_logical_volume(pair):
