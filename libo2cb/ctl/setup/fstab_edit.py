@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from libo2cb.check.fstab import CLUSTER_TYPES, FstabLine, fields_of
-from libo2cb.check.volumes import Volume
+from libo2cb.check.volumes import Volume, identities
 from libo2cb.tools.common import Failure
 
 
@@ -17,7 +17,13 @@ def mounts(line: FstabLine, device: str, volume: Volume | None) -> bool:
             return True
     # Other paths are not resolved: the source of a bind mount may be on a frozen volume.
     is_device = line.source.startswith("/dev/") or (line.source.startswith("/") and line.fstype in CLUSTER_TYPES)
-    return is_device and Path(line.source).resolve() == Path(device).resolve()
+    return is_device and same_device(line.source, device)
+
+
+def same_device(one: str, other: str) -> bool:
+    """Whether two paths name one device. It may have several device files, not only links to one."""
+    numbers = identities((one, other))
+    return numbers.get(one, Path(one).resolve()) == numbers.get(other, Path(other).resolve())
 
 
 def with_line(text: str, source: str, mount_point: Path, fstype: str, options: Iterable[str]) -> str:

@@ -157,7 +157,7 @@ def _is_mounted(request: Request, node: Node) -> bool:
     """Whether the disk is mounted at the mount point. Refuses one at which the mount would hide something."""
     point = request.mount_point
     if (source := node.mounts.get(str(point))) is not None:
-        if Path(source).resolve() != Path(request.disk.path).resolve():
+        if not fstab_edit.same_device(source, request.disk.path):
             raise Failure(f"{source} is mounted on {point}: name another mount point")
         return True
     try:

@@ -7,6 +7,7 @@ import errno
 import io
 import os
 import shutil
+import stat
 import subprocess
 import uuid
 import zlib
@@ -153,7 +154,9 @@ def test_a_blank_disk_is_formatted_and_mounted_and_the_command_can_be_repeated(m
     assert Grade.WRONG not in [line.grade for line in lines]
     assert (machine.calls()[0], machine.calls()[-1]) == ("systemctl daemon-reload", f"systemctl start {machine.point}")
 
-    machine.node = replace(machine.node, mounts={str(machine.point): machine.device})
+    other_name = machine.home / "second device file"
+    os.mknod(other_name, stat.S_IFBLK, Path(machine.device).stat().st_rdev)
+    machine.node = replace(machine.node, mounts={str(machine.point): str(other_name)})
     code, output = machine.run("--format")
     assert (code, read_superblock(machine.image).uuid) == (0, made.uuid)
     assert "Nothing needs to change" in output
