@@ -22,9 +22,15 @@ from protocol.group import codec
 ROOT: Final = Path(__file__).parents[2]
 USED: Final = "cd970a4"
 """The commit. It speaks version 1.0."""
-RELEASES: Final = (USED, "0b6eca3", "aa10482")
+RELEASES: Final = (USED, "0b6eca3", "aa10482", "35223fe")
 """A commit for each older minor version."""
 _PACKAGES: Final = ("libo2cb", "protocol", "ocfs2_controld")
+_LATER_NAMES: Final = {
+    "ocfs2_controld.change": "ocfs2_controld.group.reconcile",
+    "ocfs2_controld.table": "ocfs2_controld.core.table",
+    "codec": "protocol.group.codec",
+}
+"""Where the modules are since version 1.3."""
 
 
 class NoHistory(Exception):
@@ -58,9 +64,12 @@ def load(tree: Path) -> Mapping[str, ModuleType]:
     sys.path.insert(0, str(tree))
     sys.meta_path.remove(Moved)  # in the old tree the old names are real modules
     try:
-        names = ("ocfs2_controld.change", "ocfs2_controld.table")
-        names += ("protocol.group", "protocol.handshake", "protocol.identity")
-        return {name: importlib.import_module(name) for name in names}
+        names = {name: name for name in (*_LATER_NAMES, "protocol.group", "protocol.handshake", "protocol.identity")}
+        if (tree / "ocfs2_controld" / "group").is_dir():
+            names |= _LATER_NAMES
+        else:
+            names["codec"] = "protocol.group"
+        return {name: importlib.import_module(module) for name, module in names.items()}
     finally:
         sys.path.remove(str(tree))
         for name in ours():
@@ -95,7 +104,7 @@ class Compared:
         return found.words[0]
 
     def _same(self, new: Any, old: Any) -> None:
-        assert codec._packed(new) == self.old["protocol.group"]._packed(old)
+        assert codec._packed(new) == self.old["codec"]._packed(old)
         self.tables[id(new)] = new, old
 
     def reconcile(self, view: group.View, statements: Any, rules: Rules, alone: Alone) -> Any:
@@ -104,10 +113,12 @@ class Compared:
         dlm = rules.replays_fenced
         if outcome.minor == self.old["protocol.group"].MINOR:
             said = [self._read(s) for s in statements]
-            old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said, **({"dlm": dlm} if dlm else {}))
+            more = {"rules": rules, "alone": alone} if outcome.minor >= 3 else {"dlm": dlm} if dlm else {}
+            old = self.old["ocfs2_controld.change"].reconcile(said[0].view, said, **more)
             self.changes += 1
             assert outcome.change == old.change
-            assert [str(x) for x in outcome.stale] == [str(x) for x in (old.void if outcome.minor else old.put_out)]
+            stale = getattr(old, ("put_out", "void", "void", "stale")[outcome.minor])
+            assert [str(x) for x in outcome.stale] == [str(x) for x in stale]
             self._same(outcome.table, old.table)
         return outcome
 

@@ -58,3 +58,20 @@ def test_beside_a_daemon_of_1_2_its_rules_hold(tmp_path: Path, monkeypatch: pyte
         run.world.versions = {1: Version(1, 2)}
         run.go()
     assert both.changes > 20
+
+
+def test_beside_a_daemon_of_1_3_its_rules_hold(tmp_path, monkeypatch):
+    """Each scenario is one in which version 1.4 makes another table."""
+    both = beside(3, tmp_path, monkeypatch)
+    for lines in (
+        "set two nodes; running 2 F n1 n2; engine n2 hang; kill n1 o2cb; lie n1 n2; engine n2 resume",
+        "running 3 F n1 n2 n3; fail n3; strike 3; kill n1 ocfs2; kill n2 ocfs2; start n1 ocfs2; start n2 ocfs2",
+        "running 3 F n1 n2; fail n3; kill n1 ocfs2; kill n2 ocfs2; start n1 ocfs2; start n2 ocfs2",
+    ):
+        story = Story()
+        for line in f"set driver dlm; set fencing manual; set version n1 1.3; {lines}".split(";"):
+            story.command(line)
+    for run in map(DlmRun, range(3)):
+        run.world.versions = {1: Version(1, 3)}
+        run.go()
+    assert both.changes > 20
