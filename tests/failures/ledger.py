@@ -16,6 +16,7 @@ Outcome = Literal["passed", "failed", "spoiled"]
 
 LEDGER: Final = Path(__file__).with_name("results.jsonl")
 PAGE: Final = SOURCE / "docs/performance.md"
+README: Final = SOURCE / "README.md"
 _TABLE: Final = re.compile(r"(?s)(<!-- make failures -->\n).*?(<!-- end -->)")
 _NO_ROUNDS: Final = ("start", "cold start", "fsck")
 
@@ -110,8 +111,9 @@ def table(records: Sequence[SeriesRecord]) -> str:
     return "\n".join((head, "|---" * 7 + "|", *(row(*part) for part in parts.items()))) + "\n"
 
 
-def publish(records: Sequence[SeriesRecord], page: Path = PAGE) -> None:
-    """Replace the table in the manual."""
+def publish(records: Sequence[SeriesRecord], page: Path = PAGE, readme: Path = README) -> None:
+    """Replace the table in the manual, and the total in the README."""
+    readme.write_text(re.sub(r"[\d,]+(?= node deaths)", f"{deaths(records):,}", readme.read_text()))
     text, found = _TABLE.subn(lambda it: f"{it[1]}{table(records)}{it[2]}", page.read_text())
     assert found == 1, f"{page} has no place for the table"
     page.write_text(text)

@@ -53,7 +53,10 @@ def test_totals_accumulate_without_spoiled_rounds_and_doubled_lines(tmp_path):
     for record in (SERIES, SERIES, replace(SERIES, seed=8, suite="trixie", commit="def")):
         ledger.append(file, record)
     page.write_text(ledger.PAGE.read_text())
-    ledger.publish(ledger.read(file), page)
+    readme = tmp_path / "README.md"
+    readme.write_text(ledger.README.read_text())
+    ledger.publish(ledger.read(file), page, readme)
+    assert "[6 node deaths" in readme.read_text()
     assert "| sbd, one disk | 6 | 2 | 2 | 2 | 6 of 2,000 | 0 of 40 |" in page.read_text()
     assert "| On a stable Debian's kernel | 3 |" in page.read_text()
     assert "| At the latest commit, def | 3 |" in page.read_text()
