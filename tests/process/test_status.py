@@ -71,8 +71,8 @@ def test_healthy_then_stopped_then_silent(up: Up) -> None:
         assert "/vm" in text
         n1.start(daemon)
         n1.ready()
-    n1.until_ocfs2("it knows nothing of n2", lambda r: bool(r.unfenced))
-    n1.fenced("n2")
+    n1.group(vm, members=["n1"], links=[1])
+    assert not n1.ocfs2().unfenced, "the new daemon knows that n2 was fenced"
     lab.rest()
 
 
