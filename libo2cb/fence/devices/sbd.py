@@ -106,7 +106,7 @@ class SbdDevice(PowerDevice):
         # Even if the slots say off already: an earlier call may have been cut short.
         slots, troubles = self._on_majority(self._deliver, enough=partial(self._stops, watches))
         if not self._stops(watches, slots):
-            raise _unwatched(f"the sbd of {name} watches other disks than {' and '.join(self._disks)}", name)
+            raise _unwatched(f"the sbd of {name} watches other disks", name)
         for line in (*(f"{slot.disk} says off" for slot in slots), *map(str, troubles)):
             self.agent.note("off", line)
         beyond_msgwait = max(slot.safe_seconds - slot.header.msgwait for slot in slots)
@@ -188,4 +188,4 @@ class SbdDevice(PowerDevice):
 
 def _unwatched(why: str, node: str) -> DeviceError:
     do = f"make sure that {node} is off, then: ocfs2_ctl fence ack {node}"
-    return DeviceError(f"{why}, so a message there proves nothing", do, urgent=True)
+    return DeviceError(f"{why}, so a message proves nothing", do, urgent=True)
