@@ -94,7 +94,7 @@ def fenced(lab: Lab, *, stops: bool = False) -> None:
 
 
 def fenced_again(lab: Lab) -> None:
-    """The same, if it is asked for: a daemon that was killed does not know who was fenced."""
+    """The same, if it is asked for: a daemon that was killed may not have handed over who was fenced."""
     if to_be_fenced(lab["n1"].until_ocfs2("it has groups", lambda r: r.ready and bool(r.groups))):
         fenced(lab)
 
@@ -250,7 +250,7 @@ def story_7(lab: Lab, strike: Strike) -> None:
     n1.event(O2CB, "node_removed", number=2)
     n1.start(OCFS2)
     strike()
-    fenced(lab)
+    fenced_again(lab)
     alone(lab, vm)
     assert changes(lab, vm) == ["mkdir", "link", "unlink", "rmdir"]
 

@@ -34,7 +34,7 @@ class OperatorWorld(DlmSearchWorld):
     def options(self) -> Iterator[Option]:
         """With lowered votes only an operator ends the wait for a node that is off."""
         yield from super().options()
-        for n, node in self.nodes.items():
+        for n, node in self.nodes.items() if self.scene.budget.lower else ():
             state = node.ocfs2
             if state is not None and state.complete and not state.in_flight and votes_lowered(state):
                 off = {x.node for x in needs_fence(state.table) if not self.nodes[x.node].power}

@@ -117,6 +117,6 @@ def test_an_event_that_is_never_answered_breaks_the_run() -> None:
 
 def test_a_join_that_waits_too_long_breaks_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     break_minds(monkeypatch, ["a-join-waits-for-ever"])
-    world = after("kill n1 o2cb", "join n3 F", "wait 31")
+    world = after("kill n1 o2cb", "join n3 F", "wait 91")
     with pytest.raises(Broken, match=r"law 20: .* past its time"):
         world.judge_waits()
