@@ -46,7 +46,6 @@ def choose_kernel(config: Config, *, may_reset: bool = False) -> TreeKernel:
     """Return the kernel's cluster tree: the real one, or in the sandbox the one in the node's directory.
 
     Args:
-        config: the configuration.
         may_reset: whether power_off is allowed. A machine is reset only on the basis of real cluster membership, so a
             real driver with simulated corosync refuses with EPERM. In the sandbox, the simulated node is powered off.
     """
@@ -101,7 +100,6 @@ def choose_tree(config: Config, kernel: TreeKernel) -> NodeTree:
     """Return the kernel's node entries: those of fs/dlm with the dlm driver, otherwise those of o2cb.
 
     Args:
-        config: the configuration.
         kernel: the o2cb tree, unused with the dlm driver.
     """
     if traits(config.kernel.driver).lockspaces:
@@ -163,7 +161,6 @@ def membership(config: Config, listener: str) -> MembershipPort:
     """Return this node's membership interface, not yet started.
 
     Args:
-        config: the daemon's configuration.
         listener: the daemon's name.
 
     Raises:

@@ -35,7 +35,6 @@ class O2cbError(Exception):
     Attributes:
         code: the com_err code.
         name: its name, "O2CB_ET_...".
-        text: the table's text.
     """
 
     code: int = BASE + 4

@@ -125,7 +125,6 @@ class Log:
     """A log entry as a value, so that a state machine can emit it without I/O.
 
     Attributes:
-        event: what happened.
         fields: the event's fields, as (name, value) pairs.
         level: debug, info, warning or error.
     """

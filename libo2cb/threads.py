@@ -23,7 +23,6 @@ def in_thread(call: Callable[[], R], name: str = "call") -> asyncio.Future[R]:
     its call returns, because starting one takes time, and memory that the process may not release.
 
     Args:
-        call: the function to run.
         name: the thread's name, for debugging.
 
     Returns:
@@ -70,7 +69,6 @@ class Worker:
     """A single thread that runs calls one at a time, in the order submitted.
 
     Args:
-        name: the thread's name.
         enter: called first on the thread. Tests use it to enter a node's namespaces.
     """
 
@@ -87,7 +85,6 @@ class Worker:
         """Queue a call behind all earlier ones. Call this from the running loop.
 
         Args:
-            call: the function to run.
             what: a description, such as "rmdir of node n3".
 
         Returns:

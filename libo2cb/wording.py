@@ -46,7 +46,6 @@ def describe_invisible(text: str, *, lines: bool = False) -> str:
     accepted after a non-ASCII character, because scripts such as Persian use them.
 
     Args:
-        text: the text.
         lines: allow control characters such as newlines and tabs, as in a shell script.
     """
     hidden = {"Cf"} if lines else {"Cf", "Cc"}
@@ -84,7 +83,6 @@ def switch_off(name: str, *, unseen: bool, by: str = "", start: str = "") -> str
     """Return instructions, with commands, for an operator who has to fence a node manually.
 
     Args:
-        name: the node name.
         unseen: the node has not been seen since startup, so it may be healthy and just not running the daemon.
         by: a command that powers it off and returns once it is off; empty if unknown.
         start: a command that starts its daemon; empty if unknown.

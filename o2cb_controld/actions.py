@@ -69,7 +69,6 @@ class RemoveNode:
 
     Attributes:
         number: the node whose lock is held; 0 for a directory without a number.
-        name: the directory.
     """
 
     number: int

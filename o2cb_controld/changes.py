@@ -278,9 +278,7 @@ def dispatch(s: Step, number: int, event: Input, cause: Cause = LOCKED) -> None:
     """Pass an input to one node's change.
 
     Args:
-        s: the step.
         number: the node number, or ORPHANS.
-        event: the input.
         cause: the obstacle, for BUSY, LINKED and FAILED.
     """
     NODE[s.state.phase(number), event].rule(s, number, event, cause)

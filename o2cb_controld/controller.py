@@ -56,7 +56,6 @@ def step(state: State, now: float, event: ControllerEvent) -> tuple[State, tuple
     Args:
         state: the current state. It is not modified.
         now: seconds on a monotonic clock, the same as in WakeAt. math.inf in a search: every Tick is then due.
-        event: what happened.
 
     Returns:
         The next state, and the actions to run in order.

@@ -30,7 +30,6 @@ class KernelReadFailed:
     """Result of ReadKernel: configfs cannot be read.
 
     Attributes:
-        errno: the kernel's error.
         why: the reason and remedy, if more is known than the errno.
     """
 
@@ -74,7 +73,6 @@ class LinksListed:
     """Result of ListLinks: the regions that link the node, listed under the exclusive lock.
 
     Attributes:
-        number: the node.
         regions: those that link it; with the classic driver, those in which its heartbeat is seen.
         blind: the classic driver cannot see who heartbeats in these regions, so they count as in use.
     """

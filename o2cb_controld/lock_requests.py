@@ -216,9 +216,6 @@ def dispatch(s: Step, r: Request, event: Input, reason: str = "", errno: int = 0
     """Pass an input to a request.
 
     Args:
-        s: the step.
-        r: the request.
-        event: the input.
         reason: the explanation, for WAIT and NEVER.
         errno: the error, for NEVER and SEND_FAILED.
     """

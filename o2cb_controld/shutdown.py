@@ -227,8 +227,6 @@ def dispatch(s: Step, event: Input, reason: str = "") -> None:
     """Pass an input to the shutdown.
 
     Args:
-        s: the step.
-        event: the input.
         reason: the explanation, for BUSY and IN_USE.
     """
     SHUTDOWN[s.state.shutdown, event].rule(s, event, reason)

@@ -78,11 +78,9 @@ class Slot:
     """A queued or running change of one node entry.
 
     Attributes:
-        phase: its current phase.
         directory: the directory whose links were last listed.
         cause: the last obstacle found; kept during a retry.
         backoff: retry delay in seconds after a kernel error.
-        retry_at: when to retry.
         last_reason: the reason last logged or sent in WAITING.
     """
 
@@ -118,10 +116,8 @@ class Request:
     """An unfinished LOCK request.
 
     Attributes:
-        connection: the requester's connection.
         request: its id on that connection.
         identity: the node identity to lock.
-        phase: its current phase.
         reason: the reason last sent in QUEUED.
         errno: why the last grant could not be sent, until it is retried; otherwise 0.
         retry_at: when to retry the grant.
@@ -219,8 +215,6 @@ class WaitRecord:
     """The record of one wait, for invariant 17.
 
     Attributes:
-        since: when the wait began.
-        reason: the current reason.
         changed: when the reason last changed.
         logged: the reason last logged; "" if none.
         node: the number of the node whose change waits; 0 for none.
@@ -248,8 +242,6 @@ class State:
     """The complete state of o2cb_controld.
 
     Attributes:
-        driver: kernel.driver of the configuration.
-        port: the cluster's port.
         expected: the only cluster that the configuration allows; "" for any.
         report_after: seconds after which a wait is reported.
         fencing: fencing.kind of the configuration; "" if these daemons do not fence (classic driver).
@@ -275,7 +267,6 @@ class State:
         give_up_at: when the shutdown is abandoned.
         waits: the current waits, by subject, such as "removal of n3".
         wake_at: the last WakeAt.
-        totals: counters.
     """
 
     driver: str

@@ -28,7 +28,6 @@ class Remove:
     """This directory must be removed.
 
     Attributes:
-        name: the directory.
         again: the identity that replaces it; None if there is no replacement.
     """
 
@@ -129,7 +128,6 @@ def wanted_nodes(
     """Return the entries that the kernel should have, sorted by number.
 
     Args:
-        port: the cluster's port.
         configured: the nodelist.
         numbers: the nodes that the driver wants.
         local: this node's number; it is always wanted.

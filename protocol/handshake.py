@@ -141,7 +141,6 @@ class Refusal:
         value: its value, for display.
         other_node: the other node, or `node` itself if its blocks cannot be parsed.
         other_value: the other node's value, or the expected one.
-        advice: what to do.
     """
 
     key: str

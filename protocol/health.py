@@ -38,8 +38,6 @@ class Problem:
     """A problem of the node that reports it.
 
     Attributes:
-        kind: the type of problem.
-        lockspaces: the affected lockspaces.
         peer: the other node involved, or 0.
         place: the device, or the peer's address.
         port: the peer's port.

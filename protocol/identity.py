@@ -44,7 +44,6 @@ class Life:
     """One boot of one node. A daemon's crash or restart does not end it.
 
     Attributes:
-        node: the node number.
         boot: the kernel's boot id, or UNKNOWN_BOOT for a configured node that was never seen.
     """
 

@@ -66,7 +66,6 @@ class GroupJoin:
         cluster: the cluster name on the volume.
         device: path of the volume; may contain a space only with the service "ocfs2".
         service: "ocfs2" for a mount; a tool's name, or any string, for other uses of the volume.
-        socket_name: the daemon's socket.
         trusted_uids: uids that the server may run as.
 
     Attributes:

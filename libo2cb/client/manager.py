@@ -40,7 +40,6 @@ def node_up(config: Config, region: str, node: str, device: Callable[[], str], w
     """Mark this node up in a region, or verify that another node is up.
 
     Args:
-        config: the daemons' configuration.
         region: UUID of the filesystem.
         node: name or number.
         device: returns the volume's path; called only if this node has to join.
@@ -90,7 +89,6 @@ def node_down(config: Config, region: str, node: str) -> str:
     """Mark this node down in a region, or verify that another node is down.
 
     Args:
-        config: the daemons' configuration.
         region: UUID of the filesystem.
         node: name or number.
 

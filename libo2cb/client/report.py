@@ -34,7 +34,6 @@ class Unanswered(Exception):
     """A daemon did not answer, or its answer was invalid.
 
     Attributes:
-        daemon: the daemon's name.
         why: what happened, as a clause.
         do: the suggested remedy; START_IT if nothing listens on the socket.
     """
@@ -66,7 +65,6 @@ def ask_report(
 
     Args:
         kind: O2cbReport or Ocfs2Report; also determines the daemon's name.
-        name: the daemon's socket.
         uids: see `server_uids`.
         timeout: seconds for the whole report.
         max_bytes: size limit of the reply.

@@ -32,7 +32,6 @@ class Assignment(NamedTuple):
     """A variable in an environment file.
 
     Attributes:
-        name: its name.
         value: as its author means it.
         line: the number of its first line.
         span: where the whole assignment is in the text.

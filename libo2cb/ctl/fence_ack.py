@@ -38,8 +38,6 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
 
     Args:
         command: not used.
-        config: the configuration.
-        node: the node's name.
         sure: skip the confirmation prompts.
 
     Raises:

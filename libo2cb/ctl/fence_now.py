@@ -40,8 +40,6 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
     """Fence a node, and return the exit code 0 when that has succeeded.
 
     Args:
-        config: the daemons' configuration.
-        node: its name.
         sure: do not ask for confirmation.
 
     Raises:

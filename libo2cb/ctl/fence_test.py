@@ -54,7 +54,6 @@ def try_devices(config: Config, node: str, *, as_json: bool = False, path: Path 
     """Test the devices, and return the exit code.
 
     Args:
-        config: the configuration.
         node: whose devices; empty for those of all other nodes.
         as_json: print one JSON object instead of lines.
         path: the configuration's file, in which the options are compared with what the agents get.
@@ -69,7 +68,6 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
     """A line for each device. If ocfs2_controld has a different result, it is made to test again, for status.
 
     Args:
-        config: the configuration.
         cluster: None while corosync is down; all configured devices are tested then.
         only: a node's name; empty for all other nodes.
     """

@@ -40,7 +40,6 @@ def parse(daemon: str, purpose: str, arguments: Sequence[str] | None = None) -> 
     """Parse a daemon's command line. Exits for -h and -V, and with code 2 on a usage error.
 
     Args:
-        daemon: the program's name.
         purpose: one sentence for -h.
         arguments: defaults to the process's arguments.
     """

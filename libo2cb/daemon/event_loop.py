@@ -31,8 +31,6 @@ class EventLoop(ABC, Generic[E, A]):
     """The event loop of one daemon run.
 
     Args:
-        driver: the configured kernel.driver.
-        logger: the daemon's log.
         tick: the event that tells the state machine that time has passed.
     """
 

@@ -45,7 +45,6 @@ class LastExit:
 
     Args:
         run: the run directory. The caller must hold the daemon's pid file in it.
-        daemon: the daemon's name.
     """
 
     def __init__(self, run: Path, daemon: str) -> None:

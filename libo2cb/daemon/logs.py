@@ -92,10 +92,7 @@ class Origin:
     """Identifies the source of a log. Fields that are unknown at startup are filled in later.
 
     Attributes:
-        daemon: the daemon's name.
         incarnation: identifies this run of the daemon.
-        boot: the node's boot id.
-        node: the node's name.
     """
 
     daemon: str

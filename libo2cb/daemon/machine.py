@@ -125,7 +125,6 @@ class Step(Generic[T, A]):
 
     Attributes:
         state: the working copy.
-        now: the time.
         actions: the actions emitted so far.
     """
 
@@ -144,7 +143,6 @@ class Step(Generic[T, A]):
 
         Args:
             items: a map in the state.
-            key: the key.
             new: the initial value if the key is missing. It is copied.
         """
         value = items.get(key, new)

@@ -40,10 +40,8 @@ class RecordClient:
     The retry delay grows from 10 ms to one second, and is reset once a connection has lasted a second.
 
     Args:
-        handler: the callbacks.
         name: "@abstract" or a path.
         trusted: the uids that the server may run as. Any user can bind an abstract name first.
-        limits: the connection's resource limits.
     """
 
     def __init__(

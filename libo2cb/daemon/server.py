@@ -41,7 +41,6 @@ class NameTaken(ListenError):
     """Another process is listening on our socket name.
 
     Attributes:
-        name: the socket's name.
         holder: that process; None if it is not visible from here.
     """
 
@@ -60,10 +59,7 @@ class Connection:
     Attributes:
         id: never reused by this server.
         pid: the peer's pid at the time of connect(); 0 if it is in a pid namespace that we cannot see.
-        uid: its uid.
-        gid: its gid.
         process: the peer's process, identified in a way that is safe against pid reuse; None if it has exited.
-        program: its program's name.
         cause: why the connection ended; None while it is open.
     """
 
@@ -139,7 +135,6 @@ class RecordServer:
     """Listens on a Unix stream socket and serves its connections on the running loop.
 
     Args:
-        handler: the callbacks.
         name: "@abstract" or a path.
         mode: the permissions of a socket path. Connecting requires write permission.
         max_per_uid: the maximum number of connections per uid.

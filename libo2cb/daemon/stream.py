@@ -108,7 +108,6 @@ class RecordStream:
     Args:
         sock: the socket. The stream closes it.
         owner: the callbacks.
-        limits: the resource limits.
         descriptors: whether records may carry descriptors.
         budget: an output limit shared with other streams.
         gate: runs each read, now or later, and returns whether it was now. See `Throttle.submit`.

@@ -75,7 +75,6 @@ def quorum_advice(
     """Return advice for regaining quorum.
 
     Args:
-        votes: the vote configuration.
         here: numbers of the members.
         configured: numbers of the configured nodes.
         driver: kernel.driver. With dlm, umount needs locks and blocks without quorum.

@@ -24,7 +24,6 @@ class ConfiguredNode:
 
     Attributes:
         number: its node id. May be outside the kernel's range.
-        name: the node's name.
         address: where the other kernels reach it: an IP address, or whatever the configuration has instead.
         unreached: why other nodes cannot reach it at this address; empty if no problem is known.
         do: the remedy for that problem.
@@ -50,7 +49,6 @@ class EngineUp:
         two_node: either of two nodes has quorum alone, so only fencing resolves a partition.
         notes: warnings about the configuration, one sentence each: a node name that differs from its host name, an
             address that o2cb cannot use, more nodes than CPG has room for.
-        votes: the vote configuration.
         renumbered: this node's newly configured number, if it takes effect only at corosync's next start; else 0.
         detection: the seconds that corosync may need to remove a failed node, during which it delivers no messages;
             0 if unknown.
@@ -151,7 +149,6 @@ class Cut:
     """A node that corosync reaches only over other links, not at its address in ConfiguredNode.
 
     Attributes:
-        node: its number.
         link: the number of the corosync link that is down.
         address: the node's address on that link.
     """

@@ -66,7 +66,6 @@ class FenceAgent:
         transcript: gets what the agent prints, with secrets masked.
 
     Attributes:
-        name: of the program.
         node: the name of the node that it fences.
         configured: its table.
         options: what it is called with, secrets included. A kind of device may change them.

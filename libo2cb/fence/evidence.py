@@ -27,7 +27,6 @@ class Evidence:
 
     Args:
         state_dir: where records are kept; with None nothing is remembered.
-        node: the node's name.
         fingerprint: changes with the device's options.
     """
 

@@ -28,7 +28,6 @@ class Target:
 
     Attributes:
         name: its name in the nodelist.
-        number: its nodeid.
         address: its address in the nodelist.
         boot: the id of the boot that must end; empty if unknown.
     """
@@ -45,7 +44,6 @@ class FenceContext:
 
     Attributes:
         local: this node's name.
-        nodes: the nodelist.
         members: the names of the nodes in the current membership.
         run_dir: for files that last until this node reboots.
         state_dir: for files that outlast a reboot.
@@ -84,7 +82,6 @@ class FenceMethod:
     """One way to fence. By default it does nothing, and needs nothing.
 
     Args:
-        fencing: the table [fencing].
         context: the cluster.
 
     Attributes:

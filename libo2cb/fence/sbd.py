@@ -35,7 +35,6 @@ class Slot(NamedTuple):
     """What one disk says about one node.
 
     Attributes:
-        disk: its path.
         identity: the UUID in its header, which is the same on every node. Empty in a header of version 2.0.
         message: in the node's slot, such as "clear" or "off".
         header: its time-outs.

@@ -22,7 +22,6 @@ class FenceTester:
     """Tests the devices of one node after another.
 
     Args:
-        fencing: the table [fencing].
         context: the cluster.
     """
 
@@ -36,7 +35,6 @@ class FenceTester:
         """A result for each device of a node. Blocks.
 
         Args:
-            node: its name.
             runs: whether it is known to be running.
         """
         found = []

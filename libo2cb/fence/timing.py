@@ -42,7 +42,6 @@ class Timing:
         """After how many seconds a call is given up: never before the agent would give up itself.
 
         Args:
-            action: of the call.
             timeout: fencing.timeout.
         """
         working = max(timeout, self.timeouts + MARGIN_SECONDS if self.timeouts else 0.0)

@@ -16,11 +16,7 @@ _LIVE: Final = "livenodes"
 
 
 class DiskHeartbeat:
-    """Reader for o2hb's debugfs files.
-
-    Args:
-        debugfs: where debugfs is mounted.
-    """
+    """Reader for o2hb's debugfs files."""
 
     def __init__(self, debugfs: Path = DEBUGFS) -> None:
         self._root = debugfs / "o2hb"

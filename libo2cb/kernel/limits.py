@@ -145,7 +145,6 @@ def name_warnings(cluster: str, driver: str, nodes: Iterable[str]) -> Iterator[s
     """Yield warnings, one sentence each, about names that the kernel accepts but that may cause trouble.
 
     Args:
-        cluster: the cluster name.
         driver: kernel.driver. `classic` uses the o2cb stack, whose cluster names have only letters and digits.
         nodes: the node names.
     """

@@ -48,11 +48,7 @@ def supports_links(kernel: KernelPort, cluster: str) -> bool:
 
 
 class LinksProbe:
-    """Thread-safe probe. It caches nothing, since the module can be replaced while nothing is mounted.
-
-    Args:
-        kernel: the kernel.
-    """
+    """Thread-safe probe. It caches nothing, since the module can be replaced while nothing is mounted."""
 
     def __init__(self, kernel: KernelPort) -> None:
         self._kernel = kernel

@@ -196,7 +196,6 @@ class Received:
     """A record from the ordering socket.
 
     Attributes:
-        record: the complete record.
         descriptor: the descriptor that came with it; the recipient of the record owns it.
         lost: a descriptor was dropped for lack of free descriptor numbers; repeat the request.
     """

@@ -47,7 +47,6 @@ class NoDevice(ConfigurationError):
     """The path does not lead to a block device or regular file.
 
     Attributes:
-        path: the path.
         errno: why stat failed; ENOTBLK if it is another kind of file.
     """
 
@@ -95,7 +94,6 @@ class Mount:
     """One mount of a volume. A volume may be mounted in several places.
 
     Attributes:
-        device: the volume's device.
         mount_point: the path as this process sees it, decoded with surrogateescape.
         fstype: "ocfs2".
         source: the device name given to mount.
@@ -153,6 +151,5 @@ class MountTable(Protocol):
         make the mount fail. It can block indefinitely, so call it in a thread.
 
         Args:
-            path: the device.
             device: the expected device; if the path now leads to another, the result is UNKNOWN.
         """

@@ -57,8 +57,6 @@ class NodeTree(Protocol):
         """Remove a node entry. EBUSY while anything references it.
 
         Args:
-            cluster: the cluster.
-            name: the node's directory.
             unlinked: the caller found no references, and has held the node-entry lock since it checked.
         """
 
@@ -76,7 +74,6 @@ class O2cbTree:
     """The node tree of o2cb.
 
     Args:
-        kernel: the kernel.
         heartbeat: the disk heartbeat, with the classic driver; None if heartbeat links mark the live nodes.
         tune: sets the time-outs of a cluster that was just created or adopted, and so before its local node is added.
     """

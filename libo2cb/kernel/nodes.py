@@ -108,9 +108,6 @@ def o2cb_remove_node(kernel: KernelPort, cluster: str, name: str, *, unlinked: b
     A node that a region links is never removed, even if the kernel would allow it.
 
     Args:
-        kernel: the kernel.
-        cluster: the cluster.
-        name: the node's directory.
         unlinked: the caller found no links, and has held the node-entry lock since it checked. This saves listing
             one directory per region, of which there may be a thousand.
 

@@ -19,11 +19,9 @@ class NodeEntry:
     """A node directory as the kernel shows it.
 
     Attributes:
-        name: directory name.
         number: attribute num; 0 while not set.
         address: attribute ipv4_address; 0.0.0.0 while not set.
         port: attribute ipv4_port; 0 while not set.
-        local: attribute local.
     """
 
     name: str

@@ -32,7 +32,6 @@ def segment(addresses: bytes, source: int, target: int, sequence: int, flags: in
         addresses: the packed addresses of sender and receiver, for the checksum.
         source: the sender's port.
         target: the receiver's port.
-        sequence: its sequence number.
         flags: such as SYN.
     """
     fields = (source, target, sequence, 0, HEADER.size << 2, flags, 1024)

@@ -101,7 +101,6 @@ def sent(scope: Scope, peer: str, size: int, text: str) -> None:
         scope: the trace scope.
         peer: the socket's name.
         size: bytes on the wire.
-        text: the message as text.
     """
     if scope in _streams:
         _trace(scope, _message("->", peer, size, text))

@@ -24,7 +24,6 @@ class Connection(asyncio.Protocol):
 
     Attributes:
         pid: the peer's pid at the time it connected.
-        uid: the peer's uid.
     """
 
     def __init__(self, hear: Callable[["Connection", Json], None], lost: Callable[["Connection"], None]) -> None:

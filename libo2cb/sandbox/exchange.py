@@ -38,8 +38,6 @@ class Listener:
 
     Attributes:
         key: its queue in the model.
-        pid: the process.
-        connection: its connection.
         sent: number of events sent to it.
         acked: number of those that it has passed to its sink.
     """

@@ -278,7 +278,6 @@ def power_lock(node: NodeHome, how: int) -> Iterator[None]:
     """Hold a node's power lock.
 
     Args:
-        node: the node.
         how: LOCK_EX to change the power state, LOCK_SH to rely on it.
 
     Raises:

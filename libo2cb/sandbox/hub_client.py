@@ -20,7 +20,6 @@ def ask(hub: Path, op: str, *, patience: float = 30.0, **fields: object) -> Json
 
     Args:
         hub: the hub's socket.
-        op: the operation.
         patience: seconds to wait for the reply.
         fields: the operation's arguments.
 

@@ -17,7 +17,6 @@ class Plan:
 
     Attributes:
         nodes: the nodelist, sorted by number.
-        cluster: the cluster's name.
         two_node: with two nodes, one alone has quorum once it has seen both.
         seed: random seed for the skew between streams.
     """

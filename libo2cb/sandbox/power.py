@@ -46,8 +46,6 @@ def start(sandbox: Sandbox, name: str, daemons: Sequence[tuple[str, Sequence[str
     """Power on a node: boot it, and start its simulated corosync and its daemons.
 
     Args:
-        sandbox: the sandbox.
-        name: the node.
         daemons: name and command line of each, started in this order; their output is appended to log/NAME.jsonl.
         address: a new address for the node.
 
@@ -99,8 +97,6 @@ def power_off(sandbox: Sandbox, name: str, unreceived: Iterable[str] = ()) -> tu
     """Power off a node and verify that it is off, even if it was off already.
 
     Args:
-        sandbox: the sandbox.
-        name: the node.
         unreceived: nodes whose last messages the survivors never got.
 
     Returns:

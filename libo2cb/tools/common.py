@@ -310,7 +310,6 @@ def check_stack(volume: Superblock, device: str, config: Config | None = None) -
 
     Args:
         volume: the device's superblock.
-        device: its path.
         config: lets the advice fit this node.
 
     Raises:

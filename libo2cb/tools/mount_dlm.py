@@ -28,9 +28,7 @@ class FailedMount:
     """A failed call of mount(2).
 
     Attributes:
-        device: its path.
         volume: its superblock.
-        errno: the call's error.
         seconds: time since the call began.
         complaints: the errors that OCFS2 logged for this call.
     """

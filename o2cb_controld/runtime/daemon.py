@@ -57,7 +57,6 @@ class Ports:
     """The daemon's interfaces to the outside.
 
     Attributes:
-        membership: the membership layer.
         kernel: kernel, mount table and lock files.
         trusted: uids that may send ordering messages (invariant 14).
         heartbeat: the watch of the disk heartbeat and the time-outs, where o2cb has them.
@@ -73,9 +72,7 @@ class Daemon(EventLoop[ev.ControllerEvent, do.Action]):
     """One run of o2cb_controld.
 
     Args:
-        config: the configuration.
         ports: its interfaces to the outside.
-        logger: its log.
     """
 
     def __init__(self, config: Config, ports: Ports, logger: Logger) -> None:

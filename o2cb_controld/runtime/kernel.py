@@ -51,7 +51,6 @@ class KernelExecutor:
 
     Args:
         tree: the node entries in configfs.
-        mounts: the mount table.
         locks: the run directory's lock files.
     """
 

@@ -39,7 +39,6 @@ class OrderingServer:
     Args:
         sockets: the sockets section of the configuration.
         trusted: uids that may send ordering messages (invariant 14).
-        sink: receives the events.
         queries: answers read-only queries.
     """
 

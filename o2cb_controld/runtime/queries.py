@@ -63,7 +63,6 @@ class QueryHandler:
 
     Args:
         executor: reads the kernel's state.
-        logger: the log.
         worker: the thread that makes the state machine's kernel calls.
         state: returns the current state.
         now: the state machine's clock.

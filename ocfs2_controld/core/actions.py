@@ -27,8 +27,6 @@ class CallKernel:
     """Make a kernel call; answered by KernelDone.
 
     Attributes:
-        call: the operation.
-        fs: the filesystem.
         number: the nodeid for LINK and UNLINK; for ANSWER the errno, 0 for success.
         recover: for UNLINK: have the node's journal replayed, even if the node has not failed.
     """
@@ -89,7 +87,6 @@ class CheckDevice:
     """Check whether the device is still in use; answered by DeviceAnswer.
 
     Attributes:
-        fs: the filesystem.
         path: its device as the client named it; empty when no client did.
         device: what that path resolved to; empty if unknown.
     """
@@ -105,7 +102,6 @@ class KeepRefs:
 
     Attributes:
         fs: the region.
-        count: the number of references.
     """
 
     fs: str

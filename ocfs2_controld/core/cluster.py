@@ -21,9 +21,7 @@ class Engine:
     Attributes:
         up: it is reachable.
         why: why not.
-        cluster: the cluster's name.
         local: this node's nodeid.
-        nodes: the configured nodes.
         former: the last entries of nodes that were removed from the configuration, by nodeid.
         two_node: either of two nodes has quorum alone, so only a fence resolves a partition.
         ring: the ring that the following fields describe; None before the first membership event.
@@ -33,7 +31,6 @@ class Engine:
         appeared: by node, when it last joined.
         gone_at: by absent node, when it left.
         quorate_since: when quorum was last gained; None without quorum.
-        votes: the vote configuration.
         detection: how many seconds corosync may need to remove a failed node; 0 if unknown.
         do: the operator's remedy while it is not up, unless that is simply to start it.
     """
@@ -174,7 +171,6 @@ class Fence:
     """The fence of one lost boot.
 
     Attributes:
-        phase: its progress.
         attempts: how often the device was called.
         text: the device's last error, or the proof of success.
         due: when the next attempt is due.

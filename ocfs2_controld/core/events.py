@@ -57,7 +57,6 @@ class Tool:
 
     Attributes:
         service: its program name, which is also its service name.
-        pid: its process.
         started: start time of the process.
     """
 
@@ -105,8 +104,6 @@ class KernelDone:
     """A kernel call has returned.
 
     Attributes:
-        call: the operation.
-        fs: the filesystem.
         number: the nodeid, for LINK and UNLINK.
         errno: 0 on success.
         why: the error text.
@@ -138,7 +135,6 @@ class Peer:
 
     Attributes:
         pid: its process; 0 when unknown.
-        uid: its user.
         started: start time of the process, to detect a reused pid.
         program: its name, for the log.
         trusted: whether it may change anything (invariant 14).
@@ -164,8 +160,6 @@ class ClientRequest:
     """A client's request.
 
     Attributes:
-        connection: the client.
-        message: the request.
         device: for MOUNT, the device that its path resolves to; None if the lookup failed.
         problem: errno and text of that failure.
         label: the volume's label, where it could be read.
@@ -207,7 +201,6 @@ class DeviceAnswer:
     """Whether the device of an unmounted filesystem is still in use.
 
     Attributes:
-        fs: the filesystem.
         free: it is not in use.
         why: what uses it, for display.
     """
@@ -234,7 +227,6 @@ class OrderingReceived:
     """A message from o2cb_controld.
 
     Attributes:
-        message: the message.
         descriptor: whether a descriptor came with it.
     """
 

@@ -36,7 +36,6 @@ class Handover:
     """What a daemon leaves to its successor (fence/handover.py).
 
     Attributes:
-        cluster: the cluster's name.
         machines: as in FencingState.
         holds: likewise.
         inheritance: the fences that are owed, done or not needed.

@@ -39,10 +39,8 @@ class Service:
     """A reference to a filesystem: a mount, a tool, or a manual start.
 
     Attributes:
-        kind: which of these.
         pid: its process; 0 when unknown.
         started: start time of the process.
-        program: its name.
         named: whether its service name is known; False if it comes only from the kernel's reference count.
     """
 
@@ -171,7 +169,6 @@ class Details:
         text: the reason, for REFUSED and BUSY.
         device: device of a MOUNT.
         path: that device's path, as the client gave it.
-        label: the volume's label.
         cluster: the volume's cluster.
     """
 
@@ -197,7 +194,6 @@ class RefusedJoin:
         errno: the error that mount(2) returned.
         why: the reason, for display.
         do: the operator's remedy; empty if a retry is enough.
-        at: when.
     """
 
     fs: str

@@ -20,10 +20,8 @@ class Settings:
     """Settings that never change while the daemon runs.
 
     Attributes:
-        boot: this node's boot id.
         incarnation: this run of the daemon.
         pid: the daemon's pid, as corosync reports it.
-        driver: the kernel driver.
         port: the o2cb port of the cluster.
         blocks: our handshake blocks.
         fencing: how lost nodes are fenced.

@@ -40,7 +40,6 @@ class State:
         locals: filesystems of this node, by UUID.
         mounts: the mount table, by UUID.
         unmanaged_mounts: by UUID, since when a filesystem has been mounted without any client having asked for it.
-        sessions: client connections.
         locks: the node-entry locks.
         fences: fences in progress on this node.
         fencing: what decides whether and when this node may fence.

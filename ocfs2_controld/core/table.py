@@ -294,7 +294,6 @@ def advance(g: Group, fenced: tuple[Life, ...], name: StartName) -> Group:
     """Advance the group through every phase in which no answer is outstanding.
 
     Args:
-        g: the group.
         fenced: boots known to be fenced.
         name: the name for the START that may result; there is at most one.
     """
@@ -403,7 +402,6 @@ def apply(table: GroupTable, ring: Ring, sender: Life, message: TaggedMessage) -
         table: the table before it.
         ring: the ring of the change.
         sender: the sender's boot.
-        message: the message.
 
     Returns:
         The same table, object for object, when nothing comes of it.

@@ -57,7 +57,6 @@ class _RequestQueue:
     """The request queue of one connection.
 
     Attributes:
-        connection: the connection.
         requests: those not yet answered or passed on.
         posted: how many were passed to the state machine and are not handled yet.
         resolving: the first request's device is being identified.
@@ -73,12 +72,10 @@ class ClientServer:
     """The clients of the daemon.
 
     Args:
-        name: the socket.
         trusted: uids that may change anything (invariant 14).
         max_per_uid: limit on connections per uid.
         post: receives events, in order.
         answer: answers read-only queries, at any time.
-        write_log: receives log entries.
         refusal: returns errno and reason while no MOUNT of any device can be served. May block, so runs in a thread.
     """
 

@@ -40,10 +40,8 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
     """One run of ocfs2_controld.
 
     Args:
-        config: the configuration.
         ports: its interfaces to the outside.
         logger: its log; its origin names boot and incarnation.
-        plugins: the plugin registry.
     """
 
     def __init__(self, config: Config, ports: Ports, logger: Logger, plugins: Iterable[PluginSpec] = ()) -> None:

@@ -67,7 +67,6 @@ class Executor:
     Args:
         ports: the daemon's interfaces to the outside.
         parts: the components of the event loop.
-        logger: the log.
         result: receives an action's result, for the next step.
         exit_with: makes the daemon exit with this code after the current step.
     """

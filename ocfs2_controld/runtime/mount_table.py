@@ -81,7 +81,6 @@ class Volumes(Protocol):
         """Whether anybody still uses the device of a filesystem that was unmounted.
 
         Args:
-            fs: the filesystem.
             path: its device as a client named it; empty when none did.
             device: what `resolve_device` resolved that path to; empty if unknown.
         """
@@ -168,7 +167,6 @@ class KernelVolumes:
     again through the watcher's callback if A responds after all.
 
     Args:
-        table: the mount table.
         devices: returns the devices to search for a filesystem whose path is no longer known.
     """
 
@@ -294,7 +292,6 @@ class MountMonitor:
     Args:
         volumes: the table.
         read: runs a blocking call off the event loop.
-        write_log: receives log entries.
         sources: whether to report devices and labels along with a new mount.
     """
 

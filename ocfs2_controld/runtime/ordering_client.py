@@ -27,10 +27,8 @@ class OrderingClient:
     """Our end of the ordering socket.
 
     Args:
-        name: the socket.
         trusted: uids that the server may have.
         post: receives events, in order. A step of the state machine gets at most one that carries a descriptor.
-        write_log: receives log entries.
     """
 
     def __init__(

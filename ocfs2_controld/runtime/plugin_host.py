@@ -31,9 +31,6 @@ class PluginHost:
     """The enabled plugins of one daemon.
 
     Args:
-        specs: the registry.
-        config: the configuration.
-        logger: the log.
         post: queues an event for the controller.
         evict: has corosync evict a node.
     """

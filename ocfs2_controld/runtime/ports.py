@@ -30,7 +30,6 @@ class Ports:
     Attributes:
         membership: corosync's membership and quorum.
         channel: the CPG group.
-        driver: the kernel driver.
         volumes: the mount table.
         locks: the run directory's lock files.
         trusted: uids of trusted clients and servers (invariant 14).

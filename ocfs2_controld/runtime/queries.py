@@ -116,8 +116,6 @@ class QueryHandler:
     """Answers queries, adding what the state machine does not know: process facts, and when things were first seen.
 
     Args:
-        driver: the kernel driver.
-        logger: the log.
         state: returns the current state.
         now: the state machine's clock.
         fence_method: fencing.kind.

@@ -43,8 +43,6 @@ class BackgroundTasks:
 
     Args:
         volumes: the mount table.
-        config: the configuration.
-        logger: the log.
         post: receives the results.
     """
 

@@ -35,7 +35,6 @@ class FileChange:
     """A new content for a file.
 
     Attributes:
-        path: the file.
         before: its content when the change was planned; None if it did not exist.
         text: its new content.
     """

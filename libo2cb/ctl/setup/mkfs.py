@@ -34,7 +34,6 @@ class NewVolume:
     Attributes:
         fstype: ocfs2 or gfs2.
         mount_point: its last part becomes the label.
-        cluster: the cluster's name.
         stack: OCFS2's cluster stack.
         nodes: how many are configured.
         small_files: use OCFS2's default cluster size, instead of the large one that suits disk images.

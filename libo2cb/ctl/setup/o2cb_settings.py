@@ -26,7 +26,6 @@ class RunningCluster:
 
     Args:
         root: the directory that has /etc and /sys.
-        name: the cluster's.
     """
 
     def __init__(self, root: Path, name: str) -> None:

@@ -14,9 +14,7 @@ def with_restart(plan: Sequence[Change], config: Config, path: Path) -> tuple[li
     """The plan, followed by a restart if one is due, and what the operator has to run afterwards.
 
     Args:
-        plan: the changes.
         config: the configuration before them.
-        path: its file.
     """
     pid = unit_property(f"{OCFS2}.service", "MainPID") if path == DEFAULT_PATH else ""
     # Only systemd would start successors; and with another driver in the file they could not start.

@@ -75,7 +75,6 @@ def plan(
 
     Args:
         configuration: controld.toml.
-        fencing: its table [fencing].
         node: this node's name.
         disks: their stable paths.
         watchdog: the device; by default /dev/watchdog, which is softdog if the machine has none.
@@ -148,7 +147,6 @@ def with_settings(text: str, settings: Mapping[str, str], header: sbd.Header = _
     """An environment file in which these values are in force. A line that is superseded becomes a comment. Pure.
 
     Args:
-        text: the file.
         settings: the values. Those of the file's SBD_OPTS that do no harm are kept before the given ones.
         header: the time-outs on the disks.
 

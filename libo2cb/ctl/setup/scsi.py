@@ -51,8 +51,6 @@ def plan(config: Config, path: Path, devices: Sequence[str], engine: EngineUp | 
     """Plan for the given devices, those configured already, and those of the shared volumes that this node knows.
 
     Args:
-        config: the configuration.
-        path: its file.
         devices: disks, or volumes on them.
         engine: the cluster; None if corosync does not run.
 

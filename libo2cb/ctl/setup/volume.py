@@ -32,7 +32,6 @@ class Request:
     """What the operator asks for.
 
     Attributes:
-        disk: the device.
         mount_point: an absolute path without links.
         new_type: the filesystem to create; empty to use the one that is there.
         small_files: see NewVolume.
@@ -49,7 +48,6 @@ class Node:
     """What is known of this node and its cluster.
 
     Attributes:
-        cluster: the cluster's name.
         nodes: how many are configured.
         stack: the cluster stack of the OCFS2 volumes that are mounted here; empty if none is.
         mounts: the source of everything that is mounted here, by mount point.

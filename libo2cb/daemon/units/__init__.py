@@ -13,7 +13,6 @@ def text(unit: str, programs: Path) -> str:
     """Return the text of a unit.
 
     Args:
-        unit: its name.
         programs: the directory that contains the daemons.
     """
     packaged = (resources.files(__name__) / unit).read_text("utf-8")

@@ -66,10 +66,6 @@ class CorosyncError(O2cbError):
     Args:
         call: the function: "cpg_join".
         error: the code that it returned.
-
-    Attributes:
-        call: the function.
-        error: the code.
     """
 
     def __init__(self, call: str, error: int) -> None:

@@ -310,7 +310,6 @@ class Cfg(Handle[Shutdown]):
         """Ask corosync on a node to exit; returns before it does.
 
         Args:
-            node: its number.
             reason: for corosync's log on that node; truncated to REASON_BYTES.
 
         Raises:

@@ -114,10 +114,8 @@ def connect(library: Any, function: str, number: Any, *arguments: Any) -> None:
     first request: A runs a library newer than its corosync, retries once a second, and would fill /dev/shm.
 
     Args:
-        library: the library.
         function: its initialize function.
         number: where the function stores the handle.
-        arguments: the remaining arguments.
 
     Raises:
         NotConnected: connecting failed.

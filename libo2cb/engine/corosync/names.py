@@ -26,7 +26,6 @@ def name_nodes(
     Args:
         entries: the nodelist, without duplicate numbers.
         local: this node's number.
-        host: this node's host name.
         found: the nodes' addresses, by number.
     """
     wished = {e.number: e.name or e.host for e in entries}

@@ -51,7 +51,6 @@ class Configuration:
         two_node: either of two nodes has quorum alone.
         notes: warnings for the operator, one sentence each.
         unresolved: host names or addresses that gave no usable address, and are worth retrying.
-        votes: the vote configuration.
         renumbered: see EngineUp.
         redundant: there is more than one link.
         detection: see EngineUp.
@@ -109,7 +108,6 @@ def read(
     Args:
         keys: keys and values of cmap.
         local: this node's number.
-        host: this node's host name.
         resolved: the addresses of host names.
         used: the addresses that corosync itself uses, by node number.
         has: tests whether this machine has an address.

@@ -85,7 +85,6 @@ class Connector(Generic[E]):
     """Maintains one Connection at a time, and replaces it when it is lost.
 
     Args:
-        name: the worker thread's name.
         link: creates a new Connection.
         down: creates the event that reports why corosync is unavailable.
         enter: called first on the worker thread; tests use it to enter a node's namespaces.

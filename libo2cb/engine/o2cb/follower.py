@@ -78,7 +78,6 @@ class Subscription:
 
     Attributes:
         name: the listener's, which is also the channel's.
-        deliver: receives the events.
         serial: unique within the process for a ChannelPort; None for a MembershipPort.
         outbox: messages that are not in the log yet.
         closing: the port asks to leave.
@@ -105,7 +104,6 @@ class Follower:
 
     Args:
         machine: the node.
-        port: cluster.port.
         grace: timeouts.grace.
 
     Attributes:

@@ -80,7 +80,6 @@ class Host:
     """A follower.Machine.
 
     Args:
-        config: the configuration.
         root: the directory that contains sys, proc, dev and var.
     """
 

@@ -37,7 +37,6 @@ class Session:
     """Runs a Follower for as long as a port is open.
 
     Args:
-        follower: the follower.
         release: called when the last port has closed.
     """
 

@@ -18,7 +18,6 @@ class O2cbSetup:
     """The O2CB cluster as the kernel has it.
 
     Attributes:
-        cluster: its name.
         local: this node's number.
         nodes: sorted by number.
         ports: the TCP ports of o2net.

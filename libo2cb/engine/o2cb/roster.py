@@ -78,7 +78,6 @@ class Facts:
 
     Attributes:
         local: this node's number.
-        boot: its boot id.
         live: the nodes that o2hb considers alive.
         witnesses: by region.
         roster_at: when the process read the last change of `Roster.nodes`.

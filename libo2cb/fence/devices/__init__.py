@@ -27,7 +27,6 @@ def device_for(
 
     Args:
         table: one of `fencing.devices_of(node)`.
-        fencing: the table [fencing].
         context: the cluster.
         transcript: gets the agent's output, with secrets masked.
 

@@ -14,7 +14,6 @@ class Device(ABC):
 
     Args:
         agent: its agent, set up for the node.
-        fencing: the table [fencing].
         context: the cluster.
     """
 

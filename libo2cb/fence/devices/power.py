@@ -58,7 +58,6 @@ class PowerDevice(Device):
 
         Args:
             ordered: this call has found the node on, and switched it off.
-            output: of the call.
             seconds: its duration.
         """
         power_wait = self.agent.timing.power_wait

@@ -30,7 +30,6 @@ class Baseline(NamedTuple):
     """The fences of a node that did not end its boot.
 
     Attributes:
-        boot: the boot's id.
         fences: see History.
         settled: two readings agreed. A fencer that has just started gets the history from its peers a moment later.
     """

@@ -20,7 +20,6 @@ class KeySetting(NamedTuple):
     """A line with reservation_key.
 
     Attributes:
-        line: its number.
         wwid: of the device whose section it is in; empty for the default.
         value: "file", or a key.
     """

@@ -35,8 +35,6 @@ class Reading:
     """What one disk has answered.
 
     Attributes:
-        disk: its path.
-        keys: the registered keys.
         reserved: whether there is a reservation. Every type of it keeps unregistered nodes from writing.
         error: why it could not be read; the other fields then mean nothing.
         refused: a test before this reading has shown that our key is not registered for our connection.
@@ -54,7 +52,6 @@ class Registration:
     """What this node has done with its key in this boot. It outlives the daemon.
 
     Attributes:
-        key: the key.
         disks: those on which it has been seen registered.
         lost: those of them on which it has been missing since.
         fenced: the disk that has shown this node to be fenced; empty if none has. Final.
@@ -71,8 +68,6 @@ class Node:
     """A node of the cluster, this one included.
 
     Attributes:
-        number: its node id.
-        name: its name.
         key: its key; 0 if it has none.
         announced: its daemon has told us the key. Otherwise we have derived it from our own configuration.
         registering: its daemon has announced that its registration is not complete.
@@ -101,7 +96,6 @@ class Cluster:
 
     Attributes:
         local: this node's id.
-        nodes: all nodes.
         quorate: our partition has quorum, and its daemons have exchanged their state and their keys.
         contested: another partition may have quorum too, by two_node or by lowered expected votes.
         being_fenced: a fence of this node is under way, perhaps of its previous boot.
@@ -169,7 +163,6 @@ class Blocked:
     """Nothing may be done now.
 
     Attributes:
-        why: the reason.
         do: what the operator can do; empty if the reason passes by itself.
         may_fence: nothing suggests that our key is gone, so this node may still try to fence, by another device too.
     """
@@ -215,7 +208,6 @@ def unfence_step(
     Args:
         own: after `observe`.
         readings: of all disks.
-        cluster: the cluster.
         operator: an operator has asked for the registration.
     """
     if trouble := _disk_problem(own, readings):
@@ -331,7 +323,6 @@ def fence_step(victim: int, own: Registration, readings: Sequence[Reading], clus
         victim: its node id.
         own: after `observe`.
         readings: of all disks, in the order that all nodes share.
-        cluster: the cluster.
     """
     if trouble := _disk_problem(own, readings):
         return trouble

@@ -18,7 +18,6 @@ def differences(cluster: Cluster, present: Collection[int]) -> Iterator[str]:
     """A sentence for each node that has announced other disks than ours.
 
     Args:
-        cluster: the cluster.
         present: the nodes whose running daemon has made its announcement.
     """
     ours = next((node.disks for node in cluster.nodes if node.number == cluster.local), frozenset())

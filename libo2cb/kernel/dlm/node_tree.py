@@ -26,7 +26,6 @@ class DlmTree:
 
     Args:
         fs: the primitive calls.
-        port: the cluster's port.
         keep_stack: leave OCFS2's cluster stack alone, because O2CB serves its volumes.
     """
 

@@ -66,7 +66,6 @@ class Cluster(Switchboard):
 
     Args:
         nodes: the nodelist; numbers and names are unique.
-        name: the cluster's name.
         two_node: with exactly two nodes configured, one alone has quorum once it has seen both.
 
     Attributes:
@@ -155,7 +154,6 @@ class Cluster(Switchboard):
         """Start an engine. The node's waiting listeners attach immediately.
 
         Args:
-            node: the node's number.
             singleton: form a first ring alone, as corosync does; listeners attach in that ring.
             merge: then join the other nodes of its partition, instead of waiting for merge().
         """

@@ -26,7 +26,6 @@ class Switchboard:
     """The queues of all listeners. Base class of Cluster, which adds the public operations.
 
     Attributes:
-        name: the cluster's name.
         two_node: with exactly two nodes configured, one alone has quorum once it has seen both.
         nodes: the nodelist, sorted by number.
         engines: by node number; includes nodes that have been removed from the nodelist.

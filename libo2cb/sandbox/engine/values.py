@@ -119,7 +119,6 @@ class Port:
     """One stream of one listener.
 
     Attributes:
-        pid: the process.
         attached: connected to the engine; otherwise waiting for an engine that is down or hung.
         queue: the undelivered events.
         view: the CPG membership that was last queued for it.

@@ -37,9 +37,7 @@ class SandboxMount:
     """An entry of the mount table.
 
     Attributes:
-        uuid: the volume's UUID.
         device: path of its device or image, as given to mount.
-        mount_point: where it is mounted.
         pid: the process that mounted it, which may have exited.
         identity: the device that the path referred to at mount time.
     """
@@ -107,9 +105,6 @@ class SandboxMounts:
         """Mount a volume by adding it to the table.
 
         Args:
-            device: path of the volume.
-            mount_point: where to mount it.
-            uuid: the volume's UUID.
             clustered: require the volume's heartbeat region to exist, as a kernel for the links driver does.
 
         Raises:
@@ -142,7 +137,6 @@ class SandboxMounts:
         """Unmount a volume by removing it from the table.
 
         Args:
-            mount_point: where it is mounted.
             hold: atomically make the calling process hold the device, until it releases it or exits.
 
         Returns:

@@ -28,9 +28,7 @@ class LockspaceCalls:
     """Translates the state machine's kernel calls into fs/dlm operations.
 
     Args:
-        lockspaces: the kernel's lockspaces.
         nodes: the kernel's node entries, which are only read.
-        port: the cluster's port.
         pause: logs the refusal of a call that must succeed, and returns when it is time to retry.
     """
 

@@ -220,7 +220,6 @@ def adopt(s: Step, space: Lockspace, source: tuple[str, str]) -> None:
     """Take over a lockspace from an earlier run, without clearing anything that is running (invariant 5).
 
     Args:
-        s: the step.
         space: the lockspace, as the kernel shows it.
         source: device path and label, if it is mounted.
     """

@@ -33,9 +33,7 @@ class Monitor:
     """The monitor device and its uevents. All methods but `pause` run on the event loop.
 
     Args:
-        lockspaces: the kernel's lockspaces.
         locks: the run directory's lock files.
-        write_log: takes log entries.
         claim: the lock that keeps dlm_controld out; it is parked too.
     """
 

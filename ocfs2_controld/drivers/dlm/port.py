@@ -22,10 +22,8 @@ class DlmPort(DriverPort):
     """The kernel's DLM.
 
     Args:
-        config: the configuration.
         kernel: what resets this node.
         locks: the run directory's lock files.
-        write_log: takes log entries.
         claim: the descriptor of the lock that keeps dlm_controld out.
     """
 

@@ -24,11 +24,7 @@ _DONE_ALREADY = {
 
 
 class RegionCalls:
-    """Translates the state machine's kernel calls into configfs operations.
-
-    Args:
-        kernel: the kernel.
-    """
+    """Translates the state machine's kernel calls into configfs operations."""
 
     def __init__(self, kernel: KernelPort) -> None:
         self.kernel = kernel

@@ -10,7 +10,6 @@ def describe(problem: Problem, node: int, engine: Engine, title: Callable[[str],
     """What is wrong, the evidence, and what to do (empty if it ends by itself).
 
     Args:
-        problem: what was found.
         node: the node that has found it.
         engine: has the nodelist.
         title: gives the name by which people know a lockspace.

@@ -40,7 +40,6 @@ class Monitor:
     """Watches this node.
 
     Args:
-        context: the plugin's.
         reader: reads the kernel.
         ports: probes the peers.
         judged: is called after each sample, with the problems and with the replays that have just finished.

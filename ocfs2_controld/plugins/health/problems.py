@@ -61,7 +61,6 @@ class Lockspace:
     """What the controller knows of a lockspace on this node.
 
     Attributes:
-        peers: the other members.
         start: identifies the START under which it runs; None while the controller has it stopped.
         failed: the members that have failed, until their recovery has started.
     """

@@ -17,7 +17,6 @@ class KeyExchange:
     """Announces our key, and keeps the last announcement of each node.
 
     Args:
-        context: the plugin's.
         changed: called after each event.
 
     Attributes:

@@ -23,7 +23,6 @@ def cluster(
     """The view.
 
     Args:
-        state: the controller's.
         derived: each node's key by our configuration.
         announced: each node's last announcement, ours included.
         exchanged: every daemon has announced its key since the last one joined.

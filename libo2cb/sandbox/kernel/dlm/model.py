@@ -57,7 +57,6 @@ class DlmKernel:
         peers: addresses by node number. The kernel connects to these, whichever entry they were written to.
         ours: name of this node's comms entry: the first one that was marked local.
         links: the member entries, by lockspace and directory name.
-        spaces: the lockspaces.
         monitor: state of /dev/dlm-monitor.
         stack: OCFS2's cluster_stack.
     """
@@ -291,7 +290,6 @@ class DlmKernel:
         bad name, EUNATCH without a daemon, EBADR for another cluster's volume, and EEXIST with `new_only`.
 
         Args:
-            name: the lockspace's name.
             cluster: the volume's cluster name; None if the program does not care.
             stack: the volume's cluster stack, for a mount.
             new_only: fail instead of sharing.

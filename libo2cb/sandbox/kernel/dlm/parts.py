@@ -67,10 +67,7 @@ class Comm:
     """An entry in comms/.
 
     Attributes:
-        number: the nodeid attribute.
         addresses: the sockaddrs as written.
-        local: the local attribute.
-        mark: the mark attribute.
     """
 
     number: int = UNSET
@@ -84,8 +81,6 @@ class Link:
     """A member entry in spaces/LOCKSPACE/nodes/; also the lockspace member that a START creates from it.
 
     Attributes:
-        number: the nodeid attribute.
-        weight: the weight attribute.
         new: no START has read it yet.
         known: the comms entry that existed when nodeid was written still exists. If so, a removed member has left
             cleanly; if not, it has failed.
@@ -106,8 +101,6 @@ class Space:
     """A lockspace in /sys/kernel/dlm/.
 
     Attributes:
-        id: the id attribute.
-        nodir: the nodir attribute.
         running: locks are granted.
         members: the member entries that the last START read.
         waits: the uevent that is waiting for event_done.
