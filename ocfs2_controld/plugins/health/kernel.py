@@ -15,8 +15,8 @@ from ocfs2_controld.plugins.health import sample
 from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
 from ocfs2_controld.plugins.health.sample import Disk, Endpoints, Filesystem, LockRecovery, Sample
 
-_WRITES_FIELD: Final = 4
-"""In a block device's file `stat`."""
+_COMPLETED_FIELDS: Final = (4, 11, 15)
+"""Writes, discards and flushes in a block device's file `stat`. Its file `inflight` counts all three as writes."""
 _UNREADABLE: Final = (OSError, ValueError, IndexError)
 """A lockspace, a node or a device can go away between any two reads."""
 
@@ -165,9 +165,10 @@ class KernelReader:
                 name = os.readlink(f"{self._root}/{entry}").rpartition("/")[2]  # noqa: PTH115 (see _text)
                 mapped = self._text(f"{entry}/dm/name").strip() if name.startswith("dm-") else ""
                 title = f"/dev/mapper/{mapped}" if mapped else device_node(name)
-                done = self._text(f"{entry}/stat").split()[_WRITES_FIELD]
+                stat = self._text(f"{entry}/stat").split()
+                done = sum(int(stat[field]) for field in _COMPLETED_FIELDS if field < len(stat))
                 pending = self._text(f"{entry}/inflight").split()[1]
-                yield device, Disk(name, title, int(done), int(pending))
+                yield device, Disk(name, title, done, int(pending))
 
 
 def device_node(name: str) -> str:

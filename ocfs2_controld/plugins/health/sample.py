@@ -53,7 +53,7 @@ class Disk:
     Attributes:
         name: the kernel's name for it, such as "dm-3".
         title: the name that an administrator knows, such as "/dev/mapper/mpatha".
-        writes_done: how many writes have completed.
+        writes_done: how many writes, discards and flushes have completed.
         writes_pending: how many are in flight.
     """
 

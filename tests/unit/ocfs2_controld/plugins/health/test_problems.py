@@ -153,6 +153,19 @@ def test_a_busy_disk_is_not_stalled_while_writes_complete(captured, completing, 
     assert after(12, lockspaces, busy) == found
 
 
+@pytest.mark.parametrize(("field", "found"), [(11, set()), (15, set()), (0, {(Kind.DISK_STALLED, 0)})])
+def test_a_disk_is_not_stalled_while_discards_or_flushes_complete(captured, tmp_path, field, found):
+    lockspaces, _ = captured("healthy")
+    disk, reader = tmp_path / "healthy/sys/block/dm-0", KernelReader(tmp_path / "healthy")
+    (disk / "inflight").write_text("0 1\n")
+
+    def trimming(now):
+        (disk / "stat").write_text(" ".join(str(now if each == field else 0) for each in range(17)))
+        return reader.read(lockspaces, OCFS2)
+
+    assert after(60, lockspaces, trimming) == found
+
+
 def test_a_disk_that_fails_reads_or_is_removed_is_lost_but_not_at_the_first_error(captured):
     lockspaces, sample = captured("healthy")
     failing = {DEVICE: DiskProbe(error="Input/output error")}
