@@ -72,7 +72,7 @@ def _resume_adopted(s: Step, fs: str, local: Local, g: Group) -> None:
         not local.found_running
         or g.phase not in (Phase.RUN, Phase.LOCK)
         or state.me not in g.members
-        or not state.has_quorum
+        or not quorum.may_run(state, g)
     ):
         return
     wanted = {x.node: x for x in g.members}
