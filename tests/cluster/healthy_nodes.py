@@ -12,6 +12,7 @@ Replacing daemons, restarting corosync, rebooting, and changing the nodelist or 
 reason ends when the cluster has come to rest again.
 """
 
+from libo2cb.fence.scsi.rules import Preempt
 from libo2cb.sandbox.engine.model import Activity
 from ocfs2_controld.core import actions as ocdo
 from tests.cluster.hosts import Hosts
@@ -65,6 +66,13 @@ class HealthyNodes(Hosts):
     def _hit(self, call, number):
         self._lose(number, f"is fenced ({call.method})", call)
         super()._hit(call, number)
+
+    def _advance(self, index):
+        call = self.san.calls[index]
+        hits = isinstance(call.step, Preempt) and call.step.key == call.victim
+        if hits and call.begun <= self._booted_at[call.victim] and self._observed(call.victim).disks:
+            self.harm(call.victim, "fence of its previous boot")
+        super()._advance(index)
 
     def _write(self, names, change):
         before = self.san.disks

@@ -248,7 +248,7 @@ class Hosts(Reservations, DlmJudged):
         method, r = self.hosts[number].in_force, self.random
         if method is Method.SCSI:
             named = [node.number for node in self._view(number).nodes if node.name == self._action.name]
-            self._change(calls=(*self.san.calls, Call(number, target, victim=min(named, default=0))))
+            self._change(calls=(*self.san.calls, Call(number, target, None, min(named, default=0), self.now)))
             return
         call = DeviceCall(self.life(number), self.nodes[number].ocfs2_pid, self._action, method, self.now)
         self.calls.append(call)

@@ -30,13 +30,15 @@ STARTING = told.FencingReadiness("scsi", "the disks have not been read yet")
 class Call:
     """A fence call. `step` is what it has decided by its last read; its target is 0 once its daemon has died.
 
-    `victim` is the node that has the target's name, where that may differ from the target.
+    `victim` is the node that has the target's name, where that may differ from the target. `begun` is its start, in
+    clusters that keep time.
     """
 
     caller: int
     target: int
     step: rules.FenceStep | None = None
     victim: int | None = None
+    begun: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
