@@ -17,10 +17,11 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, MutableMapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from queue import SimpleQueue
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, cast
 
 from libo2cb.daemon.imports import without
 from libo2cb.events import Event, Field, Log, log
@@ -251,17 +252,14 @@ class Logger:
         if form == "json":
             self.ring.shown = _as_human
         self._least = _SEVERITY[level]
-        self._human = form == "human"
         self._writer = Writer(descriptor, limit)
         self._told = 0
         self._violation_credit, self._violation_at, self._violations_skipped = float(MAX_VIOLATIONS), 0.0, 0
         self._second = (0, "")
         self._lock = threading.RLock()
-        self._logger: structlog.BoundLogger = structlog.wrap_logger(
-            _Sink(self._writer),
-            processors=[self._line],
-            wrapper_class=structlog.BoundLogger,
-        ).bind()  # bind once: the lazy logger would be bound again for each line
+        render = _render_human if form == "human" else _render_json
+        processors = [self._stamp, render, self._keep, self._filter]
+        self._logger = _EntryLogger(self._writer, cast("list[structlog.typing.Processor]", processors), {})
 
     @property
     def dropped(self) -> int:
@@ -273,7 +271,7 @@ class Logger:
         with self._lock:  # keeps mono, the log buffer and the output in the same order across threads
             self._log_dropped()
             if entry.event is not Event.VIOLATION or entry.level != "warning" or self._admit_violation():
-                self._emit(entry)
+                self._logger.emit(entry)
         self._hear(entry)
 
     def flush(self, seconds: float = FLUSH_SECONDS) -> bool:
@@ -295,21 +293,21 @@ class Logger:
             self._violations_skipped += 1
         elif skipped := self._violations_skipped:
             self._violations_skipped = 0
-            self._emit(log(Event.LOGS_DROPPED, level="warning", count=skipped, cause="too many invalid requests"))
+            self._logger.emit(
+                log(Event.LOGS_DROPPED, level="warning", count=skipped, cause="too many invalid requests")
+            )
         return admitted
 
     def _log_dropped(self) -> None:
         lost = self._writer.dropped - self._told
         if lost and self._writer.has_room():
             self._told += lost
-            self._emit(log(Event.LOGS_DROPPED, level="warning", count=lost, cause="the log is read too slowly"))
+            self._logger.emit(log(Event.LOGS_DROPPED, level="warning", count=lost, cause="the log is read too slowly"))
 
-    def _emit(self, entry: Log) -> None:
-        getattr(self._logger, entry.level)(entry.event.value, entry=entry)
+    # structlog's processors, in order.
 
-    def _line(self, _logger: object, level: str, fields: Fields) -> bytes:
-        """Format a line: the common fields, then the event's own. An event field with a common name gets a "_"."""
-        entry: Log = fields["entry"]
+    def _stamp(self, _writer: Writer, level: str, fields: Fields) -> Fields:
+        """Return the common fields, then the event's own. An event field with a common name gets a "_"."""
         origin = self.origin
         stamped: Fields = {
             "time": self._time(),
@@ -318,13 +316,18 @@ class Logger:
             "node": origin.node,
             "daemon": origin.daemon,
             "incarnation": origin.incarnation,
-            "event": entry.event.value,
+            "event": fields["event"],
             "level": level,
         }
-        for name, value in entry.fields:
+        for name, value in fields["own"]:
             stamped[f"{name}_" if name in _BASE else name] = value
-        line = human(stamped) if self._human else _json(stamped).encode("ascii") + b"\n"
+        return stamped
+
+    def _keep(self, _writer: Writer, _level: str, line: bytes) -> bytes:
         self.ring.append(line)
+        return line
+
+    def _filter(self, _writer: Writer, level: str, line: bytes) -> bytes:
         if _SEVERITY[level] < self._least:
             raise structlog.DropEvent
         return line
@@ -337,11 +340,21 @@ class Logger:
         return f"{self._second[1]}.{rest:06d}Z"
 
 
-class _Sink:
-    """The logger that structlog writes to, with one method per level."""
+class _EntryLogger(structlog.BoundLoggerBase):
+    """Passes a log entry through the processors, and the resulting line to a Writer."""
 
-    def __init__(self, writer: Writer) -> None:
-        self.debug = self.info = self.warning = self.error = writer.put
+    def emit(self, entry: Log) -> None:
+        with suppress(structlog.DropEvent):
+            line, _ = self._process_event(entry.level, entry.event.value, {"own": entry.fields})
+            self._logger.put(*line)
+
+
+def _render_json(_writer: Writer, _level: str, fields: Fields) -> bytes:
+    return _json(fields).encode("ascii") + b"\n"
+
+
+def _render_human(_writer: Writer, _level: str, fields: Fields) -> bytes:
+    return human(fields)
 
 
 def human(fields: Fields) -> bytes:
