@@ -8,11 +8,12 @@ from typing import Final
 from libo2cb.config import ConfigError, Fencing, system_files
 from libo2cb.config.fencing import FenceDevice
 from libo2cb.fence import sbd, sbd_settings, shared_disk
-from libo2cb.fence.scsi import multipath, record, topology
+from libo2cb.fence.scsi import multipath, record
 from libo2cb.fence.scsi.disk import MPATHPERSIST, SAVE_KEYS, Disk, agents_of, disks_of, named_disks
 from libo2cb.fence.scsi.keys import Keys
 from libo2cb.fence.scsi.rules import UNFENCE
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 from libo2cb.status.check_line import CheckLine, failed, note
 from libo2cb.wording import shown
 
@@ -41,7 +42,7 @@ def _check_sbd(table: FenceDevice, timeout: float) -> Iterator[CheckLine]:
     options, headers = dict(table.options), []
     disks = named_disks(options)
     for disk in disks:
-        device = topology.in_sysfs(disk)
+        device = block.in_sysfs(disk)
         if why := device and (shared_disk.divergence(device) or shared_disk.need_of_cluster(device)):
             yield failed("fencing", f"{disk} is no disk for sbd: {why}", shared_disk.ALTERNATIVES)
         with suppress(DeviceError):
@@ -83,7 +84,7 @@ def _check_sbd_environment(text: str, header: sbd.Header) -> Iterator[CheckLine]
 
 
 def _check_reserved_disk(disk: Disk, run_dir: Path | None) -> Iterator[CheckLine]:
-    device = topology.in_sysfs(disk.path)
+    device = block.in_sysfs(disk.path)
     if why := device and shared_disk.divergence(device):
         yield failed("fencing", f"reservations on {disk.path} fence nobody: {why}", shared_disk.ALTERNATIVES)
     if device and disk.tool is not MPATHPERSIST and multipath.maps(device):
@@ -114,7 +115,7 @@ def _check_multipathd(disk: Disk, device: Path, run_dir: Path | None) -> Iterato
         yield failed("fencing", what, "set it to file in /etc/multipath.conf or its conf.d; multipathd reconfigure")
     elif key in disk.read().keys and (stored := multipath.stored_key(device, disk.timeout)) != key:
         what = f"multipathd has stored {f'the key {stored:#x}' if stored else 'no key'} for {disk.path}, not {key:#x}"
-        yield failed("fencing", what, f"multipathd setprkey map {topology.attribute(device, 'dm/name')} key {key:#x}")
+        yield failed("fencing", what, f"multipathd setprkey map {block.attribute(device, 'dm/name')} key {key:#x}")
 
 
 def _own_key(disk: Disk, run_dir: Path | None) -> int:

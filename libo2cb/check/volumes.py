@@ -16,7 +16,7 @@ from libo2cb.check import fstab as fstab_rules
 from libo2cb.check.fstab import FSTAB_OPTIONS, FstabLine, Mistake
 from libo2cb.config import system_files
 from libo2cb.drivers import traits
-from libo2cb.fence.scsi import topology
+from libo2cb.kernel import block
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock, read_gfs2_superblock
 from libo2cb.kernel.superblock import (
     MAX_SHORT_NODE_ID,
@@ -63,8 +63,8 @@ def read_fstab(path: Path = Path("/etc/fstab")) -> list[FstabLine]:
     found = []
     for line in fstab_rules.parse(system_files.read(path)):
         source = device_path(line.source)
-        device = topology.in_sysfs(source) if source.startswith("/dev/") else None
-        found.append(replace(line, group=topology.volume_group(device)) if device else line)
+        device = block.in_sysfs(source) if source.startswith("/dev/") else None
+        found.append(replace(line, group=block.volume_group(device)) if device else line)
     return found
 
 
@@ -76,12 +76,12 @@ def fstab_devices(fstab: Iterable[FstabLine]) -> list[str]:
 
 def block_devices() -> Iterator[str]:
     """This machine's block devices, except those under another one, such as the paths of a multipath device."""
-    for entry in sorted(Path("/sys/class/block").glob("*")):
+    for entry in sorted(block.BY_NAME.glob("*")):
         with suppress(OSError):
-            if not any(entry.glob("holders/*")) and int((entry / "size").read_text()):
+            if not block.has_holders(entry) and int((entry / "size").read_text()):
                 name = entry / "dm" / "name"
                 mapped = Path("/dev/mapper", name.read_text().strip()) if name.exists() else None
-                yield os.fspath(mapped) if mapped and mapped.exists() else f"/dev/{entry.name.replace('!', '/')}"
+                yield os.fspath(mapped) if mapped and mapped.exists() else block.device_node(entry.name)
 
 
 def identities(paths: Iterable[str]) -> dict[str, object]:

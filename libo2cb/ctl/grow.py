@@ -11,7 +11,6 @@ import os
 import shlex
 import shutil
 import stat
-import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -24,10 +23,12 @@ from libo2cb.config import Config
 from libo2cb.ctl.parser import nonempty
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
+from libo2cb.kernel import block
 from libo2cb.kernel.mount_port import Mount
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.kernel.resize import grow_mounted
 from libo2cb.kernel.superblock import read_superblock
+from libo2cb.programs import run_program
 from libo2cb.status.human import clean
 from libo2cb.tools import common, helper
 from libo2cb.tools.common import Failure
@@ -141,7 +142,7 @@ def _mib(size: int) -> str:
 
 
 def _numbers(mount: Mount) -> str:
-    return f"{os.major(mount.device.device)}:{os.minor(mount.device.device)}"
+    return block.number_text(mount.device.device)
 
 
 def _mount_of(target: str) -> Mount:
@@ -160,13 +161,12 @@ def _mount_of(target: str) -> Mount:
 
 
 def _sysfs(mount: Mount) -> Path:
-    return Path("/sys/dev/block", _numbers(mount))
+    return block.by_number(mount.device.device)
 
 
 def _logical_volume(mount: Mount) -> str:
     """The device-mapper UUID of a mount's logical volume; "" for any other device."""
-    uuid = _sysfs(mount) / "dm/uuid"
-    volume = uuid.read_text().strip() if uuid.exists() else ""
+    volume = block.attribute(_sysfs(mount), "dm/uuid")
     return volume if grow.VOLUME.fullmatch(volume) else ""
 
 
@@ -187,11 +187,11 @@ def _program(name: str, package: str) -> str:
 
 
 def _call(*command: str) -> str:
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (no shell)
-    if done.returncode:
-        output = " ".join(os.fsdecode(done.stderr or done.stdout).split()) or f"exit code {done.returncode}"
+    done = run_program(command)
+    if done.code:
+        output = " ".join((done.stderr or done.stdout).split()) or f"exit code {done.code}"
         raise Failure(f"`{Path(command[0]).name} {shlex.join(command[1:])}` failed: {output}")
-    return os.fsdecode(done.stdout)
+    return done.stdout
 
 
 def _describe(lvm: str, device: str) -> tuple[str, str, int]:

@@ -18,6 +18,7 @@ from typing import Final, Self
 from libo2cb.daemon import pidfile
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event, Log
+from libo2cb.files import replace_file
 from libo2cb.status.schema import utc_text
 from protocol.frozen import frozen
 
@@ -72,12 +73,8 @@ class LastExit:
     def record(self, cause: str) -> None:
         """Record that this run is exiting, and why."""
         content = json.dumps({"pid": os.getpid(), "at": utc_text(time.time()), "cause": cause})
-        fresh = self._path.with_suffix(".new")
         with contextlib.suppress(OSError):
-            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
-            with os.fdopen(os.open(fresh, flags, _MODE), "w", encoding="ascii") as file:
-                file.write(f"{content}\n")
-            fresh.rename(self._path)
+            replace_file(self._path, f"{content}\n", mode=_MODE)
 
     def forget(self) -> None:
         """Remove the record."""

@@ -9,6 +9,8 @@ from enum import Enum, auto
 from pathlib import Path
 from urllib.parse import quote
 
+from libo2cb.files import sync
+
 
 class Trust(Enum):
     """Whether the device is known to tell on from off for the node."""
@@ -70,11 +72,7 @@ class Evidence:
             create.parent.parent.mkdir(mode=0o755, exist_ok=True)
             create.parent.mkdir(mode=0o700, exist_ok=True)
             create.touch(mode=0o600)
-            directory = os.open(create.parent, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(directory)
-            finally:
-                os.close(directory)
+            sync(create.parent)
         except OSError as error:
             return f"{create.parent}: {error.strerror}"
         return ""

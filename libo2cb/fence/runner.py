@@ -18,11 +18,11 @@ from libo2cb.fence.proof import Proof
 from protocol.frozen import frozen
 
 MAX_OUTPUT_BYTES: Final = 4096
-"""Of the output, its end."""
+"""Bytes kept from the end of the output."""
 TEXT_CHARACTERS: Final = 200
-"""Of the output, in status."""
+"""Characters of the output that status shows."""
 KILL_SECONDS: Final = 5.0
-"""For a killed command to be gone."""
+"""How long to wait for a killed command to exit."""
 
 # Until the exec of a new process nothing of the daemon runs, not even its loop: were the command on a file server that
 # has just died, all would wait for it. So that exec is the shell's.
@@ -31,7 +31,7 @@ _EXEC: Final = ("/bin/sh", "-c", 'exec "$@"', "sh")
 
 @frozen
 class FenceResult:
-    """What came of a fence command.
+    """The result of a fence command.
 
     Attributes:
         code: its exit code; negative: minus the signal that ended it; None when it was given up, or never ran.
@@ -51,7 +51,7 @@ class FenceResult:
 
     @property
     def ok(self) -> bool:
-        """Whether the node was seen off."""
+        """Whether the command exited with 0."""
         return self.code == 0
 
     @property

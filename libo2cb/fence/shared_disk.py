@@ -14,6 +14,7 @@ import psutil
 
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 
 LOCKSPACES = Path("/sys/kernel/dlm")
 ALTERNATIVES: Final = (
@@ -47,29 +48,29 @@ def divergence(device: Path) -> str:
 def need_of_cluster(device: Path) -> str:
     """Why a device cannot be there before the cluster runs, and stops with it; empty if nothing shows that. Blocks."""
     for layer in _layers(device):
-        if (group := topology.volume_group(layer)) and _is_shared(group):
+        if (group := block.volume_group(layer)) and _is_shared(group):
             return f"it is in the shared volume group {group}, which cannot be activated before the cluster runs"
-        if point := _cluster_mount(topology.attribute(layer, "loop/backing_file")):
+        if point := _cluster_mount(block.attribute(layer, "loop/backing_file")):
             return f"it is a file on {point}, which cannot be mounted before the cluster runs"
     return ""
 
 
 def _layers(device: Path) -> Iterator[Path]:
     yield device
-    for lower in topology.below(device):
+    for lower in block.below(device):
         yield from _layers(lower)
 
 
 def _name(device: Path) -> str:
-    return topology.attribute(device, "dm/name") or device.name
+    return block.attribute(device, "dm/name") or device.name
 
 
 def _keeps_own_copy(device: Path) -> str:
-    level = topology.attribute(device, "md/level")
+    level = block.attribute(device, "md/level")
     if (level or re.fullmatch(r"md\d+", device.name)) and level not in _UNMIRRORED:
         return f"an md array ({level or 'RAID'})"
     kinds = [what for name, what in _BY_NAME.items() if re.fullmatch(name, device.name)]
-    if topology.volume_group(device):
+    if block.volume_group(device):
         kinds += [what for suffix, what in _BY_LVM_SUFFIX.items() if re.search(f"{suffix}$", _name(device))]
     return kinds[0] if kinds else ""
 

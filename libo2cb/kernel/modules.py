@@ -5,12 +5,12 @@ heartbeat modes have a separate module, so no stock kernel can test that case.
 """
 
 import os
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from libo2cb.errors import ModuleNotLoaded
+from libo2cb.programs import run_program
 
 DISK_HEARTBEAT: Final = "ocfs2_disk_heartbeat"
 MODPROBE_SECONDS: Final = 60.0
@@ -39,9 +39,9 @@ def load_disk_heartbeat(root: Path = Path("/")) -> None:
         return
     command = ("modprobe", DISK_HEARTBEAT)
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=MODPROBE_SECONDS, check=False)  # noqa: S603
-        why = (done.stderr.strip() or f"modprobe exited with {done.returncode}") if done.returncode else ""
-    except (OSError, subprocess.TimeoutExpired) as error:
+        done = run_program(command, MODPROBE_SECONDS)
+        why = (done.stderr.strip() or f"modprobe exited with {done.code}") if done.code else ""
+    except OSError as error:
         why = str(error)
     if why:
         raise ModuleNotLoaded(f"module {DISK_HEARTBEAT}", says="cannot be loaded", why=why, do=" ".join(command))

@@ -117,6 +117,13 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "libo2cb.fence.agent": {"FenceAgent.aim": "outlet"},
     "libo2cb.fence.runner": {"DEATH_SECONDS": "KILL_SECONDS", "KEPT_BYTES": "MAX_OUTPUT_BYTES"},
     "libo2cb.fence.scsi.advice": {"check": "libo2cb.check.fencing:check_reservations"},
+    "libo2cb.fence.scsi.topology": {
+        name: f"libo2cb.kernel.block:{name}"
+        for name in (
+            *("BY_NUMBER", "attribute", "below", "by_number", "connection", "identity"),
+            *("in_sysfs", "leaves", "live_paths", "paths", "uncovered", "volume_group"),
+        )
+    },
     "libo2cb.fence.secret_file": {"DeviceTrouble": "DeviceError", "MOST_BYTES": "MAX_BYTES"},
     "libo2cb.kernel.dlm.lockspaces": {"LOG_PACE": "LOG_INTERVAL", "STEP": "POLL_SECONDS", "TAKEN_UP": "START_SECONDS"},
     "libo2cb.kernel.dlm.nodes": {"LAST_NUMBER": "MAX_NODE_NUMBER", "MOST_ADDRESSES": "MAX_ADDRESSES"},

@@ -23,6 +23,7 @@ from typing import Final
 
 from libo2cb.config import ConfigError
 from libo2cb.config.reading import parse_toml, read_text
+from libo2cb.files import replace_file
 from libo2cb.kernel.processes import Process
 from protocol.frozen import frozen
 
@@ -268,9 +269,7 @@ def _leads_session(path: Path) -> bool:
 def write_record(path: Path, process: Process, program: str, *, session: bool) -> None:
     """Write a process record. With `session`, the process leads a session whose members are killed along with it."""
     plain = {"pid": process.pid, "started": process.started, "program": program, "session": session}
-    aside = path.with_name(f".{path.name}.{os.getpid()}")
-    aside.write_text(json.dumps(plain) + "\n")
-    aside.replace(path)
+    replace_file(path, json.dumps(plain) + "\n", draft=path.with_name(f".{path.name}.{os.getpid()}"))
 
 
 @contextlib.contextmanager

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Self
 
 from libo2cb.engine.port import ConfiguredNode
+from libo2cb.files import replace_file
 from protocol.frozen import frozen
 
 
@@ -51,9 +52,7 @@ class Plan:
         """Replace the file atomically."""
         nodes = [(n.number, n.name, n.address) for n in self.nodes]
         plain = {"cluster": self.cluster, "two_node": self.two_node, "seed": self.seed, "nodes": nodes}
-        aside = path.with_name(f"{path.name}.{os.getpid()}")
-        aside.write_text(json.dumps(plain, indent=1) + "\n")
-        aside.replace(path)
+        replace_file(path, json.dumps(plain, indent=1) + "\n", draft=path.with_name(f"{path.name}.{os.getpid()}"))
 
     def with_nodes(self, nodes: Iterable[ConfiguredNode]) -> Self:
         """Return a copy with another nodelist."""

@@ -12,6 +12,7 @@ from typing import Final
 
 from libo2cb.daemon.logs import Logger
 from libo2cb.events import Event, log
+from libo2cb.files import replace_file
 from libo2cb.threads import Worker
 from ocfs2_controld.core.fencing import NO_HANDOVER, Handover, Hold, HoldCause
 from ocfs2_controld.core.state import State
@@ -106,10 +107,8 @@ class HandoverFile:
             self._writing.add_done_callback(self._written)
 
     def _write(self, content: str) -> None:
-        new = self._path.with_suffix(".new")
         try:
-            new.write_text(content)
-            new.replace(self._path)
+            replace_file(self._path, content)
         except OSError:
             self._path.unlink(missing_ok=True)  # no file is better than an outdated one
             raise

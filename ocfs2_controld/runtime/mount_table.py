@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from libo2cb.errors import O2cbError
 from libo2cb.events import Event as Logged
 from libo2cb.events import Log, log
+from libo2cb.kernel import block
 from libo2cb.kernel.mounts import Busy, DeviceId, KernelMounts, MountTable, NoDevice, identify
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.wording import shown
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
     from libo2cb.sandbox.kernel.mounts import SandboxMounts
 
 PARTITIONS: Final = Path("/proc/partitions")
-SYS_CLASS_BLOCK: Final = Path("/sys/class/block")
 _RESULTS_OF_USE: Final = (client.Unmount, client.MountResult)
 LOOKUP_SECONDS: Final = 1.0
 """How long to wait for a mounted device's superblock before the table is reported without that device."""
@@ -142,21 +142,14 @@ class SandboxVolumes:
         return DeviceAnswer(fs, free=True, why="")
 
 
-def block_devices(partitions: Path = PARTITIONS, sys_class: Path = SYS_CLASS_BLOCK) -> list[str]:
+def block_devices(partitions: Path = PARTITIONS, sys_class: Path = block.BY_NAME) -> list[str]:
     """Return this machine's block devices, except those with holders (such as a disk below a multipath device).
 
     Raises:
         OSError: /proc cannot be read.
     """
     names = [fields[3] for line in partitions.read_text("ascii").splitlines() if (fields := line.split())[3:]]
-    return [f"/dev/{name}" for name in names if name != "name" and not _has_holders(sys_class / name / "holders")]
-
-
-def _has_holders(holders: Path) -> bool:
-    try:
-        return any(holders.iterdir())
-    except OSError:
-        return False
+    return [f"/dev/{name}" for name in names if name != "name" and not block.has_holders(sys_class / name)]
 
 
 class KernelVolumes:

@@ -31,7 +31,7 @@ LIBRARY_LAYERS = (
     "engine",
     "config",
     "kernel",
-    "drivers error_table errors events moved threads wording",
+    "drivers error_table errors events files moved programs threads wording",
 )
 """The parts of libo2cb, from the top down."""
 

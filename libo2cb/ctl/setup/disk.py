@@ -14,7 +14,7 @@ from typing import Final, Self
 from libo2cb.check.fstab import FstabLine
 from libo2cb.check.volumes import Volume
 from libo2cb.fence.runner import execute
-from libo2cb.fence.scsi import topology
+from libo2cb.kernel import block
 from libo2cb.kernel.gfs2_superblock import read_gfs2_superblock
 from libo2cb.kernel.superblock import NotOcfs2, read_superblock
 from libo2cb.tools.common import Failure
@@ -58,14 +58,14 @@ class Disk:
             raise Failure(f"cannot use {path}: {error.strerror}; {do}") from None
         if not stat.S_ISBLK(status.st_mode):
             raise Failure(f"{path} is not a block device: name a disk that all nodes share")
-        disk = cls(path, topology.by_number(status.st_rdev))
+        disk = cls(path, block.by_number(status.st_rdev))
         disk._refuse_member()
         return disk
 
     @property
     def size(self) -> int:
         """Its size in bytes."""
-        return int(topology.attribute(self.sysfs, "size") or 0) * _SECTOR_BYTES
+        return int(block.attribute(self.sysfs, "size") or 0) * _SECTOR_BYTES
 
     @property
     def title(self) -> str:
@@ -76,10 +76,10 @@ class Disk:
     @property
     def logical_volume(self) -> tuple[str, str]:
         """Its volume group and its name there; both empty if it is not a logical volume."""
-        if not topology.attribute(self.sysfs, "dm/uuid").startswith("LVM-"):
+        if not block.attribute(self.sysfs, "dm/uuid").startswith("LVM-"):
             return "", ""
         # The device mapper joins the two with a hyphen, and doubles the hyphens within them.
-        group, _, name = topology.attribute(self.sysfs, "dm/name").replace("--", "/").partition("-")
+        group, _, name = block.attribute(self.sysfs, "dm/name").replace("--", "/").partition("-")
         return group.replace("/", "-"), name.replace("/", "-")
 
     def volume(self) -> Volume | None:
@@ -106,7 +106,7 @@ class Disk:
         self._refuse_member()
         if self.size < MIN_BYTES:
             raise Failure(f"{refused}: a volume needs at least {MIN_BYTES // MIB} MiB")
-        if topology.attribute(self.sysfs, "ro") == "1":
+        if block.attribute(self.sysfs, "ro") == "1":
             raise Failure(f"{refused}: it is read-only; allow writes on the storage")
         try:
             used_end = self._used_end()
@@ -142,9 +142,9 @@ class Disk:
         """Refuse a device that another one is made of, or would be once multipathd runs."""
         whole = self.sysfs.parent if (self.sysfs / "partition").exists() else self.sysfs
         for holder in sorted({*self.sysfs.glob("holders/*"), *whole.glob("holders/*")}):
-            mapped = topology.attribute(holder, "dm/name")
+            mapped = block.attribute(holder, "dm/name")
             name = f"/dev/mapper/{mapped}" if mapped else f"/dev/{holder.name}"
-            if topology.attribute(holder, "dm/uuid").startswith("mpath-"):
+            if block.attribute(holder, "dm/uuid").startswith("mpath-"):
                 raise Failure(f"{self.path} is one path of the multipath device {name}: name that device")
             raise Failure(f"{self.path} is in use by {name}: name that device, or another disk")
         if _claimed_by_multipath(whole) or _other_paths(whole):
@@ -158,13 +158,13 @@ def _nonblocking(path: str, flags: int) -> int:
 
 def _claimed_by_multipath(device: Path) -> bool:
     with suppress(OSError):
-        record = UDEV_DATA / f"b{topology.attribute(device, 'dev')}"
+        record = UDEV_DATA / f"b{block.attribute(device, 'dev')}"
         return b"E:DM_MULTIPATH_DEVICE_PATH=1" in record.read_bytes().splitlines()
     return False
 
 
 def _other_paths(device: Path) -> bool:
     """Whether another SCSI disk has the same world-wide identifier."""
-    wwid = topology.attribute(device, "device/wwid")
-    others = (each.resolve() for each in topology.BY_NUMBER.glob("*"))
-    return bool(wwid) and any(each != device and topology.attribute(each, "device/wwid") == wwid for each in others)
+    wwid = block.attribute(device, "device/wwid")
+    others = (each.resolve() for each in block.BY_NUMBER.glob("*"))
+    return bool(wwid) and any(each != device and block.attribute(each, "device/wwid") == wwid for each in others)

@@ -11,7 +11,7 @@ from libo2cb.config.text import lines_of, plain
 from libo2cb.engine.o2cb.requirements import O2cbSetup
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS
 from libo2cb.fence import shared_disk
-from libo2cb.fence.scsi import topology
+from libo2cb.kernel import block
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
 
@@ -62,7 +62,7 @@ class RunningCluster:
             )
         regions = self._tree.glob("heartbeat/*/dev") if self.global_heartbeat else ()
         for path in (device, *(f"/dev/{system_files.read(each).strip()}" for each in regions)):
-            disk = topology.in_sysfs(path)
+            disk = block.in_sysfs(path)
             if why := disk and (shared_disk.divergence(disk) or shared_disk.need_of_cluster(disk)):
                 raise Failure(
                     f"{path} cannot carry the heartbeat that tells whether a node is dead: {why}. Use a plain shared"

@@ -14,9 +14,9 @@ from libo2cb.config.system_files import Assignment
 from libo2cb.ctl.setup.changes import Change, Command, edit_configuration, edit_file
 from libo2cb.fence import sbd, sbd_settings, shared_disk
 from libo2cb.fence.runner import execute
-from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.multipath import maps
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 from libo2cb.tools.common import Failure
 
 ENVIRONMENT = Path("/etc/default/sbd")
@@ -198,7 +198,7 @@ def _line(name: str, value: str) -> str:
 
 
 def _require_shared(disk: str) -> None:
-    device = topology.in_sysfs(disk)
+    device = block.in_sysfs(disk)
     if why := device and (shared_disk.divergence(device) or shared_disk.need_of_cluster(device)):
         raise Failure(f"{disk} is no disk for sbd: {why}. Instead, {shared_disk.ALTERNATIVES}")
 
@@ -294,7 +294,7 @@ def _timeouts(headers: Mapping[str, sbd.Header | None], wished: int | None) -> s
         why += f"{header.watchdog} s. "
     elif wished not in (None, header.watchdog):
         why = f"the sbd disk exists, with a watchdog time-out of {header.watchdog} s, and is not changed. {keep}"
-    elif header.watchdog < seconds and any(map(maps, filter(None, map(topology.in_sysfs, headers)))):
+    elif header.watchdog < seconds and any(map(maps, filter(None, map(block.in_sysfs, headers)))):
         why = f"the sbd disk's watchdog time-out, {header.watchdog} s, can reset all nodes when a path fails. {keep}"
     else:
         return header

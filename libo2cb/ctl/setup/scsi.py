@@ -19,6 +19,7 @@ from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
 from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, maps, wwid
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
 from protocol.frozen import frozen
@@ -118,20 +119,20 @@ def _is_replaced(table: Table) -> bool:
 
 
 def _block_device(path: str) -> Path:
-    if (device := topology.in_sysfs(path)) is None:
+    if (device := block.in_sysfs(path)) is None:
         raise Failure(f"{path} is not a block device" if Path(path).exists() else f"there is no device {path}")
     return device
 
 
 def _units(device: Path) -> list[Path]:
     """The whole disks under a device, each with all its paths. A reservation always covers a whole LUN."""
-    return [*maps(device), *(leaf for leaf in topology.leaves(device) if not maps(leaf))]
+    return [*maps(device), *(leaf for leaf in block.leaves(device) if not maps(leaf))]
 
 
 def _stable_name(unit: Path) -> str:
     for pattern in _STABLE_NAMES:
         for link in sorted(BY_ID.glob(pattern)):
-            if topology.in_sysfs(str(link)) == unit and re.fullmatch(r"[\w.:-]+", link.name):
+            if block.in_sysfs(str(link)) == unit and re.fullmatch(r"[\w.:-]+", link.name):
                 return str(link)
     raise Failure(
         f"/dev/{unit.name} has no SCSI identifier in {BY_ID}, so it is not a shared SCSI disk. A virtual machine "

@@ -4,8 +4,9 @@ cmap does not have this. corosync-quorumtool shows it and, being a child process
 """
 
 import re
-import subprocess
 from typing import Final
+
+from libo2cb.programs import run_program
 
 COMMAND: Final = ("corosync-quorumtool", "-s", "-i")
 TIMEOUT: Final = 10.0
@@ -23,7 +24,6 @@ def parse(output: str) -> frozenset[int] | None:
 def nodes_with_vote() -> frozenset[int] | None:
     """Ask the local corosync. Blocks for up to TIMEOUT; None if there is no answer."""
     try:
-        done = subprocess.run(COMMAND, stdin=subprocess.DEVNULL, capture_output=True, timeout=TIMEOUT, check=False)  # noqa: S603 (a constant)
-    except (OSError, subprocess.TimeoutExpired):
+        return parse(run_program(COMMAND, TIMEOUT).stdout)
+    except OSError:
         return None
-    return parse(done.stdout.decode("utf-8", "replace"))

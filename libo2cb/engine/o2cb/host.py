@@ -2,9 +2,7 @@
 
 import mmap
 import os
-import re
 import struct
-import subprocess
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -17,16 +15,17 @@ from libo2cb.engine.o2cb.directory import VolumeDirectory
 from libo2cb.engine.o2cb.requirements import O2cbSetup, Unusable
 from libo2cb.engine.o2cb.witness import BEAT_SECONDS, Slot, Witness, observe
 from libo2cb.engine.port import ConfiguredNode
+from libo2cb.files import sync
+from libo2cb.kernel import block
 from libo2cb.kernel.disk_heartbeat import DiskHeartbeat
 from libo2cb.kernel.processes import Process
+from libo2cb.programs import run_program
 from libo2cb.wording import one_line
 
 READ_INTERVAL: Final = 0.5
 _NO_ADDRESS: Final = "0.0.0.0"  # noqa: S104 (o2cb's value for an unset address)
 _SLOT: Final = struct.Struct("<Q8xQI")
 """Of struct o2hb_disk_heartbeat_block: hb_seq, hb_generation, hb_dead_ms."""
-_VOLUME_GROUP: Final = re.compile(r"(?:[^-]|--)+")
-"""At the start of a logical volume's device-mapper name, in which LVM doubles all other hyphens."""
 
 
 class Region(NamedTuple):
@@ -127,7 +126,7 @@ class Host:
         return directory
 
     def _require_cluster_volume(self, device: int) -> None:
-        number = f"{os.major(device)}:{os.minor(device)}"
+        number = block.number_text(device)
         mounts = (line.split(" ") for line in _text(self._root / "proc/self/mountinfo").split("\n"))
         options = {option for fields in mounts if fields[2:3] == [number] for option in fields[-1].split(",")}
         if options.isdisjoint({"heartbeat=local", "heartbeat=global"}):
@@ -153,12 +152,7 @@ class Host:
         try:
             self._last_log.parent.mkdir(parents=True, exist_ok=True)
             self._last_log.write_text(f"{log_id}\n")
-            for path in (self._last_log, *self._last_log.parents[:2]):
-                descriptor = os.open(path, os.O_RDONLY)
-                try:
-                    os.fsync(descriptor)
-                finally:
-                    os.close(descriptor)
+            sync(self._last_log, *self._last_log.parents[:2])
         except OSError as error:
             raise Unusable(
                 f"{self._last_log} cannot be written ({error.strerror}), and this node must record its control volume"
@@ -171,8 +165,7 @@ class Host:
         """Read configfs, and note which regions guard the control volume."""
         if self._device is None:
             self.open().close()
-        number = self._device or 0
-        volume = (self._root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve()
+        volume = (self._root / "sys/dev/block" / block.number_text(self._device or 0)).resolve()
         cluster = next((self._root / "sys/kernel/config/cluster").glob("*"), None)
         entries = self._entries = self._node_entries(cluster)
         local = next((number for number, node in entries.items() if _text(node / "local") == "1"), None)
@@ -214,10 +207,8 @@ class Host:
 
     def _on_shared_lvm(self, device: Path) -> bool:
         """A volume group is shared if it has a lockspace. Asking LVM would need that lockspace to be running."""
-        with suppress(FileNotFoundError):
-            group = _VOLUME_GROUP.match(_text(device / "dm/name"))
-            if group and _text(device / "dm/uuid").startswith("LVM-"):
-                return (self._root / "sys/kernel/dlm" / f"lvm_{group[0].replace('--', '-')}").exists()
+        if group := block.volume_group(device):
+            return (self._root / "sys/kernel/dlm" / f"lvm_{group}").exists()
         return any(self._on_shared_lvm(lower) for lower in device.glob("slaves/*"))
 
     def live(self) -> frozenset[int]:
@@ -274,7 +265,7 @@ class Host:
 
 
 def _run(*command: str) -> None:
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 (fixed words)
-    if done.returncode:
-        output = one_line(os.fsdecode(done.stderr))
+    done = run_program(command)
+    if done.code:
+        output = one_line(done.stderr)
         raise Unusable(f"`{' '.join(command)}` failed ({output}): is the kernel module ocfs2_dlmfs installed?")

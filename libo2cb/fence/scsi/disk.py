@@ -22,6 +22,7 @@ from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 from libo2cb.wording import one_line
 from protocol.frozen import frozen
 
@@ -228,7 +229,7 @@ class Disk:
         mpathpersist will not do. After a conflict on one path it removes the key from all the others, and version
         0.9.4 misreads the capabilities.
         """
-        paths = topology.live_paths(self.path)
+        paths = block.live_paths(self.path)
         if self.tool is SG_PERSIST:
             return self._program, paths
         return "sg_persist", [path for path in paths if path != self.path]
@@ -277,7 +278,7 @@ class Disk:
         Raises:
             DeviceError: it failed.
         """
-        paths = topology.paths(self.path) if self.tool is SG_PERSIST else [self.path]
+        paths = block.paths(self.path) if self.tool is SG_PERSIST else [self.path]
         moved = present and self.tool is SG_PERSIST and len(paths) == 1 and self.test_connection(key).refused
         arguments = self.tool.register.format(key=key) + self._aptpl()
         results = {path: _run(path, self._program, arguments, self.timeout) for path in paths}
@@ -368,5 +369,5 @@ def disks_of(agents: Iterable[FenceAgent], timeout: float) -> list[Disk]:
         if not paths and tool is SG_PERSIST:  # fence_scsi then takes the disks of the shared volume groups
             paths = list(topology.shared_volumes(_words(agent.option("vgs_path")), timeout))
         for path in paths:
-            disks.setdefault(Path(path).resolve(), Disk(path, topology.identity(path), agent, tool, timeout))
+            disks.setdefault(Path(path).resolve(), Disk(path, block.identity(path), agent, tool, timeout))
     return sorted(disks.values(), key=lambda disk: (disk.identity, disk.path))

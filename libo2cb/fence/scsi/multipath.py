@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from libo2cb.fence.runner import execute
-from libo2cb.fence.scsi import topology
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 
 FROM_FILE: Final = "file"
 """The value with which multipathd stores whichever key is registered."""
@@ -36,13 +36,13 @@ class KeySetting(NamedTuple):
 
 def wwid(device: Path) -> str:
     """That of a multipath device; empty for any other."""
-    uuid = topology.attribute(device, "dm/uuid")
+    uuid = block.attribute(device, "dm/uuid")
     return uuid.removeprefix(_PREFIX) if uuid.startswith(_PREFIX) else ""
 
 
 def maps(device: Path) -> list[Path]:
     """The multipath devices that a device is, lies on, or is a path of."""
-    return sorted({each.resolve() for leaf in topology.leaves(device) for each in leaf.glob("holders/*") if wwid(each)})
+    return sorted({each.resolve() for leaf in block.leaves(device) for each in leaf.glob("holders/*") if wwid(each)})
 
 
 def key_settings(text: str) -> Iterator[KeySetting]:
@@ -77,7 +77,7 @@ def in_force(device: Path, timeout: float) -> KeySetting | None:
 
 def stored_key(device: Path, timeout: float) -> int:
     """The key that the running multipathd uses for a multipath device; 0 if it has none. Blocks."""
-    return _key(_ask("getprkey", "map", topology.attribute(device, "dm/name"), timeout=timeout).strip())
+    return _key(_ask("getprkey", "map", block.attribute(device, "dm/name"), timeout=timeout).strip())
 
 
 def _key(text: str) -> int:

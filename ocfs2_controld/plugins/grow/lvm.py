@@ -2,10 +2,10 @@
 
 import contextlib
 import os
-import subprocess
 from pathlib import Path
 from typing import Final
 
+from libo2cb.programs import run_program
 from libo2cb.wording import os_error_text
 from protocol.grow import Refresh
 
@@ -22,17 +22,10 @@ def refresh(request: Refresh, *, mounted: bool) -> str:
         if device is None:
             return "it has the filesystem mounted, but not from this logical volume" if mounted else ""
         name = os.fsdecode((device / "dm/name").read_bytes().rstrip(b"\n"))
-        # No time-out, and no SIGPIPE when this daemon ends: killed half-way, lvchange leaves the device suspended.
-        done = subprocess.run(  # noqa: S603 (a fixed command, on a name that this node's kernel gave)
-            (*_REFRESH, f"/dev/mapper/{name}"),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            start_new_session=True,
-            restore_signals=False,
-        )
-        if done.returncode:
-            stderr = " ".join(os.fsdecode(done.stderr).split()) or f"exit code {done.returncode}"
+        # No time-out, and detached: killed half-way, lvchange leaves the device suspended.
+        done = run_program((*_REFRESH, f"/dev/mapper/{name}"), detached=True)
+        if done.code:
+            stderr = " ".join(done.stderr.split()) or f"exit code {done.code}"
             return f"lvchange --refresh: {stderr}"
         size = int((device / "size").read_bytes()) * _SECTOR
     except OSError as error:

@@ -9,6 +9,7 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import Final
 
+from libo2cb.kernel.block import device_node, number_text
 from libo2cb.kernel.dlm.real import KernelLog, Uevents
 from libo2cb.kernel.mounts import parse_mountinfo
 from ocfs2_controld.plugins.health import sample
@@ -148,7 +149,7 @@ class KernelReader:
         mounts = parse_mountinfo((self._root / "proc/self/mountinfo").read_bytes())
         numbers = {mount.mount_point: mount.device.device for mount in mounts if mount.fstype == "ocfs2"}
         found = {name: numbers[point] for name, points in mounted.items() for point in points if point in numbers}
-        return {name: f"{os.major(number)}:{os.minor(number)}" for name, number in found.items()}
+        return {name: number_text(number) for name, number in found.items()}
 
     def _gfs2(self) -> Iterator[tuple[str, Filesystem]]:
         for table in (self._root / "sys/fs/gfs2").glob("*:*"):
@@ -169,8 +170,3 @@ class KernelReader:
                 done = sum(int(stat[field]) for field in _COMPLETED_FIELDS if field < len(stat))
                 pending = self._text(f"{entry}/inflight").split()[1]
                 yield device, Disk(name, title, done, int(pending))
-
-
-def device_node(name: str) -> str:
-    """The file that devtmpfs has for a block device of this name."""
-    return f"/dev/{name.replace('!', '/')}"

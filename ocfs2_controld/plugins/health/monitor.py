@@ -8,11 +8,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
+from libo2cb.kernel.block import device_node
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
-from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader, device_node
+from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader
 from ocfs2_controld.plugins.health.ports import PortTester
 from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, running_peers
 from ocfs2_controld.plugins.health.replays import Replay, ReplayTracker

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.disk import SAVE_KEYS, Connection, Disk
 from libo2cb.fence.scsi.rules import UNFENCE, Reading, Registration
+from libo2cb.kernel import block
 from libo2cb.threads import in_thread
 from protocol.frozen import replace
 
@@ -54,7 +54,7 @@ class Connections:
     def _read(self, disk: Disk, own: Registration) -> tuple[Reading, _Test | None]:
         if own.fenced or disk.path not in own.disks - own.lost:
             return disk.read(), None
-        test, connection = self._tests.get(disk.path), topology.connection(disk.path)
+        test, connection = self._tests.get(disk.path), block.connection(disk.path)
         # A refusal can pass by itself: multipathd registers a new path a moment after the kernel has found it.
         if test is None or test.answer.refused or test.connection != connection or test.expires <= time.monotonic():
             test = _Test(disk.test_connection(own.key), connection, time.monotonic() + TEST_SECONDS)

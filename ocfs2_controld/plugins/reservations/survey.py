@@ -10,6 +10,7 @@ from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.disk import SG_PERSIST, Disk, agents_of, disks_of
 from libo2cb.fence.scsi.keys import Keys, noted_by_agent, positional
 from libo2cb.fence.secret_file import DeviceError
+from libo2cb.kernel import block
 from libo2cb.kernel.mounts import KernelMounts
 from libo2cb.wording import shown
 from ocfs2_controld.core.state import State
@@ -64,8 +65,8 @@ def survey(fencing: Fencing, state: State) -> Survey | None:
     noted = noted_by_agent() if any(disk.tool is SG_PERSIST for disk in disks.values()) else 0
     uncovered = ""
     # A disk that is missing would make its own volumes look uncovered. It is reported as unreadable.
-    if topology.relied_on(fencing, local) and all(map(topology.in_sysfs, disks)):
-        outside = ((name, topology.uncovered(device, disks)) for name, device in _volumes(state, fencing.timeout))
+    if topology.relied_on(fencing, local) and all(map(block.in_sysfs, disks)):
+        outside = ((name, block.uncovered(device, disks)) for name, device in _volumes(state, fencing.timeout))
         uncovered = next((f"{name} on {' '.join(below)}" for name, below in outside if below), "")
     return Survey(disks, FrozenMap(keys), positional(agents[0]), noted, uncovered)
 
@@ -75,7 +76,7 @@ def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:
     points = {point for each in state.mounts.values() for point in each}
     for mount in KernelMounts().mounts() if points else ():
         if mount.mount_point in points:
-            yield shown(mount.mount_point), topology.by_number(mount.device.device)
+            yield shown(mount.mount_point), block.by_number(mount.device.device)
     spaces = lockspaces(state)
     for volume in GFS2.glob("*:*"):
         if volume.name.partition(":")[2] in spaces:
@@ -83,5 +84,5 @@ def _volumes(state: State, timeout: float) -> Iterator[tuple[str, Path]]:
     if groups := {name.removeprefix(_VOLUME_GROUP) for name in spaces if name.startswith(_VOLUME_GROUP)} - {"global"}:
         with suppress(DeviceError):
             for path in topology.shared_volumes(("/sbin/vgs",), timeout, groups):
-                if device := topology.in_sysfs(path):
+                if device := block.in_sysfs(path):
                     yield "a shared volume group", device

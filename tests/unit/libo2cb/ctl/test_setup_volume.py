@@ -23,7 +23,7 @@ from libo2cb.ctl import setup_volume
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.setup import disk, mkfs, proxmox, volume
 from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.fence.scsi import topology
+from libo2cb.kernel import block
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status.check_line import Grade
 from libo2cb.status.facts import NoAnswer
@@ -128,7 +128,7 @@ def equip(machine, monkeypatch):
         yield
 
     monkeypatch.setenv("PATH", f"{home}/bin:{os.environ['PATH']}")
-    monkeypatch.setattr(topology, "BY_NUMBER", home / "numbers")
+    monkeypatch.setattr(block, "BY_NUMBER", home / "numbers")
     monkeypatch.setattr(disk, "UDEV_DATA", home)
     monkeypatch.setattr(volume, "FSTAB", machine.fstab)
     monkeypatch.setattr(proxmox, "PVESM", home / "pvesm")

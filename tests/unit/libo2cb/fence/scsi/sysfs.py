@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from libo2cb.fence.scsi import topology
+from libo2cb.kernel import block
 
 
 class Sysfs:
@@ -12,7 +12,7 @@ class Sysfs:
         self.dev, self.sys, self._devices = root / "dev", root / "sys", {}
         self.by_id = self.dev / "by-id"
         self.by_id.mkdir(parents=True)
-        monkeypatch.setattr(topology, "in_sysfs", lambda path: self._devices.get(Path(path).resolve().name))
+        monkeypatch.setattr(block, "in_sysfs", lambda path: self._devices.get(Path(path).resolve().name))
 
     def _add(self, name, directory, link="", **attributes):
         self._devices[name] = directory

@@ -2,8 +2,8 @@ import pytest
 
 from libo2cb.check.fencing import check_reservations
 from libo2cb.config import Fencing
-from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.advice import refusal
+from libo2cb.kernel import block
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 
@@ -16,7 +16,7 @@ def test_a_volume_is_covered_only_if_every_disk_under_it_is(tmp_path, monkeypatc
     first_path, _, other = sysfs.disk("sda", "1"), sysfs.disk("sdb", "1"), sysfs.disk("sdc", "2")
     lun, partition = sysfs.mapped("dm-0", "mpath-31", "sda", "sdb"), sysfs.partition("sdc")
     volume = sysfs.mapped("dm-1", "LVM-x", "dm-0", "sdc1")
-    assert (topology.identity(lun), topology.paths(lun)) == ("naa.1", ["/dev/sda", "/dev/sdb"])
+    assert (block.identity(lun), block.paths(lun)) == ("naa.1", ["/dev/sda", "/dev/sdb"])
 
     assert refusal(fencing(devices=f"{lun}, {other}"), volume) == refusal(fencing(devices=other), partition) == ""
     assert refusal(fencing(devices=lun), volume).endswith("fence setup scsi /dev/sdc")

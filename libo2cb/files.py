@@ -1,0 +1,28 @@
+"""Writes files so that a crash leaves either the old or the new content."""
+
+import os
+from pathlib import Path
+
+
+def replace_file(path: Path, text: str, *, mode: int = 0o666, draft: Path | None = None) -> None:
+    """Replace a file atomically. Call `sync` afterwards if it must also outlast a power loss.
+
+    Args:
+        draft: where the text is written first. The default suits a file with a single writer, and a writer that is
+            killed leaves no more than one such file behind.
+    """
+    draft = draft or path.with_suffix(".new")
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
+    with os.fdopen(os.open(draft, flags, mode), "w", encoding="utf-8") as file:
+        file.write(text)
+    draft.replace(path)
+
+
+def sync(*paths: Path) -> None:
+    """Flush files or directories to the disk. A new name is durable only once its directory has been flushed."""
+    for path in paths:
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)

@@ -1,0 +1,99 @@
+"""Block devices as sysfs shows them. A device is represented by its directory there."""
+
+import os
+import re
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+BY_NAME: Final = Path("/sys/class/block")
+BY_NUMBER: Final = Path("/sys/dev/block")
+
+
+def in_sysfs(path: str) -> Path | None:
+    """The directory of a block device; None if the path is not one."""
+    try:
+        status = Path(path).stat()
+    except (OSError, ValueError):
+        return None
+    return by_number(status.st_rdev) if stat.S_ISBLK(status.st_mode) else None
+
+
+def number_text(device: int) -> str:
+    """A device number as sysfs and mountinfo write it: "MAJOR:MINOR"."""
+    return f"{os.major(device)}:{os.minor(device)}"
+
+
+def device_node(name: str) -> str:
+    """The file that devtmpfs has for a block device of this name."""
+    return f"/dev/{name.replace('!', '/')}"
+
+
+def by_number(device: int) -> Path:
+    """The directory of a device number."""
+    return (BY_NUMBER / number_text(device)).resolve()
+
+
+def attribute(device: Path, name: str) -> str:
+    """An attribute of a block device; empty if it has none."""
+    with suppress(OSError):
+        return (device / name).read_text(errors="replace").strip()
+    return ""
+
+
+def volume_group(device: Path) -> str:
+    """The volume group of a logical volume; empty for any other device."""
+    group = re.match(r"(?:[^-]|--)+", attribute(device, "dm/name"))  # LVM doubles the hyphens within names
+    return group[0].replace("--", "-") if group and attribute(device, "dm/uuid").startswith("LVM-") else ""
+
+
+def below(device: Path) -> list[Path]:
+    """What a device is made of: the disk of a partition, or the members of a device-mapper or RAID device."""
+    if (device / "partition").exists():
+        return [device.parent]
+    return sorted(each.resolve() for each in device.glob("slaves/*"))
+
+
+def has_holders(device: Path) -> bool:
+    """Whether another device is built on this one, as a multipath device is on its paths."""
+    with suppress(OSError):
+        return any((device / "holders").iterdir())
+    return False
+
+
+def leaves(device: Path) -> list[Path]:
+    """The disks at the bottom of a device. Each path of a multipath device is one."""
+    return [leaf for lower in below(device) for leaf in leaves(lower)] or [device]
+
+
+def paths(path: str) -> list[str]:
+    """The device files of all paths to a disk."""
+    device = in_sysfs(path)
+    return [f"/dev/{leaf.name}" for leaf in leaves(device)] if device and below(device) else [path]
+
+
+def live_paths(path: str) -> list[str]:
+    """Those of `paths` on which the kernel does not hold commands back, as it does while it reconnects."""
+    states = ((each, attribute(device, "device/state") if (device := in_sysfs(each)) else "") for each in paths(path))
+    return [each for each, state in states if state in {"", "running"}]
+
+
+def connection(path: str) -> tuple[object, ...]:
+    """Changes when the kernel finds a path to the disk anew, as after an iSCSI logout and login."""
+    device = in_sysfs(path)
+    found = leaves(device) if device else ()
+    return tuple((str(leaf), attribute(leaf, "diskseq"), attribute(leaf, "device/state")) for leaf in found)
+
+
+def identity(path: str) -> str:
+    """A disk's world-wide identifier; empty if it has none or is not there."""
+    device = in_sysfs(path)
+    return next(filter(None, (attribute(leaf, "device/wwid") for leaf in leaves(device))), "") if device else ""
+
+
+def uncovered(device: Path, disks: Iterable[str]) -> list[str]:
+    """The disks under a device that are not among these."""
+    covered = {leaf for disk in filter(None, map(in_sysfs, disks)) for leaf in leaves(disk)}
+    return sorted({f"/dev/{leaf.name}" for leaf in leaves(device) if leaf not in covered})
