@@ -27,6 +27,19 @@ def missing_answers(g: Group) -> tuple[Life, ...]:
     return g.unstopped or tuple(x for x in g.members if x not in g.answers)
 
 
+def waits_for_other_fence(state: State, g: Group) -> bool:
+    """Whether a member that owes its START may be waiting for a fence that only another of its groups needs.
+
+    A has F and G mounted, and C is lost in F. A's daemon is replaced during a START of G, so G may have lost C too.
+    It starts only once C's entry has been removed, and F's link keeps that entry until C is fenced.
+    """
+    table = state.table
+    if table is None or not state.driver.rules.replays_fenced:
+        return False
+    waiting = {x for other in table.groups.values() if set(other.lost) - set(table.fenced) for x in other.members}
+    return not waiting.isdisjoint(missing_answers(g))
+
+
 def slow_report(state: State, fs: str, node: int) -> Slow | None:
     """What a member has said about its answer to the group's current START."""
     report = state.local(fs).slow.get(node)

@@ -29,6 +29,9 @@ class PluginContext(Protocol):
     config: Config
     logger: Logger
 
+    def now(self) -> float:
+        """Return the controller's clock, by which the deadlines in its state count."""
+
     def post(self, event: Event) -> None:
         """Queue an event for the controller."""
 

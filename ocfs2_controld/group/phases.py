@@ -265,6 +265,7 @@ def _expel_unresponsive(s: Step, fs: str, local: Local, g: Group) -> None:
         return
     # Without quorum a member may be right not to start: it may not know that the others left cleanly.
     starting = g.phase in (Phase.START, Phase.RECOVER) and state.has_quorum and _may_start(state, g)
+    starting = starting and not answers.waits_for_other_fence(state, g)
     stopping = g.phase is Phase.STOP or bool(g.unstopped)
     awaited = (g.phase, g.start, g.answers, g.unstopped) if starting or stopping else None
     if awaited != local.awaited:

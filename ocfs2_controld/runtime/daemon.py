@@ -72,7 +72,7 @@ class Daemon(EventLoop[ev.Event, BatchedAction]):
             self._worker, self._clients, self._ordering, self._tasks, self._transport, self._queries, self._manager
         )
         self._executor = Executor(ports, parts, logger, self._result, self.end)
-        self._plugins = PluginHost(plugins, config, logger, self.post, ports.membership.evict)
+        self._plugins = PluginHost(plugins, config, logger, self.post, ports.membership.evict, now=self.now)
         self._queries.extend_report = self._plugins.extend_report
 
     # Startup and shutdown.

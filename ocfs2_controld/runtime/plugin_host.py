@@ -33,6 +33,7 @@ class PluginHost:
     Args:
         post: queues an event for the controller.
         evict: has corosync evict a node.
+        now: reads the controller's clock.
     """
 
     def __init__(
@@ -42,8 +43,10 @@ class PluginHost:
         logger: Logger,
         post: Callable[[Event], None],
         evict: Callable[[int, str], None],
+        *,
+        now: Callable[[], float] = monotonic,
     ) -> None:
-        self.config, self.logger, self.post, self.evict = config, logger, post, evict
+        self.config, self.logger, self.post, self.evict, self.now = config, logger, post, evict, now
         self.slots = {spec.name: PluginSlot(self, spec) for spec in specs if spec.enabled(config)}
         self._blocks: dict[str, JoinBlock] = {}
         self._block = JoinBlock("")
@@ -146,6 +149,10 @@ class PluginSlot:
             self.fail(f"internal error ({type(error).__name__}); please report it")
 
     # PluginContext.
+
+    def now(self) -> float:
+        """Return the controller's clock."""
+        return self._host.now()
 
     def post(self, event: Event) -> None:
         """See `PluginContext`."""

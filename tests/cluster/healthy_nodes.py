@@ -35,8 +35,10 @@ class HealthyNodes(Hosts):
         self._without_quorum = {}
 
     def harm(self, number, reason):
-        if self.nodes[number].power:
-            self.harmed.setdefault(self.life(number), reason)
+        """A node that has failed is not the one that a partition of two may cost."""
+        life = self.life(number)
+        if self.nodes[number].power and self.harmed.get(life, "two_node") == "two_node":
+            self.harmed[life] = reason
 
     def came_to_rest(self):
         self.harmed.clear()
@@ -103,7 +105,7 @@ class HealthyNodes(Hosts):
         for number, engine in engines.items():
             if quorate - {engine.side}:
                 self.harm(number, "two_node" if len(self.configured) == 2 else "partition")
-            if engine.state is Activity.UP and engine.quorate:
+            if engine.state is Activity.HUNG or (engine.state is Activity.UP and engine.quorate):
                 self._without_quorum.pop(number, None)
             elif self.now - self._without_quorum.setdefault(number, self.now) > self.restart - 0.001:
                 self._judge_keyless(number)

@@ -121,7 +121,10 @@ class Hosts(Reservations, DlmJudged):
         self._timers.append(Timer(self.now + seconds, self.serial, run))
 
     def wakes(self):
-        return [*(at for _, _, at in self._alarms()), *(timer.at for timer in self._timers)]
+        """The real plugin for reservations reads the disks every few seconds, and so notices the end of a hold."""
+        polling = (node.ocfs2 for n, node in self.nodes.items() if node.ocfs2 and self.uses_reservations(n))
+        holds = (hold.until for state in polling for hold in state.fencing.holds.values())
+        return [*(at for _, _, at in self._alarms()), *(timer.at for timer in self._timers), *holds]
 
     def _alarms(self):
         """The timer of each daemon. Unlike in the other clusters, a daemon gets no tick that it has not asked for."""

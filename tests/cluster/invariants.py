@@ -87,7 +87,8 @@ class InvariantWorld(World):
             self._judge_stops(node, fs, start)
         for life in members:
             by = predicates.recovered_by([y for x, f, y in self.recovered if (x, f) == (life, fs)], self.nodes.values())
-            if by is not None:
+            # With two_node, a node that was falsely declared off can fence its peer as well. Both are excused then.
+            if by is not None and not {me, by} <= self.lied:
                 raise Broken(f"law 9: n{node.number} starts {fs} with {life}, which {by} has recovered")
         self.recovered |= {(x, fs, me) for x in lives(fields["lost"]) if not x.unknown and self._is_recovered(x, fs)}
 

@@ -96,7 +96,7 @@ class Reservations(InvariantWorld):
 
     def _view(self, number):
         keys = {n: n for n in self.nodes}
-        return view.cluster(self.nodes[number].ocfs2, keys, {n: Announcement(n) for n in keys})
+        return view.cluster(self.nodes[number].ocfs2, keys, {n: Announcement(n) for n in keys}, now=self.now)
 
     def wipe(self):
         """The storage restarts, and forgets all keys and reservations."""

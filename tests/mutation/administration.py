@@ -10,6 +10,7 @@ MACHINE_QUERIES = "ocfs2_controld/core/machines.py"
 MACHINES = "ocfs2_controld/fence/machines.py"
 PHASES = "ocfs2_controld/group/phases.py"
 SBD = "libo2cb/fence/sbd.py"
+VIEW = "ocfs2_controld/plugins/reservations/view.py"
 
 OF_ADMINISTRATION: tuple[Mutation, ...] = (
     Mutation(
@@ -71,6 +72,15 @@ OF_ADMINISTRATION: tuple[Mutation, ...] = (
         MACHINES,
         "            disks_announced(s, life, ())",
         "            pass",
+    ),
+    Mutation("a-disk-is-reserved-beside-a-restarting-node", "law 24", VIEW, "now < hold.until", "False"),
+    Mutation("a-hold-delays-the-reservation-for-ever", "law 3", VIEW, "now < hold.until", "True"),
+    Mutation(
+        "a-start-that-waits-for-another-fence-is-timed",
+        "law 24",
+        ANSWERS,
+        "return not waiting.isdisjoint(missing_answers(g))",
+        "return False",
     ),
     Mutation("a-disk-is-reserved-beside-an-unseen-node", "law 24", RULES, "if node.undeclared)", "if False)"),
     Mutation(

@@ -12,7 +12,7 @@ the disk would let it register again. Hence the rules:
    for any other reason calls for the operator, and the node fences nobody.
 4. A node registers only with quorum, and never by itself in a boot that has lost its key.
 5. A disk is reserved only after every node with a mount has registered, and every node of the ring has said
-   whether it has one.
+   whether it has one. That includes a node whose corosync is restarting.
 6. A key that is listed, but not for this node's present connection, is registered anew only without a lockspace.
 
 The caller reads the disks, passes the readings to `observe`, does what `unfence_step` or `fence_step` returns, and
@@ -75,7 +75,7 @@ class Node:
         mounted: it has a lockspace, or had one and is not fenced yet.
         disks: the world-wide identifiers of its shared disks, where they are known.
         uncovered: a volume that it uses on another disk; empty if there is none.
-        undeclared: it is in our partition, but has not said whether it has a lockspace.
+        undeclared: it is in our partition or about to return, but has not said whether it has a lockspace.
     """
 
     number: int

@@ -116,7 +116,10 @@ class Reservations(Plugin):
         assert self._state is not None  # noqa: S101 (for the type checker)
         assert self._survey is not None  # noqa: S101 (likewise)
         keys, exchange, positional = self._survey.keys, self._exchange, self._survey.positional
-        return view.cluster(self._state, keys, exchange.announced, exchanged=exchange.complete, positional=positional)
+        now = self.context.now()
+        return view.cluster(
+            self._state, keys, exchange.announced, exchanged=exchange.complete, positional=positional, now=now
+        )
 
     def _follow(self) -> None:
         """Record a change at once, even while a disk hangs, and have the task look at it."""

@@ -19,6 +19,7 @@ def cluster(
     *,
     exchanged: bool = True,
     positional: bool = False,
+    now: float = 0.0,
 ) -> Cluster:
     """The view.
 
@@ -27,6 +28,7 @@ def cluster(
         announced: each node's last announcement, ours included.
         exchanged: every daemon has announced its key since the last one joined.
         positional: our configuration derives keys from positions in the nodelist.
+        now: by the controller's clock.
     """
     engine, mounted = state.engine, _mounted(state)
     unseen = state.table.unseen if state.table else ()
@@ -44,7 +46,7 @@ def cluster(
             mounted=number in mounted,
             disks=frozenset(announcement.disks),
             uncovered=announcement.uncovered,
-            undeclared=number in engine.members and Life(number, UNKNOWN_BOOT) in unseen,
+            undeclared=Life(number, UNKNOWN_BOOT) in unseen and _may_be_healthy(state, number, now),
         )
 
     nodes = tuple(map(node, sorted({each.number for each in engine.nodes} | engine.members | mounted)))
@@ -58,6 +60,12 @@ def cluster(
         has_quorum=engine.quorate,
         replaced=next((name_of(state, life) for life in owed if is_replaced(state, life)), ""),
     )
+
+
+def _may_be_healthy(state: State, number: int, now: float) -> bool:
+    """Whether a node is in the ring, or its fence is held because its corosync may only be restarting."""
+    hold = state.hold_on(number)
+    return number in state.engine.members or (hold is not None and now < hold.until)
 
 
 def lockspaces(state: State) -> frozenset[str]:

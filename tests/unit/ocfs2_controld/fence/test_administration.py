@@ -198,6 +198,37 @@ def test_sbd_does_not_count_for_a_later_boot_of_a_fenced_node():
     assert "it has not said that it runs sbd" in cluster.waits(1)
 
 
+@pytest.mark.parametrize("returns", [True, False])
+def test_no_disk_is_reserved_while_the_corosync_of_a_mounted_node_may_be_restarting(returns):
+    cluster = Cluster(3, Method.POWER, mounted=(3,))
+    cluster.on_set_up_reservations((1, 1, 1))
+    cluster.on_restart_corosync(3, 10)
+    cluster.on_seconds(5)
+    assert not cluster.world.san.disks[0].reserved
+    if not returns:
+        cluster.on_power_loss(3, connecting=False)
+    cluster.on_seconds(60)
+    keys = {1, 2, 3} if returns else {1, 2}
+    assert [(disk.reserved, disk.keys) for disk in cluster.world.san.disks] == [(True, keys)]
+
+
+@pytest.mark.parametrize("steps", range(8, 32, 4))
+def test_a_start_that_waits_for_the_fence_of_another_volume_expels_nobody(steps):
+    cluster = Cluster(3, Method.MANUAL, mounted=(1, 3))
+    cluster.on_mount(2, "G", hold=False)
+    cluster.on_seconds(1)
+    cluster.on_mount(3, "G", hold=False)
+    cluster.on_steps(steps)
+    cluster.on_replace(2, (OCFS2,), 5)
+    cluster.on_replace(3, (OCFS2,), 1)
+    cluster.on_remove_node(1)
+    cluster.on_add_node(same_name=True)
+    cluster.on_seconds(100)
+    assert cluster.is_on(3)
+    cluster.on_repair()
+    assert cluster.runs(3)
+
+
 def test_no_disk_is_reserved_while_the_daemon_of_a_mounted_node_is_down():
     cluster = Cluster(2, Method.POWER)
     cluster.on_set_up_reservations((1, 10))
