@@ -1,33 +1,56 @@
-"""The member with the lowest nodeid makes its START a little after the others, which shortens the recovery. Pure.
+"""Short delays of a START that shorten the recovery. Pure.
 
-The kernel's recovery has four barriers. At each, the lowest node polls the others and they poll it, with sleeps of 20,
-40, 60 ms and so on (fs/dlm/recover.c). Nodes that start together wake together, so one often asks just before
-another has advanced, and sleeps longer. Half a sleep apart, every poll after the first finds its answer.
+The member with the lowest nodeid starts a little after the others. The kernel's recovery has four barriers. At each,
+the lowest node polls the others and they poll it, with sleeps of 20, 40, 60 ms and so on (fs/dlm/recover.c). Nodes that
+start together wake together, so one often asks just before another has advanced, and sleeps longer. Half a sleep apart,
+every poll after the first finds its answer.
+
+With two_node, the loss of B stops all of A's lockspaces. Those that B had take longest, because B's entry must be
+removed and its journal replayed. So the others wait until these have started, rather than compete with them.
 
 To all other nodes this is only a slow daemon. Nothing is decided in advance: when the delay is over, every condition of
 the START is checked again.
 """
 
 from collections.abc import Iterator
+from typing import Final
 
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
+from ocfs2_controld.drivers.dlm.recovery import lives_to_forget
 from ocfs2_controld.drivers.dlm.state import DelayedStart, since_start
 from protocol.frozen import replace
 from protocol.group import Group
+
+GIVE_WAY_SECONDS: Final = 1.0
+"""The longest wait for other lockspaces, whose recovery may be stuck."""
 
 
 def must_wait(s: Step, fs: str, g: Group) -> bool:
     """Whether a START that is otherwise ready must wait. Each START has its own delay, from the first call for it."""
     state = s.state
-    if len(g.members) == 1 or min(x.node for x in g.members) != state.engine.local:
+    if len(g.members) == 1:
+        if not _gives_way(state, fs, g):
+            return False
+    elif min(x.node for x in g.members) != state.engine.local:
         return False
     known = since_start(state.local(fs))
     delayed = known.delayed
     if delayed is None or delayed.start != g.start:
-        delayed = DelayedStart(g.start, s.now + state.settings.stagger_seconds)
+        seconds = GIVE_WAY_SECONDS if len(g.members) == 1 else state.settings.stagger_seconds
+        delayed = DelayedStart(g.start, s.now + seconds)
         s.local_unmarked(fs).driver_state = replace(known, delayed=delayed)
     return s.now < delayed.until
+
+
+def _gives_way(state: State, fs: str, g: Group) -> bool:
+    """Whether this lockspace was stopped as a precaution, and one that has lost a member has yet to start."""
+    if not state.engine.two_node or not g.lost or lives_to_forget(state, fs):
+        return False
+    return any(
+        local.started != state.group(other).start and lives_to_forget(state, other)
+        for other, local in state.locals.items()
+    )
 
 
 def deadlines(state: State) -> Iterator[float]:
