@@ -1,11 +1,13 @@
 """The searched world with what only fencing brings: operators, corosync's restart, and SCSI reservations."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from libo2cb.sandbox.engine.model import Activity as Power
 from ocfs2_controld.core import actions as ocdo
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.core.votes import votes_lowered
+from protocol.frozen import FrozenMap
 from tests.cluster.reservations import Reservations, blank
 from tests.cluster.world import Choice, SimNode
 from tests.search.dlm import DlmSearchWorld
@@ -32,17 +34,19 @@ class OperatorWorld(DlmSearchWorld):
                 yield Option(("request", str(n), str(target)), False, "request")
 
     def options(self) -> Iterator[Option]:
-        """With lowered votes only an operator ends the wait for a node that is off."""
+        """With lowered votes, or without its own key, only an operator ends a node's wait for one that is off."""
         yield from super().options()
-        for n, node in self.nodes.items() if self.scene.budget.lower else ():
+        for n, node in self.nodes.items() if self.scene.budget.lower or self.scene.budget.wipe else ():
             state = node.ocfs2
-            if state is not None and state.complete and not state.in_flight and votes_lowered(state):
+            idle = state is not None and state.complete and not state.in_flight
+            if idle and (votes_lowered(state) or state.fencing.key_lost):
                 off = {x.node for x in needs_fence(state.table) if not self.nodes[x.node].power}
                 yield from (Option(("ack", str(n), str(target))) for target in sorted(off))
 
     def _due(self, node: SimNode) -> bool:
         """The restart of corosync takes less time than the hold."""
-        return not self.scene.budget.stop and super()._due(node)
+        restarting = any(x.power and self.engine.engines[n].state is not Power.UP for n, x in self.nodes.items())
+        return not (self.scene.budget.stop and (restarting or not self.scene.budget.off)) and super()._due(node)
 
     def _take(self, choice: Choice) -> None:
         match choice:
@@ -52,10 +56,18 @@ class OperatorWorld(DlmSearchWorld):
                 self.acknowledge(int(n), int(target))
             case ("stop", n):
                 self.engine.stop_engine(int(n))
+            case ("due", n):
+                self._end_holds(self.nodes[int(n)])
+                super()._take(choice)
             case ("request", n, target):
                 self.fence_now(int(n), int(target))
             case _:
                 super()._take(choice)
+
+    def _end_holds(self, node: SimNode) -> None:
+        fencing = node.ocfs2.fencing
+        ended = FrozenMap({n: replace(hold, until=0.0) for n, hold in fencing.holds.items()})
+        node.ocfs2 = replace(node.ocfs2, fencing=replace(fencing, holds=ended))
 
     def _ocfs2_act(self, node: SimNode) -> None:
         routine = self.scene.budget.stop and self.scene.budget._replace(stop=0) == Budget()
@@ -101,6 +113,11 @@ class ReservationsWorld(Reservations, OperatorWorld):
             case _:
                 super()._take(choice)
         self._let_kernels_go_on()
+
+    def _register(self, number, names):
+        """A node whose fence was undone by the storage's restart has no excuse once it has a key again."""
+        self.lied.discard(self.life(number))
+        super()._register(number, names)
 
     def at_rest(self) -> bool:
         return not self.san.calls and not self.choices() and super().at_rest()

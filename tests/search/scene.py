@@ -71,6 +71,7 @@ class Scene:
         full: nodes with a real o2cb_controld.
         careful: nodes whose daemons act call by call.
         quick: nodes that do at once whatever they can.
+        fast_network: every message and membership event is delivered before anything else happens.
         victims: nodes to which faults and clients come; all unless said.
         killed: nodes whose daemons are killed; the victims unless said.
         parted: who is cut off together; each victim by itself unless said.
@@ -96,6 +97,7 @@ class Scene:
     full: frozenset[int] = frozenset()
     careful: frozenset[int] = frozenset()
     quick: frozenset[int] = frozenset()
+    fast_network: bool = False
     victims: tuple[int, ...] | None = None
     killed: tuple[int, ...] | None = None
     parted: tuple[int, ...] = ()

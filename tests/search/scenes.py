@@ -349,17 +349,19 @@ DLM = tuple(replace(s, name=f"dlm-{s.name}", dlm=True) for s in (*ORDERING, *GRO
 def _fencing(name: str, about: str, size: int, budget: Budget, mounted: tuple[int, ...], **more: Any) -> Scene:
     # The reduction's argument covers neither shared disks, nor lowered votes, nor a restart of corosync. With it a
     # finding is real, but a clean result is no proof. So the worlds that finish without it do not use it.
-    reduced = name not in ("duel", "now", "now-storage")
+    reduced = name not in ("duel", "now", "now-storage") and not more.get("fast_network")
     return Scene(f"fencing-{name}", about, size, budget, mounted, dlm=True, reduced=reduced, **more)
 
 
-def _duel(name: str, about: str, budget: Budget, luns: int = 1) -> Scene:
+def _duel(name: str, about: str, budget: Budget, luns: int = 1, **more: Any) -> Scene:
     """Two nodes are cut apart, and each has just begun its fence call. The network heals whenever it likes."""
-    return _fencing(name, about, 2, budget, (1, 2), luns=luns, two_node=True, **_APART)
+    return _fencing(name, about, 2, budget, (1, 2), luns=luns, two_node=True, **_APART, **more)
 
 
 _APART: Mapping[str, Any] = {"prelude": (("cut", "1", ""),), "held": frozenset(("n1 agent", "n2 agent"))}
 _N2_QUICK: Mapping[str, Any] = {"victims": (2,), "quick": frozenset((2,)), "two_node": True, "luns": 1}
+# These worlds are about the order of commands to the disks. `duel` has all orders of messages, without a further fault.
+_FAST: Mapping[str, Any] = {"fast_network": True}
 _N3: Mapping[str, Any] = {"victims": (3,), "quick": frozenset((2,))}
 FENCING = (
     _fencing("lowered", "two nodes are apart, lower their votes, and mount", 2, Budget(lower=2, mount=2), (), **_APART),
@@ -376,12 +378,21 @@ FENCING = (
     _fencing("restart-three", "the same on one of three", 3, Budget(stop=1), (1, 2, 3), **_N3),
     _duel("duel", "two nodes take each other's key, and the network heals", Budget()),
     _duel("duel-two-luns", "the same with two disks", Budget(), luns=2),
-    _duel("duel-timeout", "the same, and calls are cut short", Budget(fail=2)),
-    _duel("duel-killed", "the same, and a daemon is killed", Budget(kill_c=1)),
-    _duel("duel-wipe", "the same, and the storage forgets its keys", Budget(wipe=1)),
+    _duel("duel-timeout", "the same, and calls are cut short", Budget(fail=2), **_FAST),
+    _duel("duel-killed", "the same, and a daemon is killed", Budget(kill_c=1), **_FAST),
+    _duel("duel-wipe", "the same, and the storage forgets its keys", Budget(wipe=1), **_FAST),
     _fencing("unfence", "n2 dies, comes back, and mounts", 2, Budget(off=1, back=1, mount=1), (1, 2), **_N2_QUICK),
     _fencing("now-storage", "n2 takes the key of n1 on request", 2, Budget(request=1), (1, 2), **_N2_QUICK),
-    _fencing("three", "n3 of three is cut off, and loses its key", 3, Budget(cut=1), (1, 2, 3), luns=1, **_N3),
+    _fencing("three", "one of three is cut off, and loses its key", 3, Budget(cut=1), (1, 2, 3), luns=1, **_FAST),
+    _fencing(
+        "three-restart",
+        "one of three dies, and corosync is restarted during the fence",
+        3,
+        Budget(off=1, stop=1),
+        (1, 2, 3),
+        luns=1,
+        **_FAST,
+    ),
 )
 
 
@@ -420,8 +431,7 @@ _OPEN = (
     *("group3-join-loss-c-killed", "group3-cut-c-killed"),
     *("group3-join-cut", "group3-join-lost-words", "group3-join-c-killed"),
 )
-_OPEN_FENCING = ("fencing-three", "fencing-duel-timeout", "fencing-duel-killed", "fencing-duel-wipe")
-OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return", *_OPEN_FENCING)
+OPEN = (*_OPEN, *(f"dlm-{name}" for name in _OPEN), "dlm-last-return")
 """What was never searched to its end: after all others, with the time that these leave."""
 _LONGEST = (
     *("group3-cut-leave", "ordering-return-mount", "group3-return"),

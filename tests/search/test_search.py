@@ -16,7 +16,7 @@ from tests.search.broken import break_minds
 from tests.search.canon import Canon
 from tests.search.explore import Finding, search, story
 from tests.search.scene import Scene
-from tests.search.scenes import LONGER, SCENES, SHORT
+from tests.search.scenes import FENCING, LONGER, SCENES, SHORT
 from tests.search.world import SearchWorld
 
 
@@ -59,6 +59,15 @@ def test_states_that_answer_a_lockin_differently_are_not_merged() -> None:
 def test_two_searches_find_the_same_states() -> None:
     one, two = (search(SCENES["ordering-o-killed"], 50_000) for _ in range(2))
     assert (one.states, one.steps, one.rests, one.endings) == (two.states, two.steps, two.rests, two.endings)
+
+
+@pytest.mark.apart
+@pytest.mark.parametrize("name", [scene.name for scene in FENCING])
+def test_every_fencing_world_is_searched_to_its_end(name: str) -> None:
+    scene = SCENES[name]
+    result = search(scene)
+    assert not result.findings, told(scene, result.findings)
+    assert result.closed
 
 
 @pytest.mark.apart

@@ -86,7 +86,7 @@ class SearchWorld(Machines):
     def options(self) -> Iterator[Option]:
         """All of it; while a quick node has something to do, that alone."""
         mine = [Option(c) for c in self.choices()] + [Option(c) for c in self._looks()]
-        quick = next((o for o in mine if int(o.choice[1]) in self.scene.quick), None)
+        quick = next((o for o in mine if self._comes_first(o.choice)), None)
         if quick is not None:
             yield quick
             return
@@ -111,6 +111,9 @@ class SearchWorld(Machines):
             yield from (Option(("due", str(n))) for n, node in self.nodes.items() if self._due(node))
         if self.begun:
             yield from self._faults()
+
+    def _comes_first(self, choice: Choice) -> bool:
+        return int(choice[1]) in self.scene.quick or (self.scene.fast_network and choice[0] == "deliver")
 
     def _due(self, node: SimNode) -> bool:
         """Whether a fence waits for nothing but time; time passes when nothing else happens."""
