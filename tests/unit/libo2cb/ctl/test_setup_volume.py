@@ -25,7 +25,7 @@ from libo2cb.ctl.setup import disk, mkfs, proxmox, volume
 from libo2cb.engine.port import ConfiguredNode, EngineUp
 from libo2cb.kernel import block
 from libo2cb.kernel.superblock import read_superblock
-from libo2cb.status.check_line import Grade
+from libo2cb.status.check_line import CheckLine, Grade
 from libo2cb.status.facts import NoAnswer
 from libo2cb.status.schema import ListedNode
 from libo2cb.tools import common
@@ -35,6 +35,19 @@ from tests.unit.test_docs import ROOT
 SIZE = 64 << 20
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
 ROOT_LINE = "# my disks\n/dev/root / ext4 defaults 0 1"
+RESERVATIONS = """\
+[engine]
+kind = "corosync"
+[kernel]
+driver = "dlm"
+[fencing]
+kind = "agents"
+[[fencing.device]]
+node = "*"
+agent = "fence_scsi"
+options = { devices = "/dev/another" }
+"""
+CHECK_NODE, ASK_ENGINE = setup_volume._check_node, setup_volume._engine
 
 
 class Terminal(io.StringIO):
@@ -271,6 +284,58 @@ def test_nothing_is_done_while_the_cluster_cannot_mount(machine):
     assert "n3 has failed" in machine.refuses("--format")
     machine.facts = replace(machine.facts, ocfs2=None, silent=(NoAnswer("ocfs2_controld", "it is dead", "start it"),))
     assert "start it" in machine.refuses("--format")
+
+
+def test_a_node_that_cannot_mount_at_boot_is_refused(machine, monkeypatch):
+    monkeypatch.setattr(setup_volume, "_check_node", CHECK_NODE)
+    assert "does not take another configuration" in machine.refuses("--format")
+    monkeypatch.setattr(setup_volume, "DEFAULT_PATH", ROOT / "debian/controld.toml")
+    monkeypatch.setattr(setup_volume.changes, "unit_property", lambda *_: "not-found")
+    assert "install the Debian package" in machine.refuses("--format")
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    assert "only root" in machine.refuses("--format")
+
+
+def test_a_sandbox_and_another_driver_are_refused(machine, monkeypatch):
+    monkeypatch.setattr(setup_volume, "_check_node", CHECK_NODE)
+    (other := machine.home / "other.toml").write_text(
+        (ROOT / "debian/controld.toml").read_text().replace('"dlm"', '"links"')
+    )
+    assert 'this needs "dlm"' in machine.refuses("--config", other, "--format")
+    monkeypatch.setattr(setup_volume, "in_sandbox", lambda _: True)
+    assert "a sandbox has no disks" in machine.refuses("--format")
+
+
+def test_nothing_is_done_while_corosync_does_not_answer(machine, monkeypatch):
+    async def no_answer(_):
+        return CheckLine(Grade.WRONG, "names", "corosync does not answer", "start it")
+
+    monkeypatch.setattr(setup_volume, "_engine", ASK_ENGINE)
+    monkeypatch.setattr(setup_volume, "ask_engine", no_answer)
+    assert "corosync does not answer; start it" in machine.refuses("--format")
+
+
+def test_a_disk_that_the_fence_does_not_cover_is_refused(machine):
+    (other := machine.home / "other.toml").write_text(RESERVATIONS)
+    assert "do not cover" in machine.refuses("--config", other, "--format")
+
+
+def test_mistyped_arguments_are_refused(machine):
+    assert "require --format" in machine.refuses("--small-files")
+    assert "invisible" in machine.refuses("--format", machine.device, f"{machine.point}\u200b")
+    assert "Not a directory" in machine.refuses("--format", machine.device, machine.fstab)
+
+
+def test_ocfs2_is_left_to_o2cb_where_that_serves_it(machine):
+    machine.node = replace(machine.node, classic_volumes=True)
+    assert "add --type gfs2" in machine.refuses("--format")
+    machine.make(*ocfs2())
+    assert "with _netdev" in machine.refuses()
+
+
+def test_a_line_of_another_type_is_refused(machine):
+    machine.fstab.write_text(f"{machine.device} {machine.point} ext4 defaults 0 0\n")
+    assert "as ext4: correct that line" in machine.refuses("--format")
 
 
 def test_a_missing_package_is_named(machine, monkeypatch):
