@@ -17,7 +17,7 @@ from libo2cb.kernel.superblock import read_superblock
 from libo2cb.sandbox import power
 from protocol import client
 from tests.bench import corosync, failure, floods, life, plocks, rounds, stock
-from tests.process.node import until
+from tests.support.waiting import until
 
 VOLUME = Path(power.__file__).with_name("volume.img")
 

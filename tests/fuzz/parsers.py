@@ -53,11 +53,11 @@ from protocol import client, dlm_controld, dlm_tool, group, grow, handshake, hea
 from protocol.framing import BadMessage, Decoder
 from tests.fuzz.system_parsers import SYSTEM_PARSERS
 from tests.fuzz.target import Parser, as_text, in_file
+from tests.support.manual import DOCS, blocks
+from tests.support.messages import CLIENT_GRAMMAR, ORDERING_GRAMMAR, PLOCK_BYTES, envelopes
+from tests.support.old_configuration import CONF, DLM_CONF
+from tests.support.volume_image import AT, IMAGE
 from tests.unit import samples
-from tests.unit.libo2cb.ctl import test_convert, test_convert_dlm
-from tests.unit.libo2cb.kernel.test_superblock import AT, IMAGE
-from tests.unit.protocol import test_client, test_group, test_ordering, test_plocks
-from tests.unit.test_docs import DOCS, blocks
 
 TOKENS: Final = (
     *(bytes([byte]) for byte in b"\0\xff\x80\r\n\t \"'\\#=,.:-[]{}<>&"),
@@ -149,7 +149,7 @@ def _envelopes() -> list[bytes]:
     found = []
 
     @settings(derandomize=True, database=None, max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
-    @given(test_group.envelopes)
+    @given(envelopes)
     def collect(envelope: group.Envelope) -> None:
         found.extend(group.encode(envelope, 1))
 
@@ -172,8 +172,8 @@ def parsers() -> dict[str, Parser]:
         "controld.toml": Parser(in_file(_configuration), toml, bad_file),
         "controld.toml, edited": Parser(in_file(_edited), toml, (config.ConfigError, Failure)),
         "controld.toml, censored": Parser(in_file(lambda path: Censor(path).apply("password=a b")), toml),
-        "cluster.conf": Parser(in_file(read_cluster_conf), [test_convert.CONF.encode()], bad_file),
-        "dlm.conf": Parser(as_text(_dlm_conf), [test_convert_dlm.CONF.encode(), b"fence_all fence_x a=1\n"], bad_file),
+        "cluster.conf": Parser(in_file(read_cluster_conf), [CONF.encode()], bad_file),
+        "dlm.conf": Parser(as_text(_dlm_conf), [DLM_CONF.encode(), b"fence_all fence_x a=1\n"], bad_file),
         "secrets": Parser(
             in_file(lambda path: (secret_file.lines_with_comment(path), secret_file.read_secrets(path))),
             [b"# ipmi\npassword = 'a b' # old\nkey=1\n"],
@@ -242,14 +242,14 @@ def parsers() -> dict[str, Parser]:
             (schema.ReportError,),
         ),
         "records": Parser(lambda data: Decoder().feed(data), [client.encode(client.Report()) * 2]),
-        "clients": Parser(client.parse, [text for text, _ in test_client.GRAMMAR], bad_message),
-        "ordering": Parser(ordering.parse, [text for text, _ in test_ordering.GRAMMAR], bad_message),
+        "clients": Parser(client.parse, [text for text, _ in CLIENT_GRAMMAR], bad_message),
+        "ordering": Parser(ordering.parse, [text for text, _ in ORDERING_GRAMMAR], bad_message),
         "handshake": Parser(
             lambda data: (str(ours.compare_nodes(ours.blocks(), data, "A", "B")), handshake.program_of(data)),
             [ours.blocks()],
         ),
         "group": Parser(lambda data: group.Assembler().feed(data), _envelopes(), (group.BadEnvelope,)),
-        "plocks": Parser(plocks.decode, [test_plocks.BYTES], (plocks.BadLockMessage,)),
+        "plocks": Parser(plocks.decode, [PLOCK_BYTES], (plocks.BadLockMessage,)),
         "grow request": Parser(grow.parse_request, [grow.text(refresh)], bad_message),
         "grow": Parser(
             grow.parse,

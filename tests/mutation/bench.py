@@ -23,7 +23,7 @@ from tests.simulation.nemesis import STEPS
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("libo2cb", "protocol", "o2cb_controld", "ocfs2_controld")
-TESTS = ("invariants", "cluster", "simulation", "transcripts", "mutation", "unit", "kernel")
+TESTS = ("invariants", "cluster", "simulation", "transcripts", "mutation", "unit", "kernel", "support")
 LIMIT = 240
 """Seconds of work for one trial; on a busy machine it may take longer."""
 PATIENCE = 20

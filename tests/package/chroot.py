@@ -15,7 +15,7 @@ from typing import Final
 from tests.real.vm import cache, debian
 from tests.real.vm.guest import Done
 from tests.real.vm.machine import SOURCE
-from tests.unit.test_real_cluster import typed
+from tests.support.manual import typed
 
 PYTHONS: Final = {"bookworm": "3.11", "trixie": "3.13"}
 BUILDER: Final = ("debhelper", "python3-venv", "lintian")

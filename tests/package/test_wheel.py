@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.vm.machine import SOURCE
-from tests.unit.test_docs import walk_through
+from tests.support.manual import walk_through
 
 
 @pytest.mark.apart

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 from tests.process.killscenes import SCENES, Scene, Stage
 from tests.process.killsites import Places, Shot, Site, Strace, calls, killed_at, shots
 from tests.process.lab import CLUSTER, DAEMONS, O2CB, Daemon, Lab, Node, until
-from tests.process.node import DEADLINE
+from tests.support.waiting import DEADLINE
 
 if TYPE_CHECKING:
     from libo2cb.status.schema import Ocfs2Report

@@ -21,7 +21,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
-from tests.process.node import Daemon, Node, Volume, until
+from tests.process.node import Daemon, Node, Volume
+from tests.support.waiting import until
 
 PATH_CALLS: Final = (
     *("openat", "read", "pread64", "write", "ftruncate", "close", "flock", "fcntl", "getdents64", "newfstatat"),

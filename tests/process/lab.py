@@ -43,21 +43,9 @@ from libo2cb.sandbox.hub_client import HubUnreachable, ask
 from libo2cb.sandbox.plan import Plan
 from tests.invariants import judge, report
 from tests.invariants.loading import load
-from tests.process.node import (
-    CLUSTER,
-    DAEMONS,
-    O2CB,
-    OCFS2,
-    TRUSTED,
-    Daemon,
-    Node,
-    NotWithinError,
-    Tool,
-    Volume,
-    exit_code,
-    until,
-)
+from tests.process.node import CLUSTER, DAEMONS, O2CB, OCFS2, TRUSTED, Daemon, Node, Tool, Volume, exit_code
 from tests.sandbox_cleanup import cleaned_up
+from tests.support.waiting import NotWithinError, until
 
 if TYPE_CHECKING:
     from libo2cb.status.schema import Group

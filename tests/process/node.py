@@ -28,6 +28,7 @@ from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from libo2cb.sandbox.kernel.tree import SandboxFs, clear_fault, clear_stop, set_fault, set_stop
 from libo2cb.status.schema import Group, O2cbReport, Ocfs2Report, TreeNode, parse
 from protocol import client, lists, ordering
+from tests.support.waiting import DEADLINE, NotWithinError, until
 
 if TYPE_CHECKING:  # lab.py makes nodes, and a node knows its lab
     from tests.process.lab import Lab
@@ -38,33 +39,10 @@ Daemon = Literal["o2cb_controld", "ocfs2_controld"]
 DAEMONS: Final[tuple[Daemon, ...]] = ("o2cb_controld", "ocfs2_controld")
 CLUSTER: Final = "demo"
 """The cluster that the sandbox's image names, and so every lab's."""
-DEADLINE: Final = float(os.environ.get("OCFS2_LAB_DEADLINE", "60"))
-"""Seconds after which something is taken for never."""
-STEP: Final = 0.01
 TRUSTED: Final = frozenset({0, os.geteuid()})
 
 T = TypeVar("T")
 Line = dict[str, Any]
-
-
-class NotWithinError(AssertionError):
-    """Something that was waited for did not come."""
-
-
-def until(what: str, found: Callable[[], T | None], deadline: float = DEADLINE) -> T:
-    """Look until something is found (not None, not False), and return it. The pause between looks decides nothing.
-
-    Raises:
-        NotWithinError: it is not within the deadline.
-    """
-    end = time.monotonic() + deadline
-    while True:
-        it = found()
-        if it is not None and it is not False:
-            return it
-        if time.monotonic() > end:
-            raise NotWithinError(f"not within {deadline:.0f} s: {what}")
-        time.sleep(STEP)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from protocol import client, lists
 from protocol.framing import RECORD
 from tests.process.conftest import Up
 from tests.process.lab import CLUSTER, OCFS2, Lab, Node, Volume, until
-from tests.process.node import DEADLINE
+from tests.support.waiting import DEADLINE
 
 pytestmark = pytest.mark.process
 

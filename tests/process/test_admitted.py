@@ -5,7 +5,7 @@ import pytest
 from libo2cb.sandbox.homes import NodeSettings
 from tests.process.conftest import Up
 from tests.process.lab import DAEMONS
-from tests.process.node import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
 

@@ -22,7 +22,7 @@ from tests.invariants import judge
 from tests.invariants.loading import load
 from tests.process.conftest import Up
 from tests.process.lab import DAEMONS, O2CB, OCFS2, Daemon, Lab, Node, Tool, Volume, until
-from tests.unit.libo2cb.daemon.test_dlm_claim import would_start
+from tests.support.dlm_claim import would_start
 
 pytestmark = pytest.mark.process
 DLM = NodeSettings(driver="dlm", fencing="manual", grace=300.0, join=120.0)

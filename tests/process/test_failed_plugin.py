@@ -11,7 +11,8 @@ from ocfs2_controld.plugins.plocks.records import RESULT
 from tests.plocks.kernel import record
 from tests.process import with_plocks
 from tests.process.lab import O2CB, OCFS2, Lab
-from tests.process.node import DEADLINE, until_group
+from tests.process.node import until_group
+from tests.support.waiting import DEADLINE
 
 
 @pytest.mark.slow

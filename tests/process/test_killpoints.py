@@ -18,7 +18,7 @@ from tests.process.killpoints import MissedError, Range, run, share
 from tests.process.killscenes import SCENES, Scene
 from tests.process.killsites import Places, Shot, Site, Strace, calls, killed_at, shots
 from tests.process.lab import O2CB
-from tests.process.node import DEADLINE
+from tests.support.waiting import DEADLINE
 
 needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 

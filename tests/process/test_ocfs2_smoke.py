@@ -29,21 +29,12 @@ from libo2cb.sandbox.plan import Plan
 from libo2cb.status.schema import Ocfs2Report
 from protocol import client
 from tests.process.node import exit_code
+from tests.support.waiting import DEADLINE, until
 
 pytestmark = pytest.mark.process
 
-DEADLINE = 60.0
-STEP = 0.02
 VOLUME = Path(power.__file__).with_name("volume.img")
 TRUSTED = frozenset({0, os.geteuid()})
-
-
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    """Look until it holds. The pause between two looks decides nothing."""
-    deadline = time.monotonic() + DEADLINE
-    while not holds():
-        assert time.monotonic() < deadline, f"not within {DEADLINE:.0f} s: {what}"
-        time.sleep(STEP)
 
 
 class Node:
@@ -89,7 +80,7 @@ class Node:
             found.append(report)
             return True
 
-        wait_until(what, looked)
+        until(what, looked)
         return found[0]
 
     def logged(self, daemon: str) -> list[dict[str, object]]:
@@ -133,7 +124,7 @@ def sandbox_of(size: int, home: Path, settings: NodeSettings) -> Iterator[list[N
 
     nodes = [Node(sandbox, n.name, volume) for n in plan.nodes]
     try:
-        wait_until("the hub answers", answers)
+        until("the hub answers", answers)
         for node in nodes:
             write_config(sandbox, node.home.name, settings)
             power.start(sandbox, node.home.name, [])
@@ -283,7 +274,7 @@ def test_a_report_is_given_while_the_kernel_gives_no_answer(running: Node) -> No
         daemon = node.process("ocfs2_controld")
         blocked = f" {daemon.pid} "
         locks = Path("/proc/locks")
-        wait_until(
+        until(
             "its call waits for the lock",
             lambda: any("->" in line and blocked in line for line in locks.read_text().splitlines()),
         )
@@ -320,7 +311,7 @@ def test_a_node_that_is_cut_off_is_fenced_by_the_command(tmp_path: Path) -> None
             lines = [line for node in (n1, n2) for line in node.logged("ocfs2_controld")]
             return [line for line in lines if line["event"] == "fence_answered"]
 
-        wait_until("the fence is answered", lambda: bool(answers()))
+        until("the fence is answered", lambda: bool(answers()))
         (answered,) = answers()
         assert answered["code"] == 0
         assert "n3 is off" in str(answered["output"])
@@ -341,7 +332,7 @@ def test_a_life_that_others_have_recovered_resets_itself(tmp_path: Path) -> None
         n1.wait_for("n3 was recovered", lambda r: runs_on(r, "n1"))
         assert n3.process("ocfs2_controld").alive()
         ask(n1.sandbox.hub, "heal")
-        wait_until("n3 is off", lambda: not n3.home.mark.exists())
+        until("n3 is off", lambda: not n3.home.mark.exists())
         assert not power.live_processes(n3.home)
         assert "put_out" in [line["event"] for line in n3.logged("ocfs2_controld")]
         assert "power_off" in [call["call"] for call in n3.journal()]

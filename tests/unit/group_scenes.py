@@ -7,7 +7,7 @@ from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.dlm.world import DlmWorld
 from tests.cluster.machines import SimNode
 from tests.cluster.world import World
-from tests.unit.ocfs2_controld.status.test_report import cluster
+from tests.support.reports import cluster
 
 
 class Heard(World):

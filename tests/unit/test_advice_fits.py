@@ -31,9 +31,9 @@ from libo2cb.status.setup import Setup
 from libo2cb.tools import mount, umount
 from protocol.identity import Ring
 from tests.cluster.world import World
+from tests.support.reports import report
 from tests.unit import group_scenes, node_scenes
 from tests.unit.node_scenes import NODES
-from tests.unit.ocfs2_controld.status.test_report import report
 from tests.unit.tool_daemons import IMAGE
 
 LABELS: Final = (b"cman", b"o2cb", b"pcmk", b"\0\0\0\0")

@@ -38,8 +38,9 @@ from protocol.identity import NodeIdentity, Ring
 from protocol.ordering import Queued
 from tests.cluster.manual import F, ManualCluster
 from tests.cluster.world import CLUSTER, SimNode, uuid
+from tests.support.record_server import Echo, ask, client, read, run
+from tests.support.waiting import eventually
 from tests.transcripts.ordering_world import ScriptedOcfs2, World
-from tests.unit.libo2cb.daemon.test_server import Echo, ask, client, read, run, until
 
 NOT_APPLICABLE = {
     23: "arrays of clients and of poll descriptors that are grown without being initialised: the connections here are"
@@ -254,7 +255,7 @@ def test_11_a_connection_is_never_taken_for_one_that_had_its_place(tmp_path: Pat
             with client(name) as sock:
                 await ask(sock, b"x")
                 places.append(next(iter(server.connections.values()))._stream._sock.fileno())
-            await until(lambda: len(handler.closed_connections) == count)  # noqa: B023 (awaited in this round)
+            await eventually(lambda: len(handler.closed_connections) == count)  # noqa: B023 (awaited in this round)
         assert len(set(places)) < 3, "the kernel gave a descriptor again, or this proves nothing"
         assert handler.opened_ids == [1, 2, 3]
 
@@ -365,7 +366,7 @@ def test_20_a_full_socket_cuts_no_record(tmp_path: Path) -> None:
         with client(name) as sock:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2304)
             feed = asyncio.create_task(asyncio.get_running_loop().sock_sendall(sock, encode(ListClusters()) * asked))
-            await until(lambda: any(c.waiting for c in shop.clients.server.connections.values()), "it is full")
+            await eventually(lambda: any(c.waiting for c in shop.clients.server.connections.values()), "it is full")
             data = await read(sock, asked * 3 * RECORD)
             await feed
         records = [data[i : i + RECORD].partition(b"\0")[0] for i in range(0, len(data), RECORD)]
@@ -408,7 +409,7 @@ def test_22_the_end_of_a_connection_is_told_once(tmp_path: Path) -> None:
             first.shutdown(socket.SHUT_RDWR)
         with client(name) as third:
             assert await listed(third) == CLUSTERS
-        await until(lambda: not shop.clients.server.connections)
+        await eventually(lambda: not shop.clients.server.connections)
         ends = [e.connection for e in shop.heard if isinstance(e, told.ClientClosed)]
         assert sorted(ends) == [1, 2, 3]
 
@@ -499,7 +500,7 @@ def test_28_bytes_from_a_client_are_read_and_do_not_spin(tmp_path: Path) -> None
         handler.answer = lambda _connection, _text: None
         with client(name) as sock:
             sock.sendall(b"x" * (3 * RECORD + 1))
-            await until(lambda: len(handler.records) == 3)
+            await eventually(lambda: len(handler.records) == 3)
             loop = asyncio.get_running_loop()
             selector = loop._selector  # type: ignore[attr-defined]
             select, wakes = selector.select, 0

@@ -44,9 +44,9 @@ from tests.cluster.manual import F, ManualCluster
 from tests.cluster.world import uuid
 from tests.engine.ears import PATIENCE, Ear
 from tests.engine.hubs import running_hub
-from tests.unit.o2cb_controld.runtime.test_daemon import Lab, Peer, play
-from tests.unit.o2cb_controld.test_lock_requests import settled
-from tests.unit.ocfs2_controld.runtime.test_daemon import DEADLINE, US, Granter
+from tests.support.lock_granter import DEADLINE, US, Granter
+from tests.support.o2cb_daemon import Lab, Peer, play
+from tests.support.o2cb_states import settled
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs" / "invariants.md"

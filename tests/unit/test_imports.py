@@ -354,3 +354,9 @@ def test_the_supported_modules_list_their_names() -> None:
     assert "libo2cb.config" in supported
     for module in map(import_module, supported):
         assert [name for name in module.__all__ if not hasattr(module, name)] == []
+
+
+def test_no_test_module_is_imported():
+    """Shared helpers belong in tests/support."""
+    importing = re.compile(r"^ *from tests\b[\w.]*(\.test_\w+ import| import .*\btest_)", re.MULTILINE)
+    assert [path for path in (ROOT / "tests").rglob("*.py") if importing.search(path.read_text())] == []

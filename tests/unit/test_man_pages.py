@@ -2,7 +2,7 @@
 
 import runpy
 
-from tests.unit.test_docs import DOCS, ROOT, tables
+from tests.support.manual import DOCS, ROOT, tables
 
 PAGE = runpy.run_path(str(ROOT / "debian" / "config_page.py"))["page"]
 

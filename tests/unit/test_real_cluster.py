@@ -3,10 +3,8 @@
 import re
 import shutil
 import subprocess
-import tempfile
 import tomllib
 from errno import ENOENT
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -24,34 +22,11 @@ from o2cb_controld.controller import step
 from o2cb_controld.state import Cause, Pin, State
 from o2cb_controld.status.reasons import describe_cause
 from o2cb_controld.topology import invalid_nodes
+from tests.support.manual import BLOCKS, DOCS, PAGES, ROOT, corosync_key, rows, section, snippets, typed
 from tests.unit import samples
-from tests.unit.test_docs import DOCS, ROOT, blocks, rows, section
 
-NAMES = ("install", "operations", "migration", "dlm-users", "other-drivers", "o2cb", "fencing")
-PAGES = [DOCS / f"{name}.md" for name in NAMES]
-BLOCKS = [block for page in PAGES for block in blocks(page)]
 TEXT = "".join(page.read_text() for page in PAGES)
 COROSYNC = shutil.which("corosync")
-
-
-def snippets(info: str) -> list[str]:
-    found = [body for i, body in BLOCKS if i == info]
-    assert found, info
-    return found
-
-
-def typed(name: str) -> list[str]:
-    """The commands of one block."""
-    [body] = snippets(f"sh {name}")
-    return body.splitlines()
-
-
-@cache
-def corosync_key() -> bytes:
-    """A key for corosync, made as the manual says."""
-    with tempfile.TemporaryDirectory() as directory:
-        subprocess.run(("bash", "-ec", *typed("key")), cwd=directory, check=True)
-        return Path(directory, "authkey").read_bytes()
 
 
 @pytest.mark.parametrize(("number", "driver"), [(0, "classic"), (1, "links")])

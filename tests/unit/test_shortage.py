@@ -27,7 +27,8 @@ from protocol.identity import NodeIdentity
 from tests.engine.ears import Ear
 from tests.engine.hubs import running_hub
 from tests.shortage import no_descriptors
-from tests.unit.libo2cb.daemon.test_server import Asking, Echo, until
+from tests.support.record_server import Asking, Echo
+from tests.support.waiting import eventually
 
 WHY = "Too many open files"
 DO = "let this process open more files: LimitNOFILE="
@@ -40,10 +41,10 @@ def test_the_daemons_find_each_other_when_there_are_descriptors_again(tmp_path: 
         client = RecordClient(asking, server.name)
         with no_descriptors():
             client.start()
-            await until(lambda: asking.events)
+            await eventually(lambda: asking.events)
             await asyncio.sleep(0.05)  # it tries again and again, and says one reason once
         assert asking.events[0] == f"{server.name}: {WHY}; {DO} in its unit, ulimit -n in a shell"
-        await until(lambda: client.is_connected)
+        await eventually(lambda: client.is_connected)
         assert asking.events[1:] == ["connected"]
         client.close()
         server.close()
@@ -72,13 +73,13 @@ def test_a_lock_that_this_process_has_no_descriptor_for_is_asked_for_again_after
         taken: list[int] = []
         neighbour = OrderingClient(server.name, frozenset({os.geteuid()}), told.append, notes.append)
         neighbour.start()
-        await until(lambda: told == [OrderingUp()] and server.connections)
+        await eventually(lambda: told == [OrderingUp()] and server.connections)
         with no_descriptors():
             neighbour.send(ordering.Lock(7, NodeIdentity(1, "10.0.0.1", 7777, "n1")))
-            await until(lambda: notes)
+            await eventually(lambda: notes)
             assert DO in str(notes)
             assert told == [OrderingUp()]
-        await until(lambda: told[1:] == [OrderingReceived(ordering.Locked(7), False)])
+        await eventually(lambda: told[1:] == [OrderingReceived(ordering.Locked(7), False)])
         neighbour.close()
         server.close()
         os.close(taken.pop())

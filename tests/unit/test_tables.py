@@ -74,9 +74,9 @@ from tests.cluster.kernel import Refusal
 from tests.cluster.manual import ManualCluster
 from tests.cluster.world import CLUSTER, uuid
 from tests.simulation.nemesis import Broken, Run
+from tests.support.ordering_walks import LINES, possible
 from tests.transcripts.ordering_world import ScriptedOcfs2, World
 from tests.transcripts.retelling import StoryError
-from tests.transcripts.test_ordering_walks import LINES, possible
 
 F = uuid("F")
 ROUNDS = 150

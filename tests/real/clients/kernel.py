@@ -19,7 +19,7 @@ from libo2cb.errors import KernelRefusal
 from libo2cb.kernel.processes import peer_credentials
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
-from tests.process.node import DEADLINE
+from tests.support.waiting import DEADLINE
 
 _PACKET: Final = 4096
 _ANSWER: Final = struct.Struct("i")

@@ -12,9 +12,9 @@ from libo2cb.errors import PermissionDenied
 from libo2cb.kernel.processes import socket_address
 from protocol import client
 from tests.process.lab import OCFS2
-from tests.process.node import DEADLINE
 from tests.real.clients.lab import SOCKET, ClientLab, ClientNode
 from tests.real.clients.scene import records_of
+from tests.support.waiting import DEADLINE
 
 pytestmark = pytest.mark.process
 

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from libo2cb.errors import BadSem, NoSem, RegionInUse
 from libo2cb.kernel.semaphores import MAX_VALUE, NoRefs, RegionSemaphores, key_of
 from tests.process.lab import Volume
-from tests.process.node import DEADLINE, until
 from tests.real.clients.lab import ClientLab, ClientNode
+from tests.support.waiting import DEADLINE, until
 
 pytestmark = pytest.mark.process
 

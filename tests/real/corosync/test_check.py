@@ -12,8 +12,8 @@ import pytest
 from libo2cb.ctl import hb_ctl
 from tests.process.lab import O2CB, OCFS2, until
 from tests.real.corosync.cluster import Cluster, Member, configuration
-from tests.real.corosync.test_fence_agents import fenced_by_dummy
-from tests.unit.libo2cb.ctl.test_convert import CONF, parts
+from tests.support.corosync_nodes import fenced_by_dummy
+from tests.support.old_configuration import CONF, parts
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 

@@ -10,10 +10,10 @@ from typing import Final
 
 import pytest
 
-from tests.process.node import until
 from tests.real.corosync.cluster import Cluster, Member, Settings
 from tests.real.corosync.keeper import Namespace, end_all, inhabitants
 from tests.real.corosync.namespaces import SOURCE, environment
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
 

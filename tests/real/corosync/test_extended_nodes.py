@@ -14,8 +14,8 @@ from tests.process.lab import DAEMONS, O2CB, OCFS2, until
 from tests.real.corosync import cluster
 from tests.real.corosync.cluster import Member
 from tests.real.corosync.lab import RealLab, Settings
-from tests.real.corosync.test_status import finding
 from tests.simulation.older import NoHistory, unpack
+from tests.support.corosync_nodes import finding
 
 pytestmark = pytest.mark.process
 

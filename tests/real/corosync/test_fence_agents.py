@@ -1,45 +1,14 @@
 """Two nodes on real corosync with the driver dlm, fenced by Debian's fence_dummy."""
 
 import re
-import sys
-from contextlib import contextmanager
 
 import pytest
 
 from tests.process.lab import OCFS2, until
-from tests.real.corosync import cluster
-from tests.real.corosync.lab import RealLab, Settings
-from tests.real.corosync.rings import SWITCH
-from tests.real.fence.agents import agent, device, plug
+from tests.real.fence.agents import plug
+from tests.support.corosync_nodes import fenced_by_dummy, typed
 
 pytestmark = pytest.mark.process
-
-TWO = Settings(fencing="manual", grace=300.0, join_delay=300.0, corosync=cluster.Settings(two_node=True, token=2000))
-
-
-@contextmanager
-def fenced_by_dummy(directory, keys="", of_device="", *, wired=False):
-    """A lab whose nodes have their plugs at DIRECTORY/NAME/plug. If wired, a plug that goes off takes the power."""
-    with RealLab.of(2, TWO, daemons=False) as lab:
-        table = f'kind = "agents"\n{keys}\n'
-        for name in lab.nodes:
-            (directory / name).mkdir()
-            file = plug(directory / name / "plug")
-            wire = f"grep -q on {file} || {sys.executable} -m {SWITCH} --home {lab.sandbox.root} kill {name} || exit 1"
-            program = agent("fence_dummy", directory / name, wire if wired else "")
-            table += device(name, program, of_device, status_file=file)
-        for node in lab.nodes.values():
-            text = node.home.config.read_text().replace('driver = "sandbox"', 'driver = "dlm"')
-            text = re.sub(r"(?m)^join = .*\n", "", text).replace("[timeouts]", "[timeouts]\njoin = 120")
-            node.home.config.write_text(text.replace('kind = "manual"', table))
-        lab.start_daemons(*lab.nodes)
-        yield lab
-
-
-def typed(node, *words, code=0):
-    tool = node.tool("hb_ctl", *words)
-    assert tool.wait() == code, tool.said()
-    return tool.said()
 
 
 def until_tested(node, *, ok):

@@ -6,22 +6,15 @@ from dataclasses import replace
 import pytest
 
 from libo2cb.status.facts import Facts
-from libo2cb.status.finding import Finding, Verdict
+from libo2cb.status.finding import Verdict
 from libo2cb.status.verdict import findings
-from tests.process.node import DAEMONS, O2CB, Node, until
+from tests.process.node import DAEMONS, O2CB
 from tests.real.corosync import cluster
 from tests.real.corosync.lab import RealLab, Settings
+from tests.support.corosync_nodes import finding
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
-
-
-def finding(node: Node, words: str) -> Finding:
-    """The finding that says this, waited for."""
-
-    def found() -> Finding | None:
-        return next((it for it in findings(Facts(node.o2cb(), node.ocfs2())) if it.tells(words)), None)
-
-    return until(f"status of {node.name} says {words}", found)
 
 
 def test_a_node_that_a_reload_renumbers_has_to_be_restarted_and_then_all_is_well() -> None:

@@ -4,31 +4,18 @@ import os
 
 import pytest
 
-from libo2cb.config import parse
 from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.levels import fence
 from libo2cb.fence.tester import FenceTester
 from tests.real.fence.agents import agent, device, plug, script
+from tests.support.fence_agents import WORD, fencing, secrets
 
 pytestmark = pytest.mark.slow
-
-WORD = "s3 'cr=t#ü"
-
-
-def fencing(*tables):
-    head = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\nkind = "agents"\n'
-    return parse(head + "".join(tables)).fencing
 
 
 def trial(*tables, runs=True):
     (found,) = FenceTester(fencing(*tables)).test("n1", runs=runs)
     return found
-
-
-def secrets(directory, text=f"password={WORD}\n", encoding="utf-8", mode=0o600):
-    (directory / "secret").write_text(text, encoding)
-    (directory / "secret").chmod(mode)
-    return f'secrets = "{directory}/secret"'
 
 
 @pytest.fixture(scope="module")

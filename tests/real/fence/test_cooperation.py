@@ -9,8 +9,7 @@ from libo2cb.fence.method import Target
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.proof import Proof
 from tests.real.fence.agents import agent, device, plug, script
-from tests.real.fence.test_agents import fencing
-from tests.real.fence.test_devices import UUID, context
+from tests.support.fence_agents import UUID, context, fencing
 
 pytestmark = pytest.mark.slow
 

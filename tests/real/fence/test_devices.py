@@ -3,21 +3,16 @@
 import pytest
 
 from libo2cb.check.fencing import check_kind, check_partition
-from libo2cb.engine.port import ConfiguredNode, EngineUp
+from libo2cb.engine.port import EngineUp
 from libo2cb.fence import sbd
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices import device_for
-from libo2cb.fence.method import FenceContext, Target
-from libo2cb.fence.methods import method_for
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.check_line import Grade
 from tests.real.fence.agents import agent, device, plug, script
-from tests.real.fence.test_agents import fencing, secrets
+from tests.support.fence_agents import NODES, UUID, context, fence, fencing, secrets, trial
 
 pytestmark = pytest.mark.slow
-
-UUID = "5f0c6a52-0d7b-4c1e-9a3f-1b2c3d4e5f60"
-NODES = (ConfiguredNode(1, "n1", "10.0.0.1"), ConfiguredNode(2, "n2", "10.0.0.2"))
 
 
 @pytest.fixture(scope="module")
@@ -25,20 +20,6 @@ def agents(tmp_path_factory):
     directory = tmp_path_factory.mktemp("agents")
     names = ("dummy", "ipmilan", "apc_snmp", "sbd")
     return {name: agent(f"fence_{name}", directory) for name in names}
-
-
-def context(directory, members=("n1", "n2")):
-    return FenceContext("n1", NODES, frozenset(members), directory, directory)
-
-
-def fence(directory, *tables):
-    """Each call has new objects, as after a restart."""
-    return method_for(fencing(*tables), context(directory, ["n1"])).fence(Target("n2"))
-
-
-def trial(directory, *tables):
-    (found,) = method_for(fencing(*tables), context(directory)).test("n2")
-    return found
 
 
 def test_already_off_counts_only_from_a_device_that_was_right_about_the_node(agents, tmp_path):

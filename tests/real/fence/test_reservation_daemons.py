@@ -1,6 +1,5 @@
 """Real daemons on the sandbox, fenced by Debian's agents. Nobody unfences by hand unless a test says so."""
 
-import re
 from contextlib import contextmanager
 
 import pytest
@@ -10,13 +9,9 @@ from libo2cb.fence.scsi.keys import hashed
 from tests.process.lab import CLUSTER, OCFS2, Lab, NodeSettings, until
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Storage
+from tests.support.fence_agents import configure, typed, until_action
 
 pytestmark = pytest.mark.process
-
-
-def configure(node, tables):
-    text = re.sub(r"(?ms)^\[fencing\].*?(?=^\[[a-z]|\Z)", "", node.home.config.read_text())
-    node.home.config.write_text(f"{text}[fencing]\n{tables}")
 
 
 def reserve(storage, node, **options):
@@ -43,17 +38,6 @@ def mounted(lab):
     for node in lab.nodes.values():
         node.mount(volume, "/vm")
     return volume
-
-
-def typed(node, *words, code=0, environ=None):
-    tool = node.tool("hb_ctl", *words, environ=environ)
-    assert tool.wait() == code, tool.said()
-    return tool.said()
-
-
-def until_action(node, text):
-    until(f"{node.name} says {text}", lambda: text in node.ocfs2().model_dump_json())
-    assert "ACTION" in typed(node, "-I", code=2)
 
 
 def restart(node):

@@ -8,7 +8,7 @@ from libo2cb.kernel import block, mounts
 from ocfs2_controld.plugins.reservations import survey
 from protocol.frozen import FrozenMap
 from tests.real.fence.storage import Storage
-from tests.real.fence.test_reservations import HEAD
+from tests.support.fence_agents import HEAD
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 from tests.unit.ocfs2_controld.plugin_support import A, state_of
 

@@ -19,10 +19,10 @@ from libo2cb.fence.scsi.rules import Cluster, Node, Registration
 from libo2cb.fence.secret_file import DeviceError
 from tests.real.fence.agents import script
 from tests.real.fence.storage import Storage
+from tests.support.fence_agents import HEAD
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
 
 NODES = ("n1", "n2")
-HEAD = '[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n[fencing]\nkind = "agents"\n'
 APART = pytest.mark.apart
 every_agent = pytest.mark.parametrize(
     "kind",

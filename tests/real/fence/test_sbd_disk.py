@@ -12,9 +12,8 @@ from libo2cb.fence import sbd
 from libo2cb.tools.common import Failure
 from tests.process.lab import OCFS2, Lab, NodeSettings
 from tests.real.fence.agents import PACKAGES, agent, device, script
-from tests.real.fence.test_devices import fence, trial
-from tests.real.fence.test_reservation_daemons import configure, typed, until_action
 from tests.real.vm import cache
+from tests.support.fence_agents import configure, fence, trial, typed, until_action
 
 
 @pytest.fixture

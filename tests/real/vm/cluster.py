@@ -47,10 +47,11 @@ from tests.invariants.history import Fact, Source
 from tests.invariants.loading import load as load_history
 from tests.invariants.world import World
 from tests.process.lab import CLUSTER, OCFS2, Daemon, Lab, Node, Tool, Volume, until
-from tests.process.node import DEADLINE, TRUSTED
+from tests.process.node import TRUSTED
 from tests.real.vm import trace
 from tests.real.vm.nursery import forked
 from tests.real.vm.trace import TREE, Audit, Call
+from tests.support.waiting import DEADLINE
 
 REAL: Final = "n1"
 CLIENTS: Final = "@ocfs2_controld_sock"

@@ -16,7 +16,7 @@ from tests.package.chroot import built, fresh, next_version
 from tests.real.vm import cache, debian
 from tests.real.vm.lab import VmLab
 from tests.real.vm.system import PATIENCE, System
-from tests.unit.test_real_cluster import corosync_key, snippets, typed
+from tests.support.manual import corosync_key, snippets, typed
 
 T = TypeVar("T")
 _BOTH: Final = (

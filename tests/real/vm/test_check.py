@@ -9,13 +9,12 @@ import pytest
 from libo2cb.check.volumes import FSTAB_OPTIONS
 from tests.real.vm.corosync import NAME, O2CB
 from tests.real.vm.stock import THEIRS, Rig, stock
-from tests.unit.libo2cb.ctl.test_convert import CONF
+from tests.support.old_configuration import CONF
+from tests.support.stock_guests import CONNECTIONS, NFT
 
 pytestmark = pytest.mark.apart
 
-NFT = ("nftables", "libnftables1", "libnftnl11", "libjansson4", "libedit2")
 CIB = '<cib><clone id="c"><primitive id="dlm" class="ocf" provider="pacemaker" type="controld"/></clone></cib>'
-CONNECTIONS = "ss -Htn state established '( sport = 7777 or dport = 7777 )' | awk '{print $3, $4}' | sort"
 
 
 def firewall(hook, verdict):

@@ -10,8 +10,7 @@ from tests.real.vm import plock_scenes
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME, O2CB, OCFS2
 from tests.real.vm.stock import NEWEST, Rig, stock
-from tests.real.vm.test_check import CONNECTIONS
-from tests.real.vm.test_health import program
+from tests.support.stock_guests import CONNECTIONS, program
 
 pytestmark = pytest.mark.apart
 

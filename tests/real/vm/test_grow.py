@@ -1,8 +1,6 @@
 """`ocfs2_ctl grow` on a plain disk, with the kernel's heap checked. test_users.py has the same on shared LVM."""
 
-import os
 import shlex
-import subprocess
 import sys
 
 import pytest
@@ -10,8 +8,8 @@ import pytest
 from libo2cb.kernel import resize
 from tests.real.vm import heap
 from tests.real.vm.cache import Unavailable
-from tests.real.vm.corosync import NAME
 from tests.real.vm.stock import Rig, stock
+from tests.support.stock_guests import mount_small
 
 pytestmark = pytest.mark.apart
 
@@ -42,18 +40,6 @@ def cluster(booted):
     booted.until("the lockspace has ended", lambda: not any(booted.run(n, "ls /sys/kernel/dlm").out for n in booted.on))
     booted.fsck()
     assert [heap.take_reports(booted, node) for node in booted.on] == ["", ""]
-
-
-def mount_small(cluster, megabytes, block=4096, more=""):
-    """Make a filesystem on the first part of the disk, and mount it."""
-    disk = cluster.disks[0]
-    for size in (0, cluster.rig.megabytes << 20):
-        os.truncate(disk.image, size)
-    options = f"-F -q -N 2 -J size=8M -b {block} -U {disk.uuid} --cluster-stack=pcmk --cluster-name={NAME} {more}"
-    command = ("mkfs.ocfs2", *options.split(), disk.image, str((megabytes << 20) // block))
-    subprocess.run(command, check=True, stdin=subprocess.DEVNULL, capture_output=True)
-    cluster.each(lambda node: cluster.run(node, "blockdev --flushbufs /dev/vda").worked(), cluster.on)
-    cluster.mount_all()
 
 
 def megabytes(cluster, node):

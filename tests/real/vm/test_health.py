@@ -3,7 +3,6 @@
 With -s they print how long each cause took to be noticed.
 """
 
-import functools
 import json
 import re
 import tarfile
@@ -14,11 +13,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.real.vm import cache, health_scenes
+from tests.real.vm import health_scenes
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME, OCFS2
 from tests.real.vm.stock import Rig, stock
-from tests.real.vm.test_check import NFT
+from tests.support.stock_guests import NFT, program
 
 pytestmark = pytest.mark.apart
 
@@ -40,14 +39,6 @@ def cluster():
             yield cluster
     except Unavailable as why:
         pytest.skip(str(why))
-
-
-@functools.cache
-def program(name, *packages):
-    """A program of Debian's, run from the host's cache: that is quicker than to install it in a guest."""
-    root = cache.unpacked(*packages)
-    path = next(root.glob(f"**/sbin/{name}"))
-    return f"LD_LIBRARY_PATH={root}/usr/lib/x86_64-linux-gnu:{root}/lib/x86_64-linux-gnu {path}"
 
 
 def dmsetup():

@@ -9,7 +9,7 @@ import pytest
 from tests.real.vm import heap
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.stock import Rig, stock
-from tests.real.vm.test_grow import mount_small
+from tests.support.stock_guests import mount_small
 
 pytestmark = pytest.mark.apart
 

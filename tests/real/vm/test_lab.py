@@ -10,12 +10,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.process.node import until
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.guest import GuestDied, KernelComplained
 from tests.real.vm.lab import VmLab
 from tests.real.vm.machine import SOURCE
 from tests.real.vm.qemu import QEMU, accelerator, refuse
+from tests.support.waiting import until
 
 PATIENCE = 120.0
 NOBODY = 65534

@@ -6,8 +6,8 @@ import pytest
 
 from tests.real.vm import cache
 from tests.real.vm.stock import THEIRS, Rig, stock
-from tests.real.vm.test_users import SlowWriter, everywhere, typed
-from tests.unit.test_docs import DOCS, blocks
+from tests.support.manual import DOCS, blocks
+from tests.support.stock_guests import SlowWriter, everywhere, typed
 
 pytestmark = [pytest.mark.slow, pytest.mark.apart, pytest.mark.usefixtures("vms")]
 

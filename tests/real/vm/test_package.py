@@ -14,25 +14,16 @@ import pytest
 from tests.real.vm.lab import VmLab
 from tests.real.vm.pair import DISK, both, machines, run, types
 from tests.real.vm.system import PATIENCE, System
-from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, ready, stays_mounted
-from tests.unit.test_real_cluster import snippets
+from tests.support.manual import snippets
+from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, WIPE, Pair, in_order, ready, stays_mounted, write
 
 pytestmark = pytest.mark.apart
-Pair = tuple[System, System]
-WIPE = f"dd if=/dev/zero of={DISK} bs=1M count=2 conv=fsync"
 
 
 @pytest.fixture(scope="module")
 def pair(vms: VmLab) -> Iterator[Pair]:
     with machines(vms) as made:
         yield made
-
-
-def write(*nodes: System) -> None:
-    """Wait until the writer of each gets a write through."""
-    for node in nodes:
-        before = int(run(node, "touch /run/writes; wc -l </run/writes"))
-        node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")
 
 
 def news(node: System) -> str:
@@ -48,10 +39,6 @@ def unharmed(node: System) -> Iterator[None]:
         yield
         write(node)
     assert "life_lost" not in (said := news(node)), said
-
-
-def in_order(said: str, *units: str) -> None:
-    assert re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said) == list(units), said
 
 
 def test_the_manuals_commands_mount_a_volume_and_nothing_starts_beside_dlm_controld(pair: Pair) -> None:

@@ -18,9 +18,8 @@ from tests.real.vm.health_scenes import assert_whole_recovery
 from tests.real.vm.lab import VmLab
 from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, both, debians, installed, run
 from tests.real.vm.system import PATIENCE, System
-from tests.real.vm.test_package import WIPE, Pair, in_order, write
-from tests.real.vm.test_system import MOUNT, OCFS2, POINT, stays_mounted
-from tests.unit.test_real_cluster import corosync_key, snippets
+from tests.support.manual import corosync_key, snippets
+from tests.support.systemd_guests import MKFS, MOUNT, OCFS2, POINT, WIPE, Pair, in_order, stays_mounted, write
 
 pytestmark = pytest.mark.apart
 TOKEN = 10
@@ -49,7 +48,6 @@ Before=corosync.service
 ExecStart=
 ExecStart=/usr/bin/corosync-qnetd -f -s off
 """
-MKFS = "mkfs.ocfs2 -F -q -N 2 -b 4096 -C 4096 -J size=4M --cluster-stack=cman --cluster-name=prod"
 METRICS = "/var/lib/prometheus/node-exporter/ocfs2.prom"
 TRY_LOCK = f"""import fcntl, sys
 try:

@@ -9,10 +9,8 @@ import pytest
 from tests.real.vm.guest import GuestDied
 from tests.real.vm.pair import DISK, EQUIPMENT, PACKAGES, installed, run
 from tests.real.vm.system import PATIENCE, System
-from tests.real.vm.test_package import in_order
-from tests.real.vm.test_routine import MKFS
-from tests.real.vm.test_system import MOUNT, OCFS2, POINT, stays_mounted
-from tests.unit.test_real_cluster import corosync_key, snippets, typed
+from tests.support.manual import corosync_key, snippets, typed
+from tests.support.systemd_guests import MKFS, MOUNT, OCFS2, POINT, in_order, stays_mounted
 
 pytestmark = pytest.mark.apart
 

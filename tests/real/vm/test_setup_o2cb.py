@@ -11,8 +11,8 @@ from tests.real.vm import cache, debian, pair
 from tests.real.vm.o2cb.systemd import ON_LVM, installed
 from tests.real.vm.pair import both, run
 from tests.real.vm.system import System
-from tests.real.vm.test_system import MOUNT, O2CB, OCFS2, POINT, stays_mounted
-from tests.unit.test_real_cluster import typed
+from tests.support.manual import typed
+from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, stays_mounted
 
 pytestmark = pytest.mark.apart
 PACKAGES = pair.PACKAGES[debian.SUITE]

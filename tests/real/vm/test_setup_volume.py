@@ -8,7 +8,7 @@ import shlex
 import pytest
 
 from tests.real.vm.stock import Rig, stock
-from tests.real.vm.test_users import LVMLOCKD, PACKAGES, everywhere, typed
+from tests.support.stock_guests import LVMLOCKD, PACKAGES, everywhere, typed
 
 pytestmark = [pytest.mark.usefixtures("uml"), pytest.mark.apart]
 SETUP = "ours ocfs2_ctl setup volume --yes"

@@ -18,11 +18,9 @@ from tests.real.vm.cache import Unavailable
 from tests.real.vm.debian import PROGRAMS, WHEELS
 from tests.real.vm.lab import VmLab
 from tests.real.vm.system import SHARED, System
-from tests.unit.test_real_cluster import corosync_key, snippets, typed
+from tests.support.manual import corosync_key, snippets, typed
+from tests.support.systemd_guests import MOUNT, O2CB, OCFS2, POINT, pid, ready, stays_mounted
 
-O2CB, OCFS2 = UNITS
-POINT = "/srv/vm"
-MOUNT = "srv-vm.mount"
 QUICKLY = 30.0
 """Seconds in an emulated processor. A stop that waits for its timeout takes 45."""
 UPDATE_SECONDS = 600.0
@@ -88,28 +86,6 @@ def booted(vms: VmLab, files: Mapping[str, str | bytes], stack: str = "o2cb") ->
         machine.boot(files)
         machine.until(f"systemctl is-active {MOUNT}")
         yield machine
-
-
-@contextmanager
-def stays_mounted(machine: System) -> Iterator[None]:
-    """Within, the volume is never unmounted."""
-    since = f"findmnt {POINT} >/dev/null && systemctl show -P ActiveEnterTimestampMonotonic {MOUNT}"
-    before = machine.run(since).worked()
-    yield
-    assert machine.run(since).worked() == before
-
-
-def pid(machine: System, *before: int, unit: str = O2CB) -> int:
-    """The process of a service, once it has one that is none of those before."""
-    others = " ".join(f"-e {number}" for number in (0, *before))
-    return int(machine.until(f"systemctl show -P MainPID {unit} | grep -vx {others}"))
-
-
-def ready(machine: System, *before: int, unit: str = O2CB) -> int:
-    """The same, once its daemon is ready."""
-    found = pid(machine, *before, unit=unit)
-    machine.until(f"systemctl is-active {unit}")
-    return found
 
 
 def refuses_to_stop(machine: System, unit: str = O2CB) -> None:

@@ -4,42 +4,21 @@ All tests share two guests, and each leaves them running with nothing mounted. W
 """
 
 import re
-import shlex
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
-from uuid import uuid4
 
 import pytest
 
 from tests.real.vm import heap
 from tests.real.vm.cache import Unavailable
 from tests.real.vm.corosync import NAME, O2CB, OCFS2
-from tests.real.vm.stock import THEIRS, Rig, StockCluster, stock
+from tests.real.vm.stock import Rig, StockCluster, stock
+from tests.support.stock_guests import LVMLOCKD, PACKAGES, SlowWriter, everywhere, typed
 
 pytestmark = [pytest.mark.slow, pytest.mark.apart]
 
-PACKAGES = (
-    *("lvm2", "lvm2-lockd", "libsanlock-client1", "libaio1", "libedit2", "gfs2-utils"),
-    *("libdevmapper1.02.1", "libdevmapper-event1.02.1", *THEIRS),
-)
-LVMLOCKD = """
-    modprobe -a dm_mod gfs2; mkdir -p /run/lvm /run/lock/lvm
-    # All but use_lvmlockd is for a machine without udevd and dmeventd.
-    echo 'global { use_lvmlockd = 1 } devices { obtain_device_list_from_udev = 0 }
-          activation { udev_sync = 0 udev_rules = 0 monitoring = 0 }' >/etc/lvm/lvm.conf
-    lvmlockd --adopt 1
-    until lvmlockctl --info; do sleep 0.5; done
-"""
 GROW = "ours ocfs2_grow"
-WRITER = """
-    for ((i = 0; ; i++)); do
-        [ -e /run/$2.enough ] && break
-        echo $i | dd of=$1/$2.$i conv=fsync status=none || exit
-        echo $i; sleep 3
-    done
-    echo enough
-"""
 
 
 @pytest.fixture(scope="module")
@@ -51,44 +30,6 @@ def cluster() -> Iterator[StockCluster]:
             heap.validate(cluster)
     except Unavailable as why:
         pytest.skip(str(why))
-
-
-def typed(cluster: StockCluster, node: int, command: str, *, fails: bool = False) -> str:
-    done = cluster.run(node, f"set -e; {command}")
-    print(f"n{node}# {command.strip()}    ({done.code}, {done.seconds:.1f} s)\n{done.out}", end="", flush=True)
-    assert done.code is not None
-    assert bool(done.code) == fails, done.out
-    return done.out
-
-
-def everywhere(cluster: StockCluster, command: str) -> list[str]:
-    return cluster.each(lambda node: typed(cluster, node, command), cluster.on)
-
-
-class SlowWriter:
-    """Writes and syncs a new file every three seconds, and ends at its first error."""
-
-    def __init__(self, cluster: StockCluster, node: int, point: str = "/mnt/0") -> None:
-        self.cluster, self.node, self.point, self.name = cluster, node, point, uuid4().hex[:8]
-        self.said = cluster.begin(node, shlex.join(("bash", "-c", WRITER, "writer", point, self.name)), self.name)
-        cluster.until("the writer has started", self.said.exists)
-
-    def files(self) -> list[str]:
-        words = self.said.read_text().removesuffix("enough\n").split()
-        assert all(map(str.isdigit, words)), self.said.read_text()
-        return words
-
-    def goes_on(self) -> None:
-        before = len(self.files())
-        self.cluster.until(f"n{self.node} writes", lambda: len(self.files()) > before + 1)
-
-    def end(self) -> None:
-        self.cluster.run(self.node, f"touch /run/{self.name}.enough").worked()
-        self.cluster.until("the writer ends", lambda: self.files() and "enough" in self.said.read_text())
-
-    def is_whole_on(self, node: int) -> None:
-        files = self.files()
-        assert self.cluster.run(node, f"cat {self.point}/{self.name}.{{0..{files[-1]}}}").worked().split() == files
 
 
 def sizes(cluster: StockCluster, node: int) -> tuple[int, ...]:

@@ -15,7 +15,6 @@ from libo2cb.status.verdict import Verdict, findings
 from o2cb_controld import actions as do
 from o2cb_controld import changes, lock_requests, shutdown
 from o2cb_controld import events as told
-from o2cb_controld.controller import step
 from o2cb_controld.drivers import DRIVERS, dlm
 from o2cb_controld.state import Cause, LockState, Phase, Pin, ShutdownPhase, Slot, State, Step, Tree
 from o2cb_controld.status.report import Facts, build
@@ -23,33 +22,9 @@ from protocol.frozen import FrozenMap, replace
 from protocol.identity import Life, NodeIdentity, Ring
 from protocol.ordering import Forgotten, Queued, Waiting
 from protocol.ordering import Refused as LockRefused
+from tests.support.o2cb_states import CONFIGURED, N1, N2, run, settled, standing
 
-N1 = NodeIdentity(1, "10.0.0.1", 7777, "n1")
-N2 = NodeIdentity(2, "10.0.0.2", 7777, "n2")
-CONFIGURED = tuple(ConfiguredNode(i.number, i.name, i.address) for i in (N1, N2))
 FACTS = Facts(DaemonRun("0.1.0", 1, "i", "b", 0.0), 1.0)
-
-
-def standing(i: NodeIdentity, *, local: bool = False) -> NodeEntry:
-    return NodeEntry(i.name, i.number, i.address, i.port, local)
-
-
-def run(state: State, *events: told.ControllerEvent, now: float = 0.0) -> tuple[State, list[do.Action]]:
-    all_actions: list[do.Action] = []
-    for event in events:
-        state, actions = step(state, now, event)
-        all_actions += actions
-    return state, all_actions
-
-
-def settled(*members: int) -> State:
-    state, _ = run(
-        State("links", 7777),
-        EngineUp("prod", 1, CONFIGURED),
-        told.KernelRead(("prod",), (standing(N1, local=True), standing(N2))),
-        Members(Ring(4, 1), True, members or (1, 2), (1, 2), ()),
-    )
-    return state
 
 
 def logged(actions: list[do.Action], event: Event) -> list[Log]:

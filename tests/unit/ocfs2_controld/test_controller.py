@@ -10,7 +10,7 @@ from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.group.membership import has_left
 from protocol.frozen import FrozenMap
 from protocol.identity import Life, NodeIdentity, Ring
-from tests.unit.ocfs2_controld.status.test_report import cluster, report
+from tests.support.reports import cluster, report
 
 FS = "F" * 32
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3, 4))

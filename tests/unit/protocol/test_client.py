@@ -26,34 +26,7 @@ from protocol.client import (
     Unmount,
 )
 from protocol.framing import BadMessage, Decoder, TextTooLong
-
-UUID = "A1B2C3D4E5F60718293A4B5C6D7E8F90"
-
-GRAMMAR: list[tuple[bytes, ClientMessage]] = [
-    (f"MOUNT ocfs2 {UUID} web /dev/sdb1 ocfs2".encode(), Mount("ocfs2", UUID, "web", "/dev/sdb1", "ocfs2")),
-    (f"MRESULT ocfs2 {UUID} 0 ocfs2".encode(), MountResult("ocfs2", UUID, 0, "ocfs2")),
-    (f"MRESULT ocfs2 {UUID} 19 my service ".encode(), MountResult("ocfs2", UUID, 19, "my service ")),
-    (b"MRESULT ocfs2 U -1485330940 fsck.ocfs2", MountResult("ocfs2", "U", -1485330940, "fsck.ocfs2")),
-    (b"UNMOUNT ocfs2 U a  b", Unmount("ocfs2", "U", "a  b")),
-    (b"STATUS 0 OK", Status(0, "OK")),
-    (b"STATUS 114 Already mounted, go ahead", Status(114, "Already mounted, go ahead")),
-    (b"LISTFS ocfs2 web", ListFs("ocfs2", "web")),
-    (b"LISTMOUNTS ocfs2 U", ListMounts("ocfs2", "U")),
-    (b"LISTCLUSTERS", ListClusters()),
-    (b"ITEMCOUNT 0", ItemCount(0)),
-    (b"ITEMCOUNT 4294967295", ItemCount(4294967295)),
-    (b"ITEM a b\nc ", Item("a b\nc ")),
-    (b"DUMP", Dump()),
-    (b"REPORT", Report()),
-    (b"REPLACE", Replace()),
-    (b"FENCE my node", Fence("my node")),
-    (b"FENCED db1 9f1c-77", Fenced("db1", "9f1c-77")),
-    (b"FENCED my node 9f1c-77", Fenced("my node", "9f1c-77")),
-    (b"FENCED my node ", Fenced("my node", "")),
-    (b"MOUNT ocfs2 U  /dev/sdb1 ocfs2", Mount("ocfs2", "U", "", "/dev/sdb1", "ocfs2")),
-    (b"MOUNT ocfs2 U C /dev/sdb1 ", Mount("ocfs2", "U", "C", "/dev/sdb1", "")),
-    (b"MOUNT ocfs2 U C dev\xff ocfs2", Mount("ocfs2", "U", "C", "dev\udcff", "ocfs2")),
-]
+from tests.support.messages import CLIENT_GRAMMAR, UUID, anything, some
 
 READ_ONLY: list[tuple[bytes, ClientMessage]] = [
     (b"STATUS  txt", Status(0, "txt")),
@@ -68,12 +41,12 @@ READ_ONLY: list[tuple[bytes, ClientMessage]] = [
 ]
 
 
-@pytest.mark.parametrize(("text", "message"), GRAMMAR + READ_ONLY)
+@pytest.mark.parametrize(("text", "message"), CLIENT_GRAMMAR + READ_ONLY)
 def test_each_row_of_the_grammar_is_read(text: bytes, message: ClientMessage) -> None:
     assert client.parse(text) == message
 
 
-@pytest.mark.parametrize(("text", "message"), GRAMMAR)
+@pytest.mark.parametrize(("text", "message"), CLIENT_GRAMMAR)
 def test_each_row_of_the_grammar_is_written(text: bytes, message: ClientMessage) -> None:
     assert client.encode(message) == text.ljust(256, b"\0")
 
@@ -191,10 +164,8 @@ def test_an_argument_is_never_cut() -> None:
         client.encode(Item("a\0b"))
 
 
-anything = st.binary(max_size=60).map(lambda raw: framing.to_text(raw.replace(b"\0", b"")))
 # Blanks go before the bytes become text: taken out behind, they could leave surrogates that together spell UTF-8.
 solid = st.binary(max_size=60).map(lambda raw: framing.to_text(raw.replace(b"\0", b"").replace(b" ", b"")))
-some = anything.filter(bool)
 messages: st.SearchStrategy[ClientMessage] = st.one_of(
     st.builds(Mount, solid, solid, solid, solid, anything.filter(lambda text: not text.endswith(" ocfs2"))),
     st.builds(Mount, solid, solid, solid, anything, st.just("ocfs2")),

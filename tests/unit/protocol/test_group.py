@@ -15,117 +15,22 @@ from protocol.group import (
     NO_START,
     Assembler,
     BadEnvelope,
-    CanFence,
-    Claim,
     Envelope,
-    Expel,
-    FenceBegun,
     Fenced,
-    FenceFailed,
-    Goodbye,
     Group,
     GroupTable,
-    HaveLock,
-    Held,
-    Identify,
-    Inheritance,
-    Inside,
     Join,
-    Leave,
-    Lost,
-    Machine,
     Phase,
-    Refuse,
-    Slow,
-    Started,
-    StartName,
     Statement,
-    Stopped,
     View,
     ViewMember,
-    Watching,
-    Withdraw,
     encode,
 )
 from protocol.identity import Life, NodeIdentity, Ring
-
-numbers = st.integers(0, 2**63)
-texts = st.text(max_size=20)
-lives = st.builds(Life, numbers, texts)
-many_lives = st.lists(lives, max_size=3).map(tuple)
-rings = st.builds(Ring, numbers, numbers)
-starts = st.builds(StartName, rings, numbers)
-views = st.builds(View, rings, st.lists(st.builds(ViewMember, numbers, numbers), max_size=3).map(tuple))
-identities = st.builds(NodeIdentity, numbers, texts, numbers, texts)
-groups = st.builds(
-    Group,
-    members=many_lives,
-    lost=many_lives,
-    away=many_lives,
-    phase=st.sampled_from(Phase),
-    joiner=st.none() | lives,
-    answers=many_lives,
-    queue=many_lives,
-    gone=st.booleans(),
-    start=starts,
-    made=starts,
-    unstopped=many_lives,
+from tests.support.messages import (
+    envelopes,
+    numbers,
 )
-tables = st.builds(
-    GroupTable,
-    groups=st.dictionaries(texts, groups, max_size=3).map(FrozenMap),
-    fenced=many_lives,
-    unseen=many_lives,
-    newest=starts,
-    named=starts,
-    begun=st.dictionaries(lives, st.builds(ViewMember, numbers, numbers), max_size=3).map(FrozenMap),
-)
-nodes = st.lists(numbers, max_size=3).map(tuple)
-disks = st.lists(texts, max_size=3).map(tuple)
-machines = st.builds(Machine, texts, texts, texts, st.none() | disks, st.booleans())
-claims = st.builds(Claim, st.sampled_from(Inside), st.booleans(), starts, nodes)
-statements = st.builds(
-    Statement,
-    view=views,
-    life=lives,
-    incarnation=texts,
-    nonce=texts,
-    identity=identities,
-    blocks=st.binary(max_size=40),
-    configured=st.lists(numbers, max_size=4).map(tuple),
-    table=st.none() | tables,
-    claims=st.dictionaries(texts, claims, max_size=3).map(FrozenMap),
-    away=st.lists(numbers, max_size=3).map(tuple),
-    doubt=st.booleans(),
-    minority=st.booleans(),
-    keyless=nodes,
-    machines=st.dictionaries(lives, machines, max_size=3).map(FrozenMap),
-    silent=nodes,
-    holds=st.lists(st.builds(Held, numbers, numbers, texts), max_size=3).map(tuple),
-    inheritance=st.builds(Inheritance, many_lives, many_lives, st.none() | nodes),
-    patient=st.booleans(),
-)
-words = st.one_of(
-    statements,
-    st.builds(Expel, views, st.builds(ViewMember, numbers, numbers), texts),
-    st.builds(Join, texts),
-    st.builds(Withdraw, texts),
-    st.builds(Leave, texts),
-    st.builds(HaveLock, texts, lives),
-    st.builds(Refuse, texts, lives, numbers, texts),
-    st.builds(Stopped, texts, starts),
-    st.builds(Started, texts, starts),
-    st.builds(Fenced, lives, texts, st.booleans()),
-    st.builds(Watching, disks),
-    st.builds(Slow, texts, starts, texts),
-    st.builds(FenceBegun, lives, st.builds(ViewMember, numbers, numbers)),
-    st.builds(FenceFailed, lives),
-    st.builds(CanFence, st.booleans()),
-    st.builds(Lost, lives, texts),
-    st.builds(Identify, identities),
-    st.builds(Goodbye),
-)
-envelopes = st.builds(Envelope, st.none() | texts, st.lists(words, max_size=4).map(tuple))
 
 
 @given(envelopes, numbers)

@@ -10,7 +10,7 @@ from protocol import client, framing, lists
 from protocol.framing import BadMessage, Decoder, TextTooLong
 from protocol.lists import ListError, ListReader
 from protocol.ordering import Locked
-from tests.unit.protocol.test_client import some
+from tests.support.messages import some
 
 
 def read_list(records: list[bytes]) -> tuple[str, ...] | None:

@@ -23,38 +23,10 @@ from protocol.ordering import (
     Unlocked,
     Waiting,
 )
-
-BOOT = "1b4e28ba-2fa1-11d2-883f-0016d3cca427"
-
-GRAMMAR: list[tuple[bytes, OrderingMessage]] = [
-    (b"LOCK 7 3 10.0.0.3 7777 db3", Lock(7, NodeIdentity(3, "10.0.0.3", 7777, "db3"))),
-    (b"LOCK 7 3 10.0.0.3 7777 my  node ", Lock(7, NodeIdentity(3, "10.0.0.3", 7777, "my  node "))),
-    (b"LOCK 0 0 fe80::1 0 x", Lock(0, NodeIdentity(0, "fe80::1", 0, "x"))),
-    (b"LOCK 1 255 10.0.0.3 65535 ...", Lock(1, NodeIdentity(255, "10.0.0.3", 65535, "..."))),
-    (b"LOCK 1 5 10.0.0.3 7777 n\xff", Lock(1, NodeIdentity(5, "10.0.0.3", 7777, "n\udcff"))),
-    (b"LOCKIN 7 16 1 3 10.0.0.3 7777 my node", LockIn(7, NodeIdentity(3, "10.0.0.3", 7777, "my node"), Ring(16, 1))),
-    (b"LOCKIN 0 18446744073709551615 0 0 x 0 y", LockIn(0, NodeIdentity(0, "x", 0, "y"), Ring(2**64 - 1, 0))),
-    (b"FORGET 3 %s A1B2" % BOOT.encode(), Forget(Life(3, BOOT), "A1B2")),
-    (b"FORGET 3  a  b ", Forget(Life(3, UNKNOWN_BOOT), "a  b ")),
-    (b"FORGOTTEN 3 %s A1B2" % BOOT.encode(), Forgotten(Life(3, BOOT), "A1B2")),
-    (b"LOCKED 7", Locked(7)),
-    (b"LOCKED 9223372036854775807", Locked(ordering.MAX_REQUEST)),
-    (b"QUEUED 7 node db3 is not complete yet", Queued(7, "node db3 is not complete yet")),
-    (b"QUEUED 7 ", Queued(7, "")),
-    (b"REFUSED 7 22 number 0 cannot be told from unset", Refused(7, 22, "number 0 cannot be told from unset")),
-    (b"CANCEL 7", Cancel(7)),
-    (b"UNLOCKED 3", Unlocked(3)),
-    (b"WAITING 3 B left, and A1B2 still links it", Waiting(3, "B left, and A1B2 still links it")),
-    (b"REPORT", Report()),
-    (b"DUMP", Dump()),
-    (b"REPLACE", Replace()),
-    (b"STATUS 22 no", Status(22, "no")),
-    (b"ITEMCOUNT 1", ItemCount(1)),
-    (b"ITEM {}", Item("{}")),
-]
+from tests.support.messages import BOOT, ORDERING_GRAMMAR
 
 
-@pytest.mark.parametrize(("text", "message"), GRAMMAR)
+@pytest.mark.parametrize(("text", "message"), ORDERING_GRAMMAR)
 def test_each_word_is_read_and_written(text: bytes, message: OrderingMessage) -> None:
     assert ordering.parse(text) == message
     assert ordering.encode(message) == text.ljust(256, b"\0")

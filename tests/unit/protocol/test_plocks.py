@@ -3,17 +3,14 @@
 import pytest
 
 from protocol.plocks import LAST_BYTE, BadLockMessage, LockRecord, Verb, decode, encode
+from tests.support.messages import PLOCK_BYTES
 
 WORD = LockRecord(Verb.ASK, 3, 4, 5, 6, 7, LAST_BYTE, exclusive=True, wait=False, value=8, pid=9)
-BYTES = b"o2pl\1\0" + bytes.fromhex(
-    "0200 03000000 04000000 0500000000000000 0600000000000000 0700000000000000 ffffffffffffff7f 01 00"
-    "0800000000000000 09000000"
-)
 
 
 def test_the_bytes_of_version_1_stay():
-    assert list(encode([WORD])) == [BYTES]
-    assert decode(BYTES) == decode(b"o2pl\1\7" + BYTES[6:]) == [WORD]
+    assert list(encode([WORD])) == [PLOCK_BYTES]
+    assert decode(PLOCK_BYTES) == decode(b"o2pl\1\7" + PLOCK_BYTES[6:]) == [WORD]
 
 
 def test_many_words_go_in_several_messages():
@@ -29,7 +26,7 @@ def test_many_words_go_in_several_messages():
         (b"o2pl", "not a POSIX lock message"),
         (b"o2gm\1\0", "not a POSIX lock message"),
         (b"o2pl\2\0", "version 2"),
-        (BYTES[:-1], "in the middle of a record"),
+        (PLOCK_BYTES[:-1], "in the middle of a record"),
         (next(encode([WORD._replace(end=6)])), "out of range"),
         (next(encode([WORD._replace(value=2**64 - 1)])), "out of range"),
     ],

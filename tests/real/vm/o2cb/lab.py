@@ -22,7 +22,7 @@ from tests.real.vm.corosync import NAME, O2CB, OCFS2
 from tests.real.vm.guest import GuestDied
 from tests.real.vm.lab import VmLab
 from tests.real.vm.stock import Rig, StockCluster, stock
-from tests.real.vm.test_users import LVMLOCKD, PACKAGES
+from tests.support.stock_guests import LVMLOCKD, PACKAGES
 
 CONTROL: Final = "/mnt/0"
 GFS2_VOLUME: Final = 1

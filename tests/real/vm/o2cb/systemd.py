@@ -20,7 +20,7 @@ from tests.real.vm.lab import VmLab
 from tests.real.vm.o2cb.lab import CONTROL, GFS2_OPTIONS, O2cbCluster
 from tests.real.vm.stock import USE_TSC, Rig
 from tests.real.vm.system import System
-from tests.unit.test_real_cluster import typed
+from tests.support.manual import typed
 
 PACKAGES: Final = (
     *(name for name in debian.PACKAGES if name not in {"corosync", "dlm-controld"}),

@@ -13,7 +13,7 @@ from tests.real.vm.lab import VmLab
 from tests.real.vm.machine import Hardware
 from tests.real.vm.scsi import lio
 from tests.real.vm.stock import Rig, StockCluster, stock
-from tests.unit.test_real_cluster import typed
+from tests.support.manual import typed
 
 PACKAGES: Final = ("sg3-utils", "libsgutils2-1.46-2", *PYTHON_PACKAGES, *lio.PACKAGES)
 MULTIPATH_PACKAGES: Final = (

@@ -14,9 +14,8 @@ from tests.real.vm.guest import GuestDied
 from tests.real.vm.pair import DISK, EQUIPMENT, both, run
 from tests.real.vm.scsi.target import SG_PERSIST_SHIM, Target
 from tests.real.vm.system import PATIENCE, System
-from tests.real.vm.test_package import write
-from tests.real.vm.test_system import POINT, stays_mounted
-from tests.unit.test_real_cluster import corosync_key, snippets, typed
+from tests.support.manual import corosync_key, snippets, typed
+from tests.support.systemd_guests import POINT, stays_mounted, write
 
 pytestmark = pytest.mark.apart
 PACKAGES = (*machines.PACKAGES["bookworm"], "fence-agents", "sg3-utils", "gfs2-utils")

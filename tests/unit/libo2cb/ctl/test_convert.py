@@ -9,15 +9,9 @@ import pytest
 from libo2cb.config import parse
 from libo2cb.ctl import hb_ctl
 from libo2cb.kernel.superblock import read_superblock
+from tests.support.old_configuration import CONF, NODE, parts
 
-NODE = "node:\n\tip_port = 7100\n\tip_address = 10.99.0.{1}\n\tnumber = {0}\n\tname = n{1}\n\tcluster = demo\n\n"
-CONF = NODE.format(0, 1) + NODE.format(1, 2) + "cluster:\n\tnode_count = 2\n\tname = demo\n"
 needs_tools = pytest.mark.skipif(not shutil.which("o2cluster"), reason="ocfs2-tools is not installed")
-
-
-def parts(printed):
-    """corosync.conf, controld.toml, and the steps."""
-    return re.split(r"^### .*\n", printed, flags=re.MULTILINE)[1:]
 
 
 @pytest.fixture

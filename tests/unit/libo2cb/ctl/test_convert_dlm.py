@@ -9,30 +9,8 @@ from libo2cb.config import ConfigError, parse
 from libo2cb.ctl.__main__ import main
 from libo2cb.ctl.convert_dlm import translate
 from libo2cb.dlm_conf import parse_dlm_conf
+from tests.support.old_configuration import DLM_CONF
 
-CONF = """\
-# the shop
-post_join_delay=10
-port = 21064
-protocol=sctp
-enable_plock=1
-debug_logfile=1
-colour=red
-device  pdu:1 fence_apc ipaddr=1.1.1.1 login=x password=s3cret action=reboot
-connect pdu:1 node=1 port=1
-connect pdu:1 node=2 port=2
-
-device  pdu:2 fence_apc ipaddr=5.5.5.5
-connect pdu:2 node=1 port=1 passwd=s3cret
-connect pdu:2 node=2 port=2
-
-device  san fence_brocade ipaddr=2.2.2.2
-connect san node=2 port=12
-unfence san
-
-lockspace foo nodir=1
-master    foo node=1
-"""
 DOCUMENTED = """daemon_debug log_debug protocol bind_all mark debug_logfile enable_plock plock_debug plock_rate_limit
 plock_ownership drop_resources_time drop_resources_count drop_resources_age post_join_delay enable_fencing
 enable_concurrent_fencing enable_startup_fencing enable_quorum_fencing enable_quorum_lockspace repeat_failed_fencing
@@ -44,7 +22,7 @@ def converted(text, names=None):
 
 
 def test_settings_and_devices_are_carried_over():
-    config = parse(converted(CONF, {1: "n1", 2: "n2"}))
+    config = parse(converted(DLM_CONF, {1: "n1", 2: "n2"}))
     assert (config.timeouts.join_delay, config.cluster.port, config.log.level) == (10, 21064, "debug")
     assert [(d.agent, d.level, dict(d.options), d.unfence) for d in config.fencing.devices_of("n2")] == [
         ("fence_apc", 1, {"ip": "1.1.1.1", "username": "x", "plug": "2"}, False),
@@ -54,7 +32,13 @@ def test_settings_and_devices_are_carried_over():
 
 
 def test_what_has_no_equivalent_is_named():
-    assert re.findall(r"(\w+): NO EQUIVALENT", converted(CONF)) == ["protocol", "colour", "lockspace", "master", "san"]
+    assert re.findall(r"(\w+): NO EQUIVALENT", converted(DLM_CONF)) == [
+        "protocol",
+        "colour",
+        "lockspace",
+        "master",
+        "san",
+    ]
 
 
 @pytest.mark.parametrize("value", ["0", "1"])
@@ -66,7 +50,7 @@ def test_each_option_of_the_manual_is_known(value):
 
 
 def test_passwords_are_not_printed():
-    printed = converted(CONF)
+    printed = converted(DLM_CONF)
     assert "s3cret" not in printed
     files = [device.secrets for device in parse(printed).fencing.devices_of("NAME-OF-NODE-1")]
     assert f"line 8: copy password=... into {files[0]}" in printed

@@ -11,9 +11,9 @@ from libo2cb.tools.common import Failure
 from ocfs2_controld.core.settings import FencingKind
 from protocol import client
 from protocol.framing import BadMessage
+from tests.support.reports import report
 from tests.unit import samples
 from tests.unit.group_scenes import mounted
-from tests.unit.ocfs2_controld.status.test_report import report
 
 CONFIG = parse('[engine]\nkind = "corosync"\n[kernel]\ndriver = "dlm"\n')
 

@@ -17,8 +17,8 @@ from libo2cb.events import Event, log
 from libo2cb.kernel.gfs2_superblock import Gfs2Superblock
 from libo2cb.kernel.superblock import Superblock
 from libo2cb.tools.common import Failure
+from tests.support.manual import DOCS, ROOT, blocks, rows
 from tests.unit.libo2cb.fence.scsi.sysfs import Sysfs
-from tests.unit.test_docs import DOCS, ROOT, blocks, rows
 
 VOLUME = Superblock("AB" * 16, "control", 4096, 4096, 4, "o2cb", "prod", False)
 POINT = setup_o2cb.DEFAULT_MOUNT_POINT

@@ -29,8 +29,8 @@ from libo2cb.status.check_line import CheckLine, Grade
 from libo2cb.status.facts import NoAnswer
 from libo2cb.status.schema import ListedNode
 from libo2cb.tools import common
+from tests.support.manual import ROOT
 from tests.unit import samples
-from tests.unit.test_docs import ROOT
 
 SIZE = 64 << 20
 NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))

@@ -8,15 +8,7 @@ import pytest
 
 from libo2cb.daemon.dlm_claim import take
 from libo2cb.errors import ServiceUnavailable
-
-
-def would_start(path: Path) -> bool:
-    with path.open("a") as file:
-        try:
-            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
-    return True
+from tests.support.dlm_claim import would_start
 
 
 def test_it_lasts_while_either_daemon_or_a_parked_copy_has_it(tmp_path: Path) -> None:

@@ -8,9 +8,7 @@ import resource
 import socket
 import subprocess
 import sys
-from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -23,117 +21,14 @@ from libo2cb.daemon.server import Connection, ListenError, NameTaken, RecordServ
 from libo2cb.daemon.stream import Limits, StreamEnd, Violation
 from libo2cb.kernel.locks import Descriptor
 from protocol.framing import RECORD, encode
+from tests.support.record_server import Asking, Echo, ask, client, read, run
+from tests.support.waiting import eventually
 from tests.unit.clock import SimulatedLoop
-
-DEADLINE = 60
-
-
-class Echo:
-    """A handler that answers each record with itself, and remembers everything."""
-
-    def __init__(self) -> None:
-        self.records: list[tuple[int, bytes]] = []
-        self.opened_ids: list[int] = []
-        self.closed_connections: list[Connection] = []
-        self.descriptors: list[Descriptor] = []
-        self.answer: Callable[[Connection, bytes], None] = self.echo
-
-    def echo(self, connection: Connection, text: bytes) -> None:
-        connection.send(encode(text))
-
-    def opened(self, connection: Connection) -> None:
-        self.opened_ids.append(connection.id)
-
-    def record(self, connection: Connection, text: bytes, descriptor: Descriptor | None) -> None:
-        self.records.append((connection.id, text))
-        if descriptor is not None:
-            self.descriptors.append(descriptor)
-        self.answer(connection, text)
-
-    def closed(self, connection: Connection) -> None:
-        self.closed_connections.append(connection)
-
-
-class Asking:
-    """A client's handler that remembers everything."""
-
-    def __init__(self) -> None:
-        self.events: list[str] = []
-        self.records: list[tuple[bytes, Descriptor | None]] = []
-
-    def connected(self) -> None:
-        self.events.append("connected")
-
-    def record(self, text: bytes, descriptor: Descriptor | None) -> None:
-        self.records.append((text, descriptor))
-
-    def disconnected(self, cause: StreamEnd) -> None:
-        self.events.append(cause.name)
-
-    def unreachable(self, reason: str) -> None:
-        self.events.append(reason)
 
 
 def descriptors() -> set[int]:
     """The open descriptors of this process."""
     return {int(path.name) for path in Path("/proc/self/fd").iterdir()}
-
-
-async def until(condition: Callable[[], object], what: str = "it") -> None:
-    async with asyncio.timeout(DEADLINE):
-        while not condition():  # noqa: ASYNC110 (any condition, of code that knows no test)
-            await asyncio.sleep(0.001)
-    assert condition(), what
-
-
-def run(
-    tmp_path: Path,
-    scene: Callable[[RecordServer, Echo, str], Awaitable[None]],
-    loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
-    **options: Any,
-) -> RecordServer:
-    """Play a scene against a server that echoes."""
-
-    async def play() -> RecordServer:
-        handler = Echo()
-        name = str(tmp_path / "s")
-        server = RecordServer(handler, name, **options)
-        server.listen()
-        try:
-            await scene(server, handler, name)
-        finally:
-            server.close()
-            await until(lambda: not server.connections)
-        assert Counter(c.id for c in handler.closed_connections) == Counter(handler.opened_ids), "each closed once"
-        return server
-
-    with asyncio.Runner(loop_factory=loop_factory) as runner:
-        return runner.run(play())
-
-
-@contextmanager
-def client(name: str) -> Iterator[socket.socket]:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
-        sock.setblocking(False)
-        sock.connect("\0" + name[1:] if name.startswith("@") else name)
-        yield sock
-
-
-async def read(sock: socket.socket, size: int = RECORD) -> bytes:
-    """So many bytes, or fewer up to the end."""
-    data = b""
-    async with asyncio.timeout(DEADLINE):
-        while len(data) < size:
-            part = await asyncio.get_running_loop().sock_recv(sock, size - len(data))
-            if not part:
-                break
-            data += part
-    return data
-
-
-async def ask(sock: socket.socket, text: bytes) -> bytes:
-    await asyncio.get_running_loop().sock_sendall(sock, encode(text))
-    return (await read(sock)).partition(b"\0")[0]
 
 
 def test_a_record_is_answered_and_the_peer_is_known(tmp_path: Path) -> None:
@@ -143,7 +38,7 @@ def test_a_record_is_answered_and_the_peer_is_known(tmp_path: Path) -> None:
             seen = list(server.connections.values())
             assert (seen[0].pid, seen[0].uid, seen[0].gid) == (os.getpid(), os.getuid(), os.getgid())
             assert seen[0].program != "unknown"
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
         assert seen[0].cause is StreamEnd.ENDED
 
     run(tmp_path, scene)
@@ -154,7 +49,7 @@ def test_ids_are_never_used_again(tmp_path: Path) -> None:
         for count in range(1, 6):
             with client(name) as sock:
                 await ask(sock, b"x")
-            await until(lambda: len(handler.closed_connections) == count)  # noqa: B023 (awaited in this round)
+            await eventually(lambda: len(handler.closed_connections) == count)  # noqa: B023 (awaited in this round)
         assert handler.opened_ids == [1, 2, 3, 4, 5]
 
     run(tmp_path, scene)
@@ -170,7 +65,7 @@ def test_any_bytes_in_any_pieces_become_the_same_records(tmp_path: Path, data: b
             for begin, end in itertools.pairwise(bounds):
                 sock.sendall(data[begin:end])
                 await asyncio.sleep(0)
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
         whole = len(data) // RECORD
         assert [text for _, text in handler.records] == [
             data[i * RECORD : i * RECORD + 255].partition(b"\0")[0] for i in range(whole)
@@ -200,7 +95,7 @@ def test_a_byte_now_and_then_buys_no_time(tmp_path: Path) -> None:
             for _ in range(RECORD - 1):
                 half.sendall(b"x")
                 await asyncio.sleep(0.005)
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
         assert handler.closed_connections[0].cause is StreamEnd.HALF_RECORD
 
     run(tmp_path, scene, limits=Limits(half_record=0.2))
@@ -249,7 +144,7 @@ def test_a_steady_sender_that_is_always_in_the_middle_of_a_record_lives(tmp_path
             while loop.time() - begin < 3 * limit:
                 before = len(handler.records)
                 sock.sendall(b"x" * RECORD)
-                await until(lambda: len(handler.records) > before or handler.closed_connections)  # noqa: B023 (the same)
+                await eventually(lambda: len(handler.records) > before or handler.closed_connections)  # noqa: B023 (the same)
                 assert not handler.closed_connections
         assert server.violations[Violation.HALF_RECORD] == 0
 
@@ -267,7 +162,7 @@ def test_one_uid_has_so_many_connections_and_the_next_is_told(tmp_path: Path) ->
             assert await read(socks[3]) == b""
             assert server.violations == {Violation.TOO_MANY_CONNECTIONS: 1}
             socks[0].close()
-            await until(lambda: handler.closed_connections)
+            await eventually(lambda: handler.closed_connections)
             with client(name) as again:
                 assert await ask(again, b"y") == b"y"
 
@@ -328,7 +223,7 @@ def test_strangers_can_neither_fill_the_place_of_root_nor_connect_to_a_private_p
             assert await ask(two, b"x") == b"x"
         await stranger.communicate(b"")
         server.close()
-        await until(lambda: not server.connections)
+        await eventually(lambda: not server.connections)
 
     tmp_path.chmod(0o755)
     for parent in list(tmp_path.parents)[:-2]:
@@ -341,7 +236,7 @@ def test_without_descriptors_left_a_client_is_told_and_the_loop_does_not_spin(tm
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         with client(name) as early, client(name) as late:
             assert await ask(early, b"x") == b"x"
-            await until(lambda: len(handler.opened_ids) == 2)
+            await eventually(lambda: len(handler.opened_ids) == 2)
             with client(name) as refused:
                 used = max(descriptors())
                 fillers = []
@@ -377,7 +272,7 @@ def test_who_does_not_read_is_closed_and_the_handler_knows_what_was_lost(tmp_pat
         handler.answer = flood
         with client(name) as sock:
             sock.sendall(encode(b"DUMP"))
-            await until(lambda: handler.closed_connections)
+            await eventually(lambda: handler.closed_connections)
             lost = handler.closed_connections[0].undelivered
             got = len(await read(sock, 1 << 24)) // RECORD
         assert handler.closed_connections[0].cause is StreamEnd.OVERFLOW
@@ -404,7 +299,7 @@ def test_who_asks_without_reading_stops_itself_and_then_gets_everything(tmp_path
             writing = asyncio.create_task(
                 asyncio.get_running_loop().sock_sendall(sock, b"".join(encode(b"%d" % i) for i in range(asked)))
             )
-            await until(lambda: most > 64 << 10)
+            await eventually(lambda: most > 64 << 10)
             assert await ask(other, b"x") == b"x"
             answers = await read(sock, asked * RECORD)
             await writing
@@ -427,7 +322,7 @@ def test_one_fast_client_cannot_starve_another(tmp_path: Path) -> None:
             slow.sendall(encode(b"y"))
             handler.records.clear()
             assert await read(slow) == encode(b"y")
-            await until(lambda: len(handler.records) == 101)
+            await eventually(lambda: len(handler.records) == 101)
         before = [text for _, text in handler.records].index(b"y")
         assert before <= 32, "the other waits for one or two wake-ups of the fast one"
 
@@ -446,7 +341,7 @@ def test_the_last_answer_is_flushed_and_then_it_ends(tmp_path: Path) -> None:
         with client(name) as sock:
             sock.sendall(encode(b"x"))
             assert await read(sock, 1 << 24) == encode(b"x") * 2000
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
         assert handler.closed_connections[0].cause is StreamEnd.CLOSED
 
     run(tmp_path, scene)
@@ -462,7 +357,7 @@ def test_a_last_answer_that_is_never_read_ends_as_well(tmp_path: Path) -> None:
         handler.answer = last
         with client(name) as sock:
             sock.sendall(encode(b"x"))
-            await until(lambda: handler.closed_connections)
+            await eventually(lambda: handler.closed_connections)
         assert handler.closed_connections[0].cause is StreamEnd.NOT_FLUSHED
         assert handler.closed_connections[0].undelivered > 0
         assert server.violations == {Violation.NOT_FLUSHED: 1}
@@ -537,7 +432,7 @@ def test_a_successors_path_is_not_removed(tmp_path: Path) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
         successor.close()
-        await until(lambda: not successor.connections)
+        await eventually(lambda: not successor.connections)
 
     run(tmp_path, scene)
 
@@ -565,10 +460,10 @@ def test_each_descriptor_comes_with_its_own_record_however_many_wait(tmp_path: P
         asking = Asking()
         ordering = RecordClient(asking, name)
         ordering.start()
-        await until(lambda: ordering.is_connected)
+        await eventually(lambda: ordering.is_connected)
         assert ordering.server_pid == os.getpid()
         assert ordering.send(encode(b"LOCK"))
-        await until(lambda: len(asking.records) == count)
+        await eventually(lambda: len(asking.records) == count)
         for i, (text, descriptor) in enumerate(asking.records):
             assert text == b"LOCKED %d" % i
             assert (descriptor is not None) == bool(i % 3)
@@ -606,7 +501,7 @@ def test_a_record_with_many_descriptors_brings_one_and_leaks_none(tmp_path: Path
             assert len(handler.descriptors) == 1
             handler.descriptors.pop().close()
             socket.send_fds(sock, [whole[:100]], [0])  # its record is never completed
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
         assert server.violations[Violation.DESCRIPTORS_LOST] > 0
         assert len(descriptors()) <= before
 
@@ -619,18 +514,18 @@ def test_the_client_connects_again_whenever_the_server_comes(tmp_path: Path) -> 
         asking = Asking()
         ordering = RecordClient(asking, name)
         ordering.start()
-        await until(lambda: asking.events)
+        await eventually(lambda: asking.events)
         assert "No such file or directory" in asking.events.pop()
         assert not ordering.send(encode(b"lost"))
         for _ in range(2):
             server = RecordServer(Echo(), name)
             server.listen()
-            await until(lambda: ordering.is_connected)
+            await eventually(lambda: ordering.is_connected)
             assert ordering.send(encode(b"x"))
-            await until(lambda: asking.records)
+            await eventually(lambda: asking.records)
             assert asking.records.pop() == (b"x", None)
             server.close()
-            await until(lambda: len(asking.events) >= 3)
+            await eventually(lambda: len(asking.events) >= 3)
             assert asking.events[:2] == ["connected", "ENDED"]
             assert len([event for event in asking.events if "No such file" in event]) == 1, "one reason, said once"
             asking.events.clear()
@@ -644,9 +539,9 @@ def test_the_client_believes_no_stranger(tmp_path: Path) -> None:
         asking = Asking()
         ordering = RecordClient(asking, name, trusted=frozenset({os.geteuid() + 1}))
         ordering.start()
-        await until(lambda: asking.events)
+        await eventually(lambda: asking.events)
         assert f"(pid {os.getpid()}) of uid {os.geteuid()}, which is not trusted" in asking.events[0]
-        await until(lambda: ordering.violations[Violation.UNTRUSTED_SERVER] > 1)
+        await eventually(lambda: ordering.violations[Violation.UNTRUSTED_SERVER] > 1)
         assert len(asking.events) == 1
         assert not ordering.is_connected
         assert handler.records == []
@@ -660,13 +555,13 @@ def test_two_that_both_send_much_do_not_wait_for_each_other(tmp_path: Path) -> N
         asking = Asking()
         ordering = RecordClient(asking, name)
         ordering.start()
-        await until(lambda: ordering.is_connected)
+        await eventually(lambda: ordering.is_connected)
         for i in range(4000):
             assert ordering.send(encode(b"%d" % i))
-        await until(lambda: len(asking.records) == 4000)
+        await eventually(lambda: len(asking.records) == 4000)
         assert [int(text) for text, _ in asking.records] == list(range(4000))
         ordering.close()
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
 
     run(tmp_path, scene)
 
@@ -688,7 +583,7 @@ def test_an_answer_of_many_records_is_sent_whole_and_refused_whole(tmp_path: Pat
             ] * 3
             sock.sendall(encode(b"401"))
             assert await read(sock) == b""
-        await until(lambda: handler.closed_connections)
+        await eventually(lambda: handler.closed_connections)
         assert handler.closed_connections[0].cause is StreamEnd.OVERFLOW
         assert handler.closed_connections[0].undelivered == 401
 
@@ -728,7 +623,7 @@ def test_of_an_answer_that_was_half_sent_only_the_rest_counts_as_lost(tmp_path: 
         handler.answer = much
         with client(name) as sock:
             sock.sendall(encode(b"x"))
-            await until(lambda: handler.closed_connections)
+            await eventually(lambda: handler.closed_connections)
             got = len(await read(sock, 1 << 20)) // RECORD
         assert got > 0
         assert got + handler.closed_connections[0].undelivered == 120

@@ -9,6 +9,7 @@ from libo2cb.daemon.server import RecordServer
 from libo2cb.daemon.throttle import Throttle
 from libo2cb.events import Event, log
 from protocol.framing import encode
+from tests.support.waiting import eventually
 
 
 def test_users_take_turns_within_their_share(monkeypatch):
@@ -47,10 +48,6 @@ def test_a_server_serves_root_while_a_user_waits_and_loses_no_record(tmp_path, m
     monkeypatch.setattr(throttle, "monotonic", lambda: clock[0])
     monkeypatch.setattr(throttle, "MAX_PAUSE", 0.01)
 
-    async def until(count):
-        while len(got) < count:  # noqa: ASYNC110 (nothing signals it)
-            await asyncio.sleep(0.001)
-
     async def run():
         server = RecordServer(got, str(tmp_path / "socket"))
         server.listen()
@@ -58,15 +55,15 @@ def test_a_server_serves_root_while_a_user_waits_and_loses_no_record(tmp_path, m
             privileged, server.privileged = server.privileged, frozenset()
             user.connect(server.name)
             user.send(encode(b"first"))
-            await until(1)
+            await eventually(lambda: len(got) >= 1)
             server.throttle.charge(1)
             user.send(encode(b"second") + encode(b"third"))
             server.privileged = privileged
             root.connect(server.name)
             root.send(encode(b"root") * 50)
-            await until(51)
+            await eventually(lambda: len(got) >= 51)
             clock[0] += 1
-            await until(53)
+            await eventually(lambda: len(got) >= 53)
         server.close()
 
     asyncio.run(asyncio.wait_for(run(), 60))

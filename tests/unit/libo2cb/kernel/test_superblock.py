@@ -32,10 +32,8 @@ from libo2cb.kernel.superblock import (
     relabel_offline_command,
 )
 from libo2cb.kernel.verbose import ocfs2_set_verbose
+from tests.support.volume_image import AT, DATA, IMAGE
 
-DATA = Path(__file__).parents[4] / "libo2cb" / "sandbox" / "volume.img"
-IMAGE = DATA.read_bytes()
-AT = 2 * 4096
 EXPECTED = Superblock(
     uuid="88F01F12DEBF421BAD7206A702A50BB2",
     label="demo",

@@ -19,7 +19,7 @@ from tests.cluster.hosts import CALL_TIMEOUT, MSGWAIT, Method
 from tests.cluster.world import O2CB, OCFS2, uuid
 from tests.simulation.administration import Administration
 from tests.simulation.nemesis import begin
-from tests.unit.ocfs2_controld.status.test_report import report
+from tests.support.reports import report
 
 
 class Cluster(Administration):

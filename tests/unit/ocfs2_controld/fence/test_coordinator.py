@@ -13,8 +13,8 @@ from protocol.client import Fence
 from protocol.handshake import Version
 from protocol.identity import Ring
 from tests.cluster.world import World
+from tests.support.reports import cluster, report
 from tests.unit.group_scenes import mounted
-from tests.unit.ocfs2_controld.status.test_report import cluster, report
 
 
 def after(counting, *memberships):

@@ -24,11 +24,7 @@ from ocfs2_controld.core.cluster import Present
 from ocfs2_controld.core.events import (
     BadMessageDelivered,
     Call,
-    Event,
-    KernelFound,
     MessageDelivered,
-    MountsRead,
-    OrderingUp,
 )
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.settings import Settings
@@ -37,7 +33,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import apply
 from ocfs2_controld.drivers.links.driver import LINKS
 from ocfs2_controld.group import phases
-from protocol.frozen import EMPTY, FrozenMap
+from protocol.frozen import FrozenMap
 from protocol.group import (
     Envelope,
     Expel,
@@ -51,64 +47,11 @@ from protocol.group import (
     View,
     ViewMember,
 )
-from protocol.handshake import standard
 from protocol.identity import Life, NodeIdentity, Ring
+from tests.support.group_events import NEW, NODES, OLD, member, started, statement, told, view
 
-NODES = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{10 + n}") for n in (1, 2, 3))
-BLOCKS = standard(7777).blocks()
-OLD, NEW = Ring(8, 1), Ring(12, 1)
 A, B, C = (Life(n, f"boot{n}") for n in (1, 2, 3))
 F = "F" * 32
-
-
-def member(number: int) -> ChannelMember:
-    return ChannelMember(number, 100 + number)
-
-
-def told(state: State, *events: Event) -> tuple[State, list[do.Action]]:
-    """The mind after these, one a step, and all that it did."""
-    done: list[do.Action] = []
-    for event in events:
-        state, actions = controller.step(state, 0.0, (event,))
-        done += actions
-    return state, done
-
-
-def statement(number: int, view: View, *, blocks: bytes = BLOCKS, table: GroupTable | None = None) -> MessageDelivered:
-    node = NODES[number - 1]
-    said = Statement(
-        view=view,
-        life=Life(number, f"boot{number}"),
-        incarnation=f"run{number}",
-        nonce=f"{number}.{view.ring}",
-        identity=NodeIdentity(number, node.address, 7777, node.name),
-        blocks=blocks,
-        configured=(1, 2, 3),
-        table=table,
-        claims=EMPTY,
-        away=(),
-        doubt=False,
-    )
-    return MessageDelivered(ViewMember(number, 100 + number), Envelope(None, (said,)))
-
-
-def view(ring: Ring, *numbers: int) -> View:
-    return View(ring, tuple(ViewMember(n, 100 + n) for n in numbers))
-
-
-def started() -> State:
-    """n1's mind on the channel with n2 and n3, before it has said anything."""
-    state = controller.begin(Settings("boot1", "run1", 101, LINKS, blocks=BLOCKS))
-    state, _ = told(
-        state,
-        MountsRead(EMPTY),
-        KernelFound(EMPTY),
-        OrderingUp(),
-        EngineUp("demo", 1, NODES),
-        Members(OLD, True, (1, 2, 3), (1, 2, 3), ()),
-        ChannelMembers(tuple(map(member, (1, 2, 3))), ((member(1), Reason.JOIN),), ()),
-    )
-    return state
 
 
 def running() -> State:

@@ -14,10 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from libo2cb.daemon.server import Connection, RecordServer
 from libo2cb.daemon.stream import Violation
 from libo2cb.errors import KernelRefusal
-from libo2cb.kernel.locks import LockDirectory
 from libo2cb.kernel.mounts import Busy, DeviceId, Mount, identify
 from libo2cb.kernel.nodes import o2cb_add_node, o2cb_create_cluster
 from libo2cb.kernel.processes import Process
@@ -54,11 +52,10 @@ from protocol import client, lists, ordering
 from protocol.framing import RECORD, Decoder
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.identity import NodeIdentity
+from tests.support.lock_granter import DEADLINE, US, Granter
 
 F, G = "F" * 32, "A" * 32
-DEADLINE = 60.0
 VOLUME = Path(power.__file__).with_name("volume.img")
-US = frozenset({os.geteuid()})
 
 
 @pytest.fixture
@@ -380,35 +377,6 @@ def test_the_end_of_a_process_is_told_once_also_when_it_came_before() -> None:
 
 
 # Locks.
-
-
-class Granter:
-    """Sends what it is asked to, with a descriptor or without."""
-
-    def __init__(self, directory: Path) -> None:
-        self.locks = LockDirectory(directory)
-        self.server = RecordServer(self, str(directory / "ordering"))
-        self.connected: asyncio.Queue[Connection] = asyncio.Queue()
-
-    def opened(self, connection: Connection) -> None:
-        self.connected.put_nowait(connection)
-
-    def closed(self, connection: Connection) -> None:
-        """Nothing."""
-
-    def record(self, connection: Connection, text: bytes, descriptor: object) -> None:
-        """Nothing."""
-
-    def send(self, to: Connection, message: ordering.OrderingMessage, number: int | None = None) -> None:
-        lock = None if number is None else self.locks.shared(number)
-        to.send(ordering.encode(message), lock)
-
-    def is_free(self, number: int) -> bool:
-        lock = self.locks.exclusive(number)
-        if lock is None:
-            return False
-        lock.close()
-        return True
 
 
 def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) -> None:

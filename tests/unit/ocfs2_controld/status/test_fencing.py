@@ -7,7 +7,7 @@ from libo2cb.status.screens import status
 from ocfs2_controld.core.events import FencingReadiness, SelfFenced
 from ocfs2_controld.core.settings import FencingKind
 from tests.cluster.dlm.world import DlmWorld
-from tests.unit.ocfs2_controld.status.test_report import report
+from tests.support.reports import report
 
 
 def running(size=3, mounted=(1, 2), **options):

@@ -12,10 +12,10 @@ from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.status import reasons, remedies
 from protocol.identity import Life
 from tests.cluster.world import World, uuid
+from tests.support.group_events import OLD, started, statement, told, view
+from tests.support.reports import cluster, report
 from tests.unit import samples
 from tests.unit.group_scenes import mounted
-from tests.unit.ocfs2_controld.group.test_channel import OLD, started, statement, told, view
-from tests.unit.ocfs2_controld.status.test_report import cluster, report
 
 
 def hung() -> World:

@@ -10,6 +10,7 @@ from libo2cb.status.screens import status
 from libo2cb.status.verdict import findings
 from ocfs2_controld.runtime.queries import FirstSeen
 from tests.cluster.world import World
+from tests.support.reports import report
 from tests.unit.group_scenes import (
     daemon_away,
     engine_away,
@@ -22,7 +23,6 @@ from tests.unit.group_scenes import (
     no_seat,
     used_after_its_unmount,
 )
-from tests.unit.ocfs2_controld.status.test_report import report
 
 
 def told_to(found: tuple[Finding, ...]) -> list[str]:

@@ -8,54 +8,22 @@ import pytest
 from libo2cb.engine.port import ConfiguredNode
 from libo2cb.events import Event, Log
 from libo2cb.status.facts import Facts as Both
-from libo2cb.status.process import DaemonRun
-from libo2cb.status.schema import Group, Ocfs2Report, dump, parse
+from libo2cb.status.schema import Group, Ocfs2Report, dump
 from libo2cb.status.screens import status
 from libo2cb.status.verdict import Verdict, findings
 from ocfs2_controld.core.events import JoinBlock
 from ocfs2_controld.core.settings import FencingKind
-from ocfs2_controld.runtime.queries import FirstSeen
-from ocfs2_controld.status.report import Facts, build, life_text
+from ocfs2_controld.status.report import life_text
 from protocol.handshake import standard, started_of
 from protocol.identity import Life
 from tests.cluster.manual import ManualCluster
 from tests.cluster.world import World, uuid
-
-STARTED = 1_700_000_000.0
-
-
-def report(world: World, number: int, **more: object) -> Ocfs2Report:
-    """What this node would answer now; read back from its document, as tools do."""
-    node = world.nodes[number]
-    assert node.ocfs2 is not None
-    sightings = FirstSeen()
-    sightings.update(node.ocfs2, 0.0)
-    values: dict[str, object] = {
-        "driver": "sandbox",
-        "daemons": sightings.daemons,
-        "joiners": sightings.joiners,
-        **more,
-    }
-    facts = Facts(
-        process=DaemonRun("0.1.0", node.ocfs2_pid, node.ocfs2.settings.incarnation, node.boot, STARTED),
-        made=STARTED + world.now,
-        **values,  # type: ignore[arg-type]  # fields of Facts
-    )
-    return parse(dump(build(node.ocfs2, world.now, facts)), Ocfs2Report)
+from tests.support.reports import STARTED, cluster, report
 
 
 def only(found: Ocfs2Report) -> Group:
     (group,) = found.groups
     return group
-
-
-def cluster(size: int, kind: type[World] = World, **options: object) -> World:
-    world = kind(size, **options)  # type: ignore[arg-type]  # its own arguments
-    for number in range(1, size + 1):
-        world.power_on(number)
-    world.settle()
-    world.wait(1)
-    return world
 
 
 def test_a_peers_uptime_is_its_own_if_it_tells_when_it_started() -> None:

@@ -20,10 +20,10 @@ from libo2cb.status import schema, screens
 from libo2cb.status.check_line import note
 from libo2cb.status.facts import Facts
 from ocfs2_controld.plugins.registry import PLUGINS
+from tests.support.reports import report
 from tests.unit import samples
 from tests.unit.group_scenes import mounted
 from tests.unit.ocfs2_controld.plugin_support import A, host_of, state_of
-from tests.unit.ocfs2_controld.status.test_report import report
 
 ROOT = Path(__file__).parents[5]
 KEYS = {"command": {"command": ["/bin/true"]}, "agents": {"device": [{"agent": "fence_dummy"}]}}

@@ -6,10 +6,8 @@ import pytest
 
 from libo2cb.fence.scsi.rules import (
     Blocked,
-    Cluster,
     Done,
     Fenced,
-    Node,
     Preempt,
     Reading,
     Register,
@@ -22,19 +20,11 @@ from libo2cb.fence.scsi.rules import (
     registered,
     unfence_step,
 )
+from tests.support.reservation_states import cluster, disks
 
 NEW = Registration(1)
 OWN = Registration(1, frozenset("ab"))
 LOST = {"member": False, "mounted": True}
-
-
-def disks(a, b=None, *, reserved=True):
-    return [Reading("a", frozenset(a), reserved), Reading("b", frozenset(a if b is None else b), reserved)]
-
-
-def cluster(n1=None, n2=None, n3=None, **more):
-    nodes = (replace(Node(n, f"n{n}", n), **(it or {})) for n, it in enumerate((n1, n2, n3), 1))
-    return Cluster(1, tuple(nodes), **more)
 
 
 def unfence(own, readings, view, **more):

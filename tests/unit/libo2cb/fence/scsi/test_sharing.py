@@ -1,6 +1,6 @@
 from libo2cb.fence.scsi.rules import Reading
 from libo2cb.fence.scsi.sharing import differences, missing_keys
-from tests.unit.libo2cb.fence.scsi.test_rules import cluster, disks
+from tests.support.reservation_states import cluster, disks
 
 
 def having(*identities):

@@ -25,7 +25,7 @@ from ocfs2_controld.drivers.links import holders
 from ocfs2_controld.drivers.links.process_watch import running_tools
 from protocol.frozen import EMPTY
 from tests.cluster.manual import F, ManualCluster
-from tests.process.node import until
+from tests.support.waiting import until
 
 MINE, YOURS = "a region of my own", "another's backup"
 VOLUME = Path(power.__file__).with_name("volume.img")

@@ -12,7 +12,7 @@ from libo2cb.engine.port import ChannelMember
 from ocfs2_controld.plugins.grow.plugin import VolumeRefresh
 from protocol import framing, grow
 from tests.engine.hubs import PATIENCE, running_hub
-from tests.process.node import until
+from tests.support.waiting import until
 from tests.unit.ocfs2_controld.plugin_support import context_on, state_of
 
 

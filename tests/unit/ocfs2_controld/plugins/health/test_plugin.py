@@ -23,7 +23,8 @@ from ocfs2_controld.plugins.health import monitor
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.plugin import KernelHealth
 from protocol.frozen import FrozenMap
-from tests.engine.hubs import PATIENCE, running_hub
+from tests.engine.hubs import running_hub
+from tests.support.waiting import eventually
 from tests.unit import samples
 from tests.unit.ocfs2_controld.plugin_support import context_on, state_of
 
@@ -33,13 +34,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="a 
 class DirectoryKernel(KernelReader):
     def open(self):
         """There is no log, and no uevents."""
-
-
-async def until(found):
-    async with asyncio.timeout(PATIENCE):
-        while not (it := found()):  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-    return it
 
 
 class Node:
@@ -71,7 +65,7 @@ class Node:
         self.plugin.update(state)
 
     async def tested(self):
-        return await until(lambda: next((event for event in self.posted if isinstance(event, PortTested)), None))
+        return await eventually(lambda: next((event for event in self.posted if isinstance(event, PortTested)), None))
 
     def problems(self):
         return self.plugin.extend_report(samples.ocfs2()).kernel_problems
@@ -88,7 +82,7 @@ async def two_nodes():
             stack.push_async_callback(node.context.close)
             await node.plugin.start()
             node.has()
-        await until(lambda: len(one.plugin._daemons) == len(two.plugin._daemons) == 2)
+        await eventually(lambda: len(one.plugin._daemons) == len(two.plugin._daemons) == 2)
         yield SimpleNamespace(one=one, two=two)
         assert [node.context.failure() for node in (one, two)] == [None, None]
 
@@ -116,7 +110,7 @@ def test_a_join_is_refused_if_the_port_is_blocked_in_either_direction(listening,
                 it.one.has(joining=True)
                 assert await it.one.tested() == PortTested("vm")
                 it.two.has(joining=True)
-                await until(lambda: 2 in it.one.plugin._joins._announced)
+                await eventually(lambda: 2 in it.one.plugin._joins._announced)
             it.one.has(1)
             it.two.has(1, joining=True)
             result = await it.two.tested()
@@ -138,10 +132,10 @@ def test_both_nodes_report_a_blocked_port_at_the_kernels_address_until_it_is_ope
             for node in (it.one, it.two):
                 node.has(1, 2, configured="127.0.1.")
             for node in (it.one, it.two):
-                [problem] = await until(node.problems)
+                [problem] = await eventually(node.problems)
                 assert (problem.kind, problem.node, problem.peer) == ("port_blocked", "n1", "n2")
                 assert problem.why == "the kernel still uses 127.0.0.2, while the cluster now has 127.0.1.2 for n2"
             it.two.dlm.listen()
-            await until(lambda: not it.one.problems() and not it.two.problems())
+            await eventually(lambda: not it.one.problems() and not it.two.problems())
 
     asyncio.run(play())

@@ -19,6 +19,7 @@ from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import RECORD, RESULT
 from ocfs2_controld.plugins.plocks.table import MAX_BATCH, EntryKind
 from tests.plocks.kernel import FSID, PlockKernel, drain, record
+from tests.support.full_disk import fill_file_system
 
 
 class Killed(BaseException):
@@ -100,13 +101,6 @@ def node(tmp_path, monkeypatch):
     monkeypatch.setattr(device, "MAX_READS", 4)
     with closing(Recorder(tmp_path / "journal")) as recorder:
         yield recorder
-
-
-def fill_file_system(monkeypatch):
-    def full(*_):
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-    monkeypatch.setattr(os, "posix_fallocate", full)
 
 
 def write_version_1(path, entries, boot=b"boot"):

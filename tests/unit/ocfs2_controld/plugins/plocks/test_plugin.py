@@ -24,8 +24,9 @@ from protocol.group import Group, GroupTable
 from protocol.identity import Life
 from tests.engine.hubs import running_hub
 from tests.plocks.kernel import record
+from tests.support.full_disk import fill_file_system
+from tests.support.waiting import eventually
 from tests.unit.ocfs2_controld import plugin_support
-from tests.unit.ocfs2_controld.plugins.plocks.test_device import fill_file_system
 
 FS = "A1" * 16
 A, B = Life(1, "boot"), Life(2, "boot")
@@ -84,11 +85,6 @@ class Node:
         return " ".join(dict(line.fields)["cause"] for line in self.host.logged if line.event is event)
 
 
-async def until(condition):
-    while not condition():  # noqa: ASYNC110 (nothing signals it)
-        await asyncio.sleep(0.005)
-
-
 @asynccontextmanager
 async def pair():
     async with running_hub(2) as hub, asyncio.timeout(60):
@@ -96,7 +92,7 @@ async def pair():
         try:
             for node in nodes:
                 await node.start(mounted=False)
-            await until(lambda: all(node.journal.exists() or node.failure() for node in nodes))
+            await eventually(lambda: all(node.journal.exists() or node.failure() for node in nodes))
             for node in nodes:
                 node.update()
             yield nodes
@@ -132,7 +128,7 @@ def test_locks_are_listed_outlive_their_daemon_and_end_with_the_fence():
 
             await b.host.close()
             a.update(Group((A,), lost=(B,)))
-            await until(lambda: "may hold locks" in a.logged(Event.WAITING) and 2 not in a.plugin._service.present)
+            await eventually(lambda: "may hold locks" in a.logged(Event.WAITING) and 2 not in a.plugin._service.present)
             assert [(wait.fs, wait.node) for wait in a.report().waits] == [(FS, 2)]
             assert (await a.plugin.list_locks(FS))[1] == (2,)
             a.update(Group((A,), lost=(B,)), fenced=(B,))
@@ -152,7 +148,7 @@ def test_an_unlock_on_the_fast_path_reaches_a_waiter_on_another_node(gap, monkey
         async with pair() as (a, b):
             assert [await b.call(kind, 20) for kind in "WuW"] == [0, 0, 0]
             a.ask("W", 10)
-            await until(lambda: any(volume.contended for volume in b.plugin._service.manager.volumes.values()))
+            await eventually(lambda: any(volume.contended for volume in b.plugin._service.manager.volumes.values()))
             assert await b.call("u", 20) == 0
             assert await a.answer() == (10, 0, 0)
 
@@ -164,17 +160,17 @@ def test_bad_messages_limits_and_a_full_run_directory_are_named_and_lose_nothing
         async with pair() as (a, b):
             assert await a.call("w", 10) == 0
             b.plugin._service._channel.send(b"o2pl\x02\x00")
-            await until(lambda: "version 2" in a.logged(Event.VIOLATION))
+            await eventually(lambda: "version 2" in a.logged(Event.VIOLATION))
             with monkeypatch.context() as full:
                 fill_file_system(full)
                 assert [await a.call("w", owner, owner, owner) for owner in range(11, 40)][-1] == ENOLCK
-                await until(lambda: f"make room in {a.run}" in a.logged(Event.WAITING))
+                await eventually(lambda: f"make room in {a.run}" in a.logged(Event.WAITING))
                 assert await b.call("w", 20) == EAGAIN
-            await until(lambda: not a.report().waits)
+            await eventually(lambda: not a.report().waits)
             assert await a.call("w", 50, 50, 50) == 0
             a.plugin._service.device.table.quota.fit_into(5)
             assert await a.call("w", 50, 60, 60) == ENOLCK
-            await until(lambda: "has reached" in a.logged(Event.NOTE))
+            await eventually(lambda: "has reached" in a.logged(Event.NOTE))
 
     monkeypatch.setattr(device, "SPARE_SLOTS", 32)
     asyncio.run(story())
@@ -191,7 +187,7 @@ def test_without_room_for_a_first_journal_locks_fail_here_until_there_is_room(mo
                 assert await a.call("w", 10) == ENOLCK
                 assert f"make room in {a.run}" in a.failure()
                 full.undo()
-                await until(lambda: not a.failure())
+                await eventually(lambda: not a.failure())
                 assert await a.call("w", 10) == 0
 
     asyncio.run(story())
@@ -239,13 +235,13 @@ def test_when_the_held_locks_are_unknown_nothing_is_granted_until_the_volume_is_
                         "removed": a.journal.unlink,
                     }.get(cause, lambda: None)
                 )
-                await until(lambda: "unmount all" in a.failure())
+                await eventually(lambda: "unmount all" in a.failure())
             for owner in (11, 13):
                 assert [await a.call("w", owner), await a.call("u", owner + 1)] == [ENOLCK, UNLOCKED]
                 assert await b.call("w", 20) == EAGAIN
                 await a.restart()
             b.ask("W", 21)
-            await until(lambda: "unmount all" in a.failure())
+            await eventually(lambda: "unmount all" in a.failure())
             a.update(mounted=False)
             assert await b.answer() == (21, 0, 0)
             assert not a.failure()

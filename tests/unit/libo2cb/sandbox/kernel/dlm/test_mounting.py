@@ -21,7 +21,7 @@ from libo2cb.sandbox.kernel.dlm.home import DlmHome
 from libo2cb.sandbox.kernel.home import boot
 from libo2cb.sandbox.kernel.mounts import SandboxMounts
 from protocol.identity import NodeIdentity
-from tests.process.node import until
+from tests.support.waiting import until
 
 IMAGE = str(Path(homes.__file__).with_name("volume.img"))
 VOLUME = read_superblock(IMAGE)

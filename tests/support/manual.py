@@ -1,0 +1,134 @@
+"""Reads the manual's pages, and runs the commands in them."""
+
+import os
+import re
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+from pydantic import BaseModel
+
+from libo2cb.config import Config
+
+ROOT = Path(__file__).parents[2]
+DOCS = ROOT / "docs"
+PATIENCE = 600.0
+_FENCE = re.compile(r"^```(?P<info>[^\n`]*)\n(?P<body>.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+def blocks(page: Path) -> list[tuple[str, str]]:
+    """The fenced blocks of a page: what stands behind the fence, and the text."""
+    return [(m["info"].strip(), m["body"]) for m in _FENCE.finditer(page.read_text())]
+
+
+def rows(text: str) -> Iterator[list[str]]:
+    """The rows of all tables, without their heads."""
+    for line in text.splitlines():
+        if line.startswith("|"):
+            cells = [cell.strip().replace(r"\|", "|") for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
+            if not set("".join(cells)) <= set("-:"):
+                yield cells
+
+
+def section(text: str, heading: str) -> str:
+    """What stands under a heading, up to the next heading of any kind."""
+    begin = text.index(f"\n{heading}\n") + len(heading) + 2
+    return re.split(r"^#", text[begin:], maxsplit=1, flags=re.MULTILINE)[0]
+
+
+def tables() -> dict[str, type[BaseModel]]:
+    found = {name: field.annotation for name, field in Config.model_fields.items()}
+    return {name: it for name, it in found.items() if isinstance(it, type) and issubclass(it, BaseModel)}
+
+
+def walk() -> list[tuple[str, list[str]]]:
+    """The snippets to run, each with the lines that are shown for it."""
+    found: list[tuple[str, list[str]]] = []
+    for info, body in blocks(DOCS / "sandbox.md"):
+        if info == "sh run":
+            found.append((body, []))
+        elif info == "text":
+            found[-1][1].extend(body.splitlines())
+    return found
+
+
+def plain(line: str) -> str:
+    """A line without what differs from run to run: times, pids, the width of columns."""
+    line = re.sub(r"\b\d+(\.\d+)? s\b", "# s", line)
+    line = re.sub(r"\bup \d+\w+", "up #", line)
+    line = re.sub(r"\bpid \d+", "pid #", line)
+    return " ".join(line.split())
+
+
+def follows(shown: list[str], said: list[str]) -> str:
+    """The first shown line that does not come in what was said, in this order; empty when all do."""
+    lines = iter([plain(line) for line in said])
+    for line in shown:
+        begin, dots, _ = line.partition("...")
+        if line != "..." and not any(said.startswith(plain(begin)) if dots else said == plain(begin) for said in lines):
+            return line
+    return ""
+
+
+def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | None = None) -> None:
+    """Run the sandbox page's commands in a home directory, and compare what they print with the page."""
+    steps = walk()
+    assert len(steps) > 4
+    script = "set -eu\n" + "".join(f"echo '@@ {i}'\n{body}" for i, (body, _) in enumerate(steps)) + "echo '@@ end'\n"
+    environ = {
+        **{k: v for k, v in os.environ.items() if not k.startswith(("O2CB_", "OCFS2_"))},
+        "HOME": str(home),
+        "PATH": f"{commands}:{os.environ['PATH']}",
+        **more,
+    }
+    with subprocess.Popen(
+        ("bash", "-c", script),
+        cwd=home,
+        user=user,
+        env=environ,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        start_new_session=True,
+    ) as shell:
+        try:
+            output, _ = shell.communicate(timeout=PATIENCE)
+        except subprocess.TimeoutExpired:
+            os.killpg(shell.pid, signal.SIGKILL)
+            pytest.fail(f"it hangs after:\n{shell.communicate()[0]}")
+    said = re.split(r"^@@ .*\n", output, flags=re.MULTILINE)[1:]
+    assert shell.returncode == 0, output
+    assert len(said) == len(steps) + 1
+    for (body, shown), text in zip(steps, said, strict=False):
+        assert follows(shown, text.splitlines()) == "", f"shown for\n{body}\nand not said in\n{text}"
+    assert not (home / "box" / "hub.json").exists(), "all has ended"
+
+
+NAMES = ("install", "operations", "migration", "dlm-users", "other-drivers", "o2cb", "fencing")
+PAGES = [DOCS / f"{name}.md" for name in NAMES]
+BLOCKS = [block for page in PAGES for block in blocks(page)]
+
+
+def snippets(info: str) -> list[str]:
+    found = [body for i, body in BLOCKS if i == info]
+    assert found, info
+    return found
+
+
+def typed(name: str) -> list[str]:
+    """The commands of one block."""
+    [body] = snippets(f"sh {name}")
+    return body.splitlines()
+
+
+@cache
+def corosync_key() -> bytes:
+    """A key for corosync, made as the manual says."""
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run(("bash", "-ec", *typed("key")), cwd=directory, check=True)
+        return Path(directory, "authkey").read_bytes()

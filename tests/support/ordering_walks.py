@@ -1,0 +1,64 @@
+"""The steps of random walks through o2cb_controld's transcript language."""
+
+from tests.transcripts.ordering_world import ScriptedOcfs2, World
+
+LINES = [
+    "fail n2",
+    "back n2",
+    "back n2 10.0.0.22",
+    "restarts n2 10.0.0.23",
+    "reload n2=10.0.0.24",
+    "engine down gone",
+    "engine up",
+    "o2cb killed",
+    "o2cb killed in mkdir",
+    "o2cb starts",
+    "ocfs2 connects",
+    "ocfs2 asks lock n2",
+    "ocfs2 asks lock n2; ocfs2 reads; ocfs2 links F/n2",
+    "ocfs2 asks lock n2; ocfs2 reads; ocfs2 links G/n2",
+    "ocfs2 reads",
+    "ocfs2 links F/n2",
+    "ocfs2 links G/n2",
+    "ocfs2 unlinks F/n2",
+    "ocfs2 unlinks G/n2",
+    "ocfs2 closes lock n2",
+    "ocfs2 closes lock n2 silently",
+    "ocfs2 killed",
+    "pin n2",
+    "unpin n2",
+    "wait 1",
+    "thread slow",
+    "thread slow; fail n2; thread works; thread works; back n2",
+    "thread works",
+    "thread works",
+    "thread fast",
+    "signal SIGTERM",
+    "signal SIGUSR1",
+]
+
+
+def possible(world: World, line: str) -> bool:
+    """Whether the players may do this now: the script keeps to ocfs2_controld's part of the protocol."""
+    side = world.ocfs2
+    assert isinstance(side, ScriptedOcfs2)
+    up = world.state is not None
+    match line.split():
+        case ["o2cb", "starts"]:
+            return not up
+        case ["o2cb", *_] | ["signal", *_]:
+            return up
+        case ["ocfs2", "connects"]:
+            return up and not world.connected
+        case ["ocfs2", "asks", *_]:
+            return world.connected
+        case ["ocfs2", "links", _]:
+            return bool(side.held)  # whatever was granted: it must fit what stands
+        case ["ocfs2", "closes", *_]:
+            return not world.kernel.linked("n2")
+        case ["engine", "down", _]:
+            return world.engine_up
+        case ["engine", "up"]:
+            return not world.engine_up
+        case _:
+            return world.engine_up or line.startswith(("ocfs2", "wait", "pin", "unpin"))

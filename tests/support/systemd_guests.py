@@ -1,0 +1,53 @@
+"""Helpers for guests that boot with systemd."""
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from libo2cb.daemon.units import UNITS
+from tests.real.vm.pair import DISK, run
+from tests.real.vm.system import System
+
+O2CB, OCFS2 = UNITS
+POINT = "/srv/vm"
+MOUNT = "srv-vm.mount"
+
+
+@contextmanager
+def stays_mounted(machine: System) -> Iterator[None]:
+    """Within, the volume is never unmounted."""
+    since = f"findmnt {POINT} >/dev/null && systemctl show -P ActiveEnterTimestampMonotonic {MOUNT}"
+    before = machine.run(since).worked()
+    yield
+    assert machine.run(since).worked() == before
+
+
+def pid(machine: System, *before: int, unit: str = O2CB) -> int:
+    """The process of a service, once it has one that is none of those before."""
+    others = " ".join(f"-e {number}" for number in (0, *before))
+    return int(machine.until(f"systemctl show -P MainPID {unit} | grep -vx {others}"))
+
+
+def ready(machine: System, *before: int, unit: str = O2CB) -> int:
+    """The same, once its daemon is ready."""
+    found = pid(machine, *before, unit=unit)
+    machine.until(f"systemctl is-active {unit}")
+    return found
+
+
+Pair = tuple[System, System]
+WIPE = f"dd if=/dev/zero of={DISK} bs=1M count=2 conv=fsync"
+
+
+def write(*nodes: System) -> None:
+    """Wait until the writer of each gets a write through."""
+    for node in nodes:
+        before = int(run(node, "touch /run/writes; wc -l </run/writes"))
+        node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")
+
+
+def in_order(said: str, *units: str) -> None:
+    assert re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said) == list(units), said
+
+
+MKFS = "mkfs.ocfs2 -F -q -N 2 -b 4096 -C 4096 -J size=4M --cluster-stack=cman --cluster-name=prod"
