@@ -19,7 +19,7 @@ TWO = Settings(fencing="manual", grace=300.0, join_delay=300.0, corosync=cluster
 
 @contextmanager
 def fenced_by_dummy(directory, keys="", of_device="", *, wired=False):
-    """A lab whose nodes have their plugs at DIRECTORY/NAME/plug. If wired, a plug that goes off takes the power."""
+    """A lab with each node's fence_dummy plug at DIRECTORY/NAME/plug. A wired plug powers its node off."""
     with RealLab.of(2, TWO, daemons=False) as lab:
         table = f'kind = "agents"\n{keys}\n'
         for name in lab.nodes:
@@ -43,7 +43,7 @@ def typed(node, *words, code=0):
 
 
 def finding(node: Node, words: str) -> Finding:
-    """The finding that says this, waited for."""
+    """Wait for the status finding that contains these words."""
 
     def found() -> Finding | None:
         return next((it for it in findings(Facts(node.o2cb(), node.ocfs2())) if it.tells(words)), None)

@@ -31,7 +31,7 @@ def context(directory, members=("n1", "n2")):
 
 
 def fence(directory, *tables):
-    """Each call has new objects, as after a restart."""
+    """Fence n2 with new objects each time, as after a restart of the daemon."""
     return method_for(fencing(*tables), context(directory, ["n1"])).fence(Target("n2"))
 
 

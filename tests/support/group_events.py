@@ -41,7 +41,7 @@ def member(number: int) -> ChannelMember:
 
 
 def told(state: State, *events: Event) -> tuple[State, list[do.Action]]:
-    """The mind after these, one a step, and all that it did."""
+    """Feed the events to the controller one per step; return its state and all its actions."""
     done: list[do.Action] = []
     for event in events:
         state, actions = controller.step(state, 0.0, (event,))
@@ -72,7 +72,7 @@ def view(ring: Ring, *numbers: int) -> View:
 
 
 def started() -> State:
-    """n1's mind on the channel with n2 and n3, before it has said anything."""
+    """The state of n1 in a CPG group with n2 and n3, before it has sent anything."""
     state = controller.begin(Settings("boot1", "run1", 101, LINKS, blocks=BLOCKS))
     state, _ = told(
         state,

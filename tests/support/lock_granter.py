@@ -13,7 +13,7 @@ US = frozenset({os.geteuid()})
 
 
 class Granter:
-    """Sends what it is asked to, with a descriptor or without."""
+    """Sends the replies that the test gives it, with or without a descriptor."""
 
     def __init__(self, directory: Path) -> None:
         self.locks = LockDirectory(directory)
@@ -24,10 +24,10 @@ class Granter:
         self.connected.put_nowait(connection)
 
     def closed(self, connection: Connection) -> None:
-        """Nothing."""
+        """Ignore it."""
 
     def record(self, connection: Connection, text: bytes, descriptor: object) -> None:
-        """Nothing."""
+        """Ignore it."""
 
     def send(self, to: Connection, message: ordering.OrderingMessage, number: int | None = None) -> None:
         lock = None if number is None else self.locks.shared(number)

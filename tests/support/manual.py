@@ -21,12 +21,12 @@ _FENCE = re.compile(r"^```(?P<info>[^\n`]*)\n(?P<body>.*?)^```$", re.MULTILINE |
 
 
 def blocks(page: Path) -> list[tuple[str, str]]:
-    """The fenced blocks of a page: what stands behind the fence, and the text."""
+    """The fenced code blocks of a page, as (info string, text)."""
     return [(m["info"].strip(), m["body"]) for m in _FENCE.finditer(page.read_text())]
 
 
 def rows(text: str) -> Iterator[list[str]]:
-    """The rows of all tables, without their heads."""
+    """The rows of all tables."""
     for line in text.splitlines():
         if line.startswith("|"):
             cells = [cell.strip().replace(r"\|", "|") for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
@@ -35,7 +35,7 @@ def rows(text: str) -> Iterator[list[str]]:
 
 
 def section(text: str, heading: str) -> str:
-    """What stands under a heading, up to the next heading of any kind."""
+    """The text under a heading, up to the next heading of any level."""
     begin = text.index(f"\n{heading}\n") + len(heading) + 2
     return re.split(r"^#", text[begin:], maxsplit=1, flags=re.MULTILINE)[0]
 
@@ -46,7 +46,7 @@ def tables() -> dict[str, type[BaseModel]]:
 
 
 def walk() -> list[tuple[str, list[str]]]:
-    """The snippets to run, each with the lines that are shown for it."""
+    """The snippets to run, each with the output that the page shows for it."""
     found: list[tuple[str, list[str]]] = []
     for info, body in blocks(DOCS / "sandbox.md"):
         if info == "sh run":
@@ -57,7 +57,7 @@ def walk() -> list[tuple[str, list[str]]]:
 
 
 def plain(line: str) -> str:
-    """A line without what differs from run to run: times, pids, the width of columns."""
+    """Normalize what varies between runs: times, pids and column widths."""
     line = re.sub(r"\b\d+(\.\d+)? s\b", "# s", line)
     line = re.sub(r"\bup \d+\w+", "up #", line)
     line = re.sub(r"\bpid \d+", "pid #", line)
@@ -65,7 +65,7 @@ def plain(line: str) -> str:
 
 
 def follows(shown: list[str], said: list[str]) -> str:
-    """The first shown line that does not come in what was said, in this order; empty when all do."""
+    """The first documented line that is missing from the output or out of order; empty if there is none."""
     lines = iter([plain(line) for line in said])
     for line in shown:
         begin, dots, _ = line.partition("...")
@@ -105,8 +105,8 @@ def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | N
     assert shell.returncode == 0, output
     assert len(said) == len(steps) + 1
     for (body, shown), text in zip(steps, said, strict=False):
-        assert follows(shown, text.splitlines()) == "", f"shown for\n{body}\nand not said in\n{text}"
-    assert not (home / "box" / "hub.json").exists(), "all has ended"
+        assert follows(shown, text.splitlines()) == "", f"the page shows, for\n{body}\na line that is not in\n{text}"
+    assert not (home / "box" / "hub.json").exists(), "the sandbox is still running"
 
 
 NAMES = ("install", "operations", "migration", "dlm-users", "other-drivers", "o2cb", "fencing")
@@ -128,7 +128,7 @@ def typed(name: str) -> list[str]:
 
 @cache
 def corosync_key() -> bytes:
-    """A key for corosync, made as the manual says."""
+    """A corosync key, generated as the manual describes."""
     with tempfile.TemporaryDirectory() as directory:
         subprocess.run(("bash", "-ec", *typed("key")), cwd=directory, check=True)
         return Path(directory, "authkey").read_bytes()

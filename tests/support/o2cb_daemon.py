@@ -28,7 +28,7 @@ N2 = NodeIdentity(2, "10.0.0.2", 7777, "n2")
 
 
 class Engine:
-    """A membership port that says what the test says."""
+    """A membership port whose events come from the test."""
 
     def __init__(self) -> None:
         self.sink: Callable[[MembershipEvent], None] = lambda _: None
@@ -44,10 +44,10 @@ class Engine:
         self.answers.append((question, allow))
 
     def evict(self, node: int, reason: str) -> None:
-        raise AssertionError(f"o2cb_controld puts nobody out, and now node {node}: {reason}")
+        raise AssertionError(f"o2cb_controld must not evict, but evicted node {node}: {reason}")
 
     async def close(self) -> None:
-        """Nothing is open."""
+        """There is nothing to close."""
 
 
 class Peer:
@@ -70,17 +70,17 @@ class Peer:
         return ordering.parse(got.record.split(b"\0", 1)[0]), got
 
     async def locked(self, request: int) -> Received:
-        """Ask for n2's lock, and wait for it; n2 may still be made meanwhile."""
+        """Request n2's lock and wait for it; n2's entry may still be being created."""
         await self.say(ordering.Lock(request, N2))
         while True:
             message, got = await self.hear()
             if message == ordering.Locked(request):
                 return got
             assert isinstance(message, ordering.Queued)
-            assert "descriptor" not in message.reason, "the lock was tried for before it was free"
+            assert "descriptor" not in message.reason, "the lock was tried before it was free"
 
     def drop(self, got: Received) -> None:
-        """Close a lock."""
+        """Release a lock."""
         assert got.descriptor is not None
         got.descriptor.close()
 
@@ -100,7 +100,7 @@ class Peer:
 
 
 class Lab:
-    """A daemon in this process, with its home."""
+    """A daemon in this process, with its sandbox directory."""
 
     def __init__(self, home: Path, trusted: frozenset[int], fencing: str = "/bin/true") -> None:
         boot(home)
@@ -125,12 +125,12 @@ class Lab:
 def play(
     home: Path, scene: Callable[[Lab, Peer], Awaitable[None]], *, trusted: bool = True, fencing: str = "/bin/true"
 ) -> int:
-    """Run the daemon beside a scene; its exit code."""
+    """Run the daemon during a scenario, and return its exit code."""
     lab = Lab(home, frozenset({os.geteuid()} if trusted else ()), fencing)
 
     async def both() -> int:
         running = asyncio.create_task(lab.daemon.run())
-        # Its directories stand before the last node is complete: a scene begins when the daemon has seen that it is.
+        # The directories exist before the last node is complete, so wait until the daemon has seen that it is.
         await eventually(lambda: lab.names() == ["n1", "n2"] and lab.daemon._state.ready)
         peer = Peer(lab.path)
         try:

@@ -7,7 +7,7 @@ CONF = NODE.format(0, 1) + NODE.format(1, 2) + "cluster:\n\tnode_count = 2\n\tna
 
 
 def parts(printed):
-    """corosync.conf, controld.toml, and the steps."""
+    """Split the output into corosync.conf, controld.toml and the steps."""
     return re.split(r"^### .*\n", printed, flags=re.MULTILINE)[1:]
 
 

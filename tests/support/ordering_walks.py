@@ -39,7 +39,7 @@ LINES = [
 
 
 def possible(world: World, line: str) -> bool:
-    """Whether the players may do this now: the script keeps to ocfs2_controld's part of the protocol."""
+    """Whether this step is allowed now: the script must follow ocfs2_controld's side of the protocol."""
     side = world.ocfs2
     assert isinstance(side, ScriptedOcfs2)
     up = world.state is not None
@@ -53,7 +53,7 @@ def possible(world: World, line: str) -> bool:
         case ["ocfs2", "asks", *_]:
             return world.connected
         case ["ocfs2", "links", _]:
-            return bool(side.held)  # whatever was granted: it must fit what stands
+            return bool(side.held)  # whatever was granted must match the existing entry
         case ["ocfs2", "closes", *_]:
             return not world.kernel.linked("n2")
         case ["engine", "down", _]:

@@ -16,7 +16,7 @@ from tests.support.waiting import DEADLINE, eventually
 
 
 class Echo:
-    """A handler that answers each record with itself, and remembers everything."""
+    """A handler that echoes each record, and records all calls."""
 
     def __init__(self) -> None:
         self.records: list[tuple[int, bytes]] = []
@@ -42,7 +42,7 @@ class Echo:
 
 
 class Asking:
-    """A client's handler that remembers everything."""
+    """A client's handler that records all calls."""
 
     def __init__(self) -> None:
         self.events: list[str] = []
@@ -67,7 +67,7 @@ def run(
     loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
     **options: Any,
 ) -> RecordServer:
-    """Play a scene against a server that echoes."""
+    """Run a scenario against an echo server."""
 
     async def play() -> RecordServer:
         handler = Echo()
@@ -79,7 +79,9 @@ def run(
         finally:
             server.close()
             await eventually(lambda: not server.connections)
-        assert Counter(c.id for c in handler.closed_connections) == Counter(handler.opened_ids), "each closed once"
+        assert Counter(c.id for c in handler.closed_connections) == Counter(handler.opened_ids), (
+            "each connection must be closed exactly once"
+        )
         return server
 
     with asyncio.Runner(loop_factory=loop_factory) as runner:
@@ -95,7 +97,7 @@ def client(name: str) -> Iterator[socket.socket]:
 
 
 async def read(sock: socket.socket, size: int = RECORD) -> bytes:
-    """So many bytes, or fewer up to the end."""
+    """Read this many bytes, or fewer at end of file."""
     data = b""
     async with asyncio.timeout(DEADLINE):
         while len(data) < size:

@@ -10,7 +10,7 @@ STARTED = 1_700_000_000.0
 
 
 def report(world: World, number: int, **more: object) -> Ocfs2Report:
-    """What this node would answer now; read back from its document, as tools do."""
+    """The node's current report, parsed back from JSON as the tools do."""
     node = world.nodes[number]
     assert node.ocfs2 is not None
     sightings = FirstSeen()

@@ -28,7 +28,7 @@ def mount_small(cluster, megabytes, block=4096, more=""):
 
 @functools.cache
 def program(name, *packages):
-    """A program of Debian's, run from the host's cache: that is quicker than to install it in a guest."""
+    """The command for a Debian program in the host's cache, which is faster than installing it in a guest."""
     root = cache.unpacked(*packages)
     path = next(root.glob(f"**/sbin/{name}"))
     return f"LD_LIBRARY_PATH={root}/usr/lib/x86_64-linux-gnu:{root}/lib/x86_64-linux-gnu {path}"

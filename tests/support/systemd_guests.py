@@ -15,7 +15,7 @@ MOUNT = "srv-vm.mount"
 
 @contextmanager
 def stays_mounted(machine: System) -> Iterator[None]:
-    """Within, the volume is never unmounted."""
+    """Assert that the volume is never unmounted within the block."""
     since = f"findmnt {POINT} >/dev/null && systemctl show -P ActiveEnterTimestampMonotonic {MOUNT}"
     before = machine.run(since).worked()
     yield
@@ -23,13 +23,13 @@ def stays_mounted(machine: System) -> Iterator[None]:
 
 
 def pid(machine: System, *before: int, unit: str = O2CB) -> int:
-    """The process of a service, once it has one that is none of those before."""
+    """Wait until a service has a main process other than the given ones, and return its pid."""
     others = " ".join(f"-e {number}" for number in (0, *before))
     return int(machine.until(f"systemctl show -P MainPID {unit} | grep -vx {others}"))
 
 
 def ready(machine: System, *before: int, unit: str = O2CB) -> int:
-    """The same, once its daemon is ready."""
+    """Like `pid`, but also wait until the daemon is ready."""
     found = pid(machine, *before, unit=unit)
     machine.until(f"systemctl is-active {unit}")
     return found
@@ -40,7 +40,7 @@ WIPE = f"dd if=/dev/zero of={DISK} bs=1M count=2 conv=fsync"
 
 
 def write(*nodes: System) -> None:
-    """Wait until the writer of each gets a write through."""
+    """Wait until the writer on each node completes another write."""
     for node in nodes:
         before = int(run(node, "touch /run/writes; wc -l </run/writes"))
         node.until(f"sleep 1; [ $(wc -l </run/writes) -gt {before} ]")

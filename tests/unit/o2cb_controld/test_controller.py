@@ -1,6 +1,6 @@
-"""Random walks of o2cb_controld's mind: whatever it is told, a state that a step began from stays as it was.
+"""Random walks of o2cb_controld's controller: no step modifies the state that it started from.
 
-A search goes on from such a state in another direction, and status is made of one while the next step is under way.
+The search continues from earlier states, and status is built from one while the next step runs.
 """
 
 import random
@@ -26,7 +26,7 @@ STEPS = 400
 
 
 def answer(r: random.Random, action: do.Action, tree: dict[str, NodeEntry]) -> told.ControllerEvent | None:
-    """What the shell says to an action: mostly that it is done, and at times that it cannot be."""
+    """The runtime's result for an action: usually success, sometimes a failure."""
     fails = r.random() < 0.15
     match action:
         case do.ReadKernel():
@@ -59,7 +59,7 @@ def answer(r: random.Random, action: do.Action, tree: dict[str, NodeEntry]) -> t
 
 
 def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
-    """Anything else that the daemon can be told."""
+    """A random event that is not the result of an action."""
     number, connection, request = r.choice(NUMBERS), r.choice(CONNECTIONS), r.randrange(6)
     nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.{r.choice((0, 0, 0, 1))}.{n}") for n in NUMBERS)
     asked = NodeIdentity(number, f"10.0.0.{number}", 7777, f"n{number}")
@@ -85,7 +85,7 @@ def surprise(r: random.Random, driver: str) -> told.ControllerEvent:
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "dlm"])
-def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
+def test_step_never_modifies_its_input_state(driver: str) -> None:
     seen = set()
     for seed in range(12):
         r = random.Random(seed)  # noqa: S311 (a seed is a walk)
@@ -100,7 +100,7 @@ def test_a_state_that_a_step_began_from_stays_as_it_was(driver: str) -> None:
             now += r.choice((0.0, 0.0, 0.5, 3.0))
             before, text = state, repr(state)
             state, actions = step(before, now, event)
-            assert repr(before) == text, f"seed {seed}: {event} has changed the state before it"
+            assert repr(before) == text, f"seed {seed}: {event} modified the previous state"
             told_next.extend(x for action in actions if (x := answer(r, action, tree)) is not None)
             seen |= {
                 state.shutdown,

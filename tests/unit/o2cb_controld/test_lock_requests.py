@@ -1,4 +1,4 @@
-"""Lock requests, the tables, and the mind as a whole where a story would be too long."""
+"""Lock requests, the transition tables, and controller behaviour that would be too long for a transcript."""
 
 import math
 from errno import EBUSY, EINVAL, ENOENT, ENOSPC, ESHUTDOWN
@@ -36,14 +36,14 @@ def without_logs(actions: list[do.Action]) -> list[do.Action]:
 
 
 @pytest.mark.parametrize("table", [changes.NODE, lock_requests.REQUEST, shutdown.SHUTDOWN], ids=lambda t: t.name)
-def test_every_pair_is_decided_and_can_be_drawn(table: object) -> None:
+def test_transition_table_is_complete_and_renders_as_markdown(table: object) -> None:
     drawing = table.markdown()  # type: ignore[attr-defined]
     assert all(f"| **{s.name}** |" in drawing for s in table.states)  # type: ignore[attr-defined]
 
 
 @pytest.mark.parametrize("phase", list(Phase), ids=lambda p: p.name)
 @pytest.mark.parametrize("cue", list(changes.Input), ids=lambda c: c.name)
-def test_a_change_ends_where_its_table_says(phase: Phase, cue: changes.Input) -> None:
+def test_transition_ends_in_a_phase_that_the_table_lists(phase: Phase, cue: changes.Input) -> None:
     for members in ((1, 2), (1,)):
         s = Step(settled(*members), 0.0)
         if phase is Phase.ABSENT:
@@ -56,15 +56,15 @@ def test_a_change_ends_where_its_table_says(phase: Phase, cue: changes.Input) ->
         assert s.state.phase(2) in (phase, *changes.NODE[phase, cue].to)
 
 
-def test_the_lock_of_a_node_that_stands_is_granted_at_once() -> None:
+def test_lock_of_an_existing_node_is_granted_at_once() -> None:
     state, actions = run(settled(), told.LockRequested(7, 1, N2))
     assert without_logs(actions) == [do.Grant(7, 1, 2)]
     state, _ = run(state, told.GrantSent(7, 1))
     assert not state.requests
 
 
-def test_nothing_waits_for_another_name_of_a_node() -> None:
-    """The daemon was replaced under live mounts by one that calls a node otherwise."""
+def test_renamed_node_delays_no_lock() -> None:
+    """The daemon was replaced under live mounts by one that has another name for a node."""
     state, _ = run(
         State("links", 7777),
         EngineUp("prod", 1, (ConfiguredNode(1, "db1", N1.address), ConfiguredNode(2, "db2", N2.address))),
@@ -81,7 +81,7 @@ def test_nothing_waits_for_another_name_of_a_node() -> None:
     assert report.waits == ()
 
 
-def test_a_node_that_others_do_not_reach_is_named_in_log_and_status() -> None:
+def test_unreachable_local_address_is_named_in_log_and_status() -> None:
     why, todo = "127.0.1.1 is a loopback address", "write another"
     lost = ConfiguredNode(1, "n1", "127.0.1.1", why, todo)
     state, actions = run(State("classic", 7777), EngineUp("prod", 1, (lost, CONFIGURED[1])))
@@ -107,7 +107,7 @@ def test_a_node_that_others_do_not_reach_is_named_in_log_and_status() -> None:
         (NodeIdentity(9, "10.0.0.9", 7777, "n9"), ENOENT, "prod"),
     ],
 )
-def test_what_can_never_be_granted_is_refused(asked: NodeIdentity, errno: int, word: str) -> None:
+def test_request_that_can_never_be_granted_is_refused(asked: NodeIdentity, errno: int, word: str) -> None:
     state, actions = run(settled(), told.LockRequested(7, 1, asked))
     (said,) = without_logs(actions)
     assert isinstance(said, do.SendMessage)
@@ -120,14 +120,14 @@ def test_what_can_never_be_granted_is_refused(asked: NodeIdentity, errno: int, w
 def test_nothing_is_granted_while_the_lock_is_or_may_be_held_exclusively() -> None:
     state, actions = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)))
     assert do.TryLock(2) in actions
-    # n2 is back before the answer: it stands as wanted, but the lock may be ours any moment.
+    # n2 returns before the result: its entry is correct, but we may get the exclusive lock at any moment.
     state, actions = run(state, Members(Ring(12, 1), True, (1, 2), (2,), ()), told.LockRequested(7, 1, N2))
     assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
     state, actions = run(state, told.LockTaken(2))
     assert without_logs(actions) == [do.Unlock(2), do.Grant(7, 1, 2)]
 
 
-def test_nothing_is_granted_while_another_identity_stands() -> None:
+def test_nothing_is_granted_while_the_entry_has_another_identity() -> None:
     moved = (CONFIGURED[0], ConfiguredNode(2, "n2", "10.0.0.22"))
     new = NodeIdentity(2, "10.0.0.22", 7777, "n2")
     state, _ = run(settled(), Members(Ring(8, 1), True, (1,), (), (2,)), told.LockBusy(2), Configured(moved))
@@ -137,14 +137,14 @@ def test_nothing_is_granted_while_another_identity_stands() -> None:
     assert [type(a.message) for a in actions if isinstance(a, do.SendMessage)] == [Queued]
 
 
-def test_a_reason_is_said_again_only_when_it_changes() -> None:
+def test_queue_reason_is_resent_only_when_it_changes() -> None:
     state, actions = run(State("links", 7777), told.LockRequested(7, 1, N2))
     assert sum(isinstance(a, do.SendMessage) for a in actions) == 1
     state, actions = run(state, told.Tick(), told.Tick())
     assert not [a for a in actions if isinstance(a, do.SendMessage)]
 
 
-def test_a_grant_without_descriptor_is_tried_again_in_a_second() -> None:
+def test_undeliverable_grant_is_retried_after_a_second() -> None:
     state, _ = run(settled(), told.LockRequested(7, 1, N2))
     state, actions = run(state, told.GrantUndeliverable(7, 1, 24))
     assert do.WakeAt(1.0) in actions
@@ -155,7 +155,7 @@ def test_a_grant_without_descriptor_is_tried_again_in_a_second() -> None:
     assert without_logs(actions) == [do.Grant(7, 1, 2)]
 
 
-def test_one_request_id_twice_ends_the_connection() -> None:
+def test_duplicate_request_id_closes_the_connection() -> None:
     state, actions = run(State("links", 7777), told.LockRequested(7, 1, N2), told.LockRequested(7, 1, N1))
     assert any(isinstance(a, do.DropConnection) for a in actions)
     assert logged(actions, Event.VIOLATION)
@@ -165,24 +165,24 @@ def test_one_request_id_twice_ends_the_connection() -> None:
     assert not state.peers
 
 
-def test_one_connection_cannot_fill_the_memory() -> None:
+def test_pending_requests_are_limited_per_connection() -> None:
     s = Step(State("links", 7777), 0.0)
     for i in range(lock_requests.MAX_REQUESTS):
         lock_requests.handle_lock(s, told.LockRequested(7, i, N2))
     lock_requests.handle_lock(s, told.LockRequested(8, 0, N2))
-    assert not any(isinstance(a, do.DropConnection) for a in s.actions), "another connection has its own"
+    assert not any(isinstance(a, do.DropConnection) for a in s.actions), "the limit is per connection"
     lock_requests.handle_lock(s, told.LockRequested(7, -1, N2))
     assert len(s.state.requests) == lock_requests.MAX_REQUESTS + 1
     assert any(isinstance(a, do.DropConnection) for a in s.actions)
 
 
-def test_those_who_speak_are_told_what_waits_for_them_once() -> None:
+def test_clients_are_notified_once_of_a_change_that_waits_for_their_lock() -> None:
     state, _ = run(settled(), told.LockRequested(7, 1, N2), told.GrantSent(7, 1))
     state, actions = run(state, Members(Ring(8, 1), True, (1,), (), (2,)), told.LockBusy(2))
     assert [a.connection for a in actions if isinstance(a, do.SendMessage) and isinstance(a.message, Waiting)] == [7]
     state, actions = run(state, told.Tick(), told.LockBusy(2), now=1.0)
     assert not [a for a in actions if isinstance(a, do.SendMessage)]
-    assert state.ready, "a queue that is named does not keep us from being ready"
+    assert state.ready, "a queued change with a known reason must not prevent readiness"
 
 
 def test_nothing_is_removed_before_the_first_membership() -> None:
@@ -198,7 +198,7 @@ def test_nothing_is_removed_before_the_first_membership() -> None:
 
 
 @pytest.mark.parametrize("answer", [told.KernelRead(("other",), ()), told.ClusterRefused(ENOSPC)])
-def test_another_cluster_in_the_kernel_is_left_alone_and_named(answer: told.ControllerEvent) -> None:
+def test_other_cluster_in_the_kernel_is_left_alone_and_named(answer: told.ControllerEvent) -> None:
     events: list[told.ControllerEvent] = [EngineUp("prod", 1, CONFIGURED)]
     if isinstance(answer, told.ClusterRefused):
         events.append(told.KernelRead((), ()))
@@ -213,7 +213,7 @@ def test_an_engine_that_serves_another_cluster_than_configured_is_refused() -> N
     assert do.Exit(1) in actions
 
 
-def test_an_engine_that_comes_back_as_another_cluster_ends_nothing() -> None:
+def test_engine_returning_with_another_cluster_name_removes_nothing() -> None:
     state, actions = run(settled(), EngineUp("other", 1, CONFIGURED))
     assert not [a for a in actions if isinstance(a, do.Exit | do.TryLock)]
     assert not state.ready
@@ -230,7 +230,7 @@ def test_a_signal_before_the_engine_has_answered_leaves_the_tree_alone() -> None
     assert without_logs(actions) == [do.Exit(0)]
 
 
-def test_while_it_ends_locks_are_refused_and_it_gives_up_in_time() -> None:
+def test_shutdown_refuses_locks_and_is_abandoned_at_its_timeout() -> None:
     ask: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.ServiceLockResult(True), told.UsersFound(())]
     state, actions = run(settled(), *ask)
     assert do.TryLock(2) in actions
@@ -248,7 +248,7 @@ def test_while_it_ends_locks_are_refused_and_it_gives_up_in_time() -> None:
 
 
 @pytest.mark.parametrize("when", ["group is live", "something is mounted", "node is held"])
-def test_the_service_managers_stop_of_a_daemon_that_is_needed_makes_way_for_a_successor(when: str) -> None:
+def test_systemd_stop_of_a_daemon_in_use_exits_for_a_successor(when: str) -> None:
     stop: list[told.ControllerEvent] = [told.Signal("SIGTERM"), told.Signal(replacement.SIGNAL), ShutdownAsked(4)]
     match when:
         case "group is live":
@@ -266,14 +266,14 @@ def test_the_service_managers_stop_of_a_daemon_that_is_needed_makes_way_for_a_su
     assert state.shutdown is ShutdownPhase.ENDED
 
 
-def test_an_answer_that_nobody_waits_for_is_counted_and_its_lock_given_back() -> None:
+def test_unexpected_lock_result_is_counted_and_the_lock_released() -> None:
     state, actions = run(settled(), told.LockTaken(2))
     assert without_logs(actions) == [do.Unlock(2)]
     assert state.totals.surprises == 1
 
 
-def test_nothing_is_ready_while_a_change_is_made_that_nobody_wants_any_more() -> None:
-    # n2 leaves, its rmdir is on its way, and n2 is back before the answer: for a moment what stands is what is wanted.
+def test_not_ready_while_an_obsolete_change_is_in_progress() -> None:
+    # n2 leaves, and returns while its rmdir is in progress, so for a moment the tree looks correct.
     state, actions = run(
         settled(1, 2), Members(Ring(9, 1), True, (1,), (), (2,)), told.LockTaken(2), told.LinksListed(2, ())
     )
@@ -282,11 +282,11 @@ def test_nothing_is_ready_while_a_change_is_made_that_nobody_wants_any_more() ->
     state, actions = run(state, Members(Ring(10, 1), True, (1, 2), (2,), ()))
     assert not state.ready
     state, _ = run(state, told.NodeRemoved(2, "n2"))
-    assert not state.ready, "it has to be made again"
+    assert not state.ready, "the entry must be created again"
 
 
-def test_equal_futures_are_equal_states() -> None:
-    """Moments, counters and what was said do not tell states apart; an exhaustive search depends on it."""
+def test_states_with_the_same_future_compare_equal() -> None:
+    """Times, counters and sent notices do not affect equality; the exhaustive search depends on that."""
     gone = Members(Ring(8, 1), True, (1,), (), (2,))
     back = Members(Ring(12, 1), True, (1, 2), (2,), ())
     first, _ = run(settled(), back, told.LockRequested(7, 1, N2), told.GrantSent(7, 1), now=math.inf)
@@ -327,7 +327,7 @@ def test_with_the_classic_driver_no_lock_is_granted() -> None:
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
-def test_a_kernel_without_the_module_is_waited_for_with_the_line_to_type(driver: str) -> None:
+def test_missing_kernel_module_is_waited_for_and_modprobe_advised(driver: str) -> None:
     state, actions = run(State(driver, 7777), EngineUp("prod", 1, CONFIGURED), told.KernelReadFailed(ENOENT))
     assert not [a for a in actions if isinstance(a, do.Exit)]
     said = str(dict(logged(actions, Event.NOT_READY)[-1].fields)["cause"])
@@ -339,7 +339,7 @@ def test_a_kernel_without_the_module_is_waited_for_with_the_line_to_type(driver:
 
 
 def with_lives(*members: int) -> State:
-    """Both entries stand, made by this run."""
+    """A state in which this run has created both node entries."""
     state, _ = run(
         State("dlm", 7777, entry_boots=DRIVERS["dlm"].initial_entry_boots()),
         EngineUp("prod", 1, CONFIGURED),
@@ -353,7 +353,7 @@ def with_lives(*members: int) -> State:
     return state
 
 
-def test_forget_is_for_one_driver_and_for_other_nodes() -> None:
+def test_forget_requires_the_dlm_driver_and_another_node() -> None:
     for before, number, why in ((settled(), 2, "kernel.driver is links here"), (with_lives(), 1, "this node itself")):
         state, actions = run(before, told.ForgetRequested(7, Life(number, "b"), "F"))
         [dropped] = without_logs(actions)
@@ -362,7 +362,7 @@ def test_forget_is_for_one_driver_and_for_other_nodes() -> None:
         assert state.totals.violations == 1
 
 
-def test_who_forgets_too_much_at_once_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_many_pending_forgets_close_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dlm, "MAX_FORGETS", 2)
     state, actions = run(
         with_lives(),
@@ -375,7 +375,7 @@ def test_who_forgets_too_much_at_once_is_closed(monkeypatch: pytest.MonkeyPatch)
     assert [key[0] for key in state.entry_boots.forgets] == [8]
 
 
-def test_an_entry_is_forgotten_while_the_engine_is_away_only_if_it_is_gone() -> None:
+def test_forget_is_confirmed_only_after_the_entry_is_removed() -> None:
     state, actions = run(with_lives(), EngineDown("gone"), told.ForgetRequested(7, Life(2, "b"), "F"))
     assert not without_logs(actions)
     state, actions = run(state, EngineUp("prod", 1, CONFIGURED), Members(Ring(8, 1), True, (1,), (), (2,)))
@@ -384,7 +384,7 @@ def test_an_entry_is_forgotten_while_the_engine_is_away_only_if_it_is_gone() -> 
     assert do.SendMessage(7, Forgotten(Life(2, "b"), "F")) in actions
 
 
-def test_a_person_reads_names_where_the_kernel_has_numbers() -> None:
+def test_log_and_status_show_node_names_instead_of_kernel_numbers() -> None:
     state, actions = run(
         with_lives(), Members(Ring(8, 1), True, (1,), (), (2,)), told.LockTaken(2), told.LinksListed(2, ("F",))
     )

@@ -1,4 +1,4 @@
-"""The pure difference between wanted and standing nodes."""
+"""The pure difference between wanted and existing node entries."""
 
 import pytest
 from hypothesis import given
@@ -39,7 +39,7 @@ def bare(name: str) -> NodeEntry:
     return NodeEntry(name, 0, UNSET, 0, local=False)
 
 
-def test_only_fit_members_of_the_configuration_are_wanted() -> None:
+def test_only_valid_configured_members_are_wanted() -> None:
     nodes = (
         ConfiguredNode(0, "zero", "10.0.0.9"),
         ConfiguredNode(1, "n1", "10.0.0.1"),
@@ -61,7 +61,7 @@ def test_the_local_node_is_wanted_before_it_is_a_member() -> None:
     assert wanted_nodes(PORT, nodes, (), 1) == (identity_of(nodes[0], PORT),)
 
 
-def test_what_stands_as_wanted_needs_nothing() -> None:
+def test_correct_entry_needs_no_change() -> None:
     d = Difference([ident(1), ident(2)], [stands(1, local=True), stands(2)], 1)
     assert d.need(1) == d.need(2) == NOTHING
     assert d.numbers() == [1, 2]
@@ -76,30 +76,30 @@ def test_what_stands_as_wanted_needs_nothing() -> None:
         NodeEntry("n2", 2, "10.0.0.2", 7778, local=False),
     ],
 )
-def test_another_identity_is_removed_before_the_wanted_one_is_made(standing: NodeEntry) -> None:
+def test_entry_with_another_identity_is_removed_first(standing: NodeEntry) -> None:
     assert Difference([ident(2)], [standing], 1).need(2) == Remove(standing.name, ident(2))
 
 
-def test_a_node_without_local_mark_is_no_local_node() -> None:
+def test_local_entry_without_the_local_flag_is_replaced() -> None:
     assert Difference([ident(1)], [stands(1)], 1).need(1) == Remove("n1", ident(1))
 
 
-def test_a_directory_without_number_belongs_to_whoever_wants_its_name() -> None:
+def test_directory_without_a_number_is_matched_by_name() -> None:
     d = Difference([ident(2)], [bare("n2"), bare("left")], 1)
     assert d.need(2) == Remove("n2", ident(2))
     assert d.need(ORPHANS) == Remove("left", None)
     assert Difference([ident(2)], [bare("n2")], 1).need(ORPHANS) == NOTHING
 
 
-def test_a_node_stands_whatever_its_directory_is_called() -> None:
+def test_entry_counts_as_existing_under_any_directory_name() -> None:
     d = Difference([ident(2, "db2"), ident(3)], [stands(2), stands(3, address="10.0.0.9")], 1)
-    assert d.need(2) == Remove("n2", ident(2, "db2")), "it is renamed as soon as nothing holds it"
+    assert d.need(2) == Remove("n2", ident(2, "db2")), "it should be renamed once nothing references it"
     assert d.exists(ident(2, "db2"))
-    assert d.renamed() == (2,), "and nothing waits for that"
+    assert d.renamed() == (2,), "nothing should wait for the rename"
 
 
-def test_a_node_whose_name_another_directory_has_goes_by_its_address_meanwhile() -> None:
-    # The directories are from when the two were called otherwise, and n3's filesystems hold its own.
+def test_node_is_named_by_its_address_while_its_name_is_taken() -> None:
+    # The directories have the nodes' former names, and n3's filesystems still reference its directory.
     wanted, old = [ident(2, "n3"), ident(3, "db3")], stands(3)
     by_address = ident(2, "10.0.0.2")
     assert Difference(wanted, [old], 1).need(2) == Make(by_address)
@@ -108,20 +108,20 @@ def test_a_node_whose_name_another_directory_has_goes_by_its_address_meanwhile()
     assert Difference(wanted, [stands(3, "db3"), there], 1).need(2) == Remove("10.0.0.2", ident(2, "n3"))
 
 
-def test_an_address_that_another_holds_is_waited_for() -> None:
+def test_address_or_name_used_by_another_entry_is_a_conflict() -> None:
     taken = [stands(2), stands(4, "10.0.0.3")]
     assert Difference([ident(3, "n2")], taken, 1).need(3) == Conflict(ident(3, "n2"), "n2", "the name n2")
     by_address = Difference([ident(3, address="10.0.0.2")], [stands(2)], 1)
     assert by_address.need(3) == Conflict(ident(3, address="10.0.0.2"), "n2", "the address 10.0.0.2:7777")
 
 
-def test_of_the_same_tuples_it_is_the_same_one_and_of_others_another() -> None:
+def test_difference_is_cached_by_its_inputs() -> None:
     wanted, standing = (ident(1), ident(2)), (stands(1, local=True), stands(2))
     first = difference(wanted, standing, 1)
     assert first.differing() == ()
     assert difference(wanted, standing, 1) is first
-    assert difference(wanted, standing, 2).differing() == (1, 2), "neither is local as it should be"
-    assert difference(wanted, standing, 1) is first, "each node of a simulation has its own"
+    assert difference(wanted, standing, 2).differing() == (1, 2), "both have the wrong local flag"
+    assert difference(wanted, standing, 1) is first, "each simulated node should have its own cache entry"
     assert difference(wanted, standing[:1], 1).need(2) == Make(ident(2))
     assert difference(wanted[:1], standing, 1).need(2) == Remove("n2", None)
 
@@ -133,7 +133,7 @@ identities = st.builds(NodeIdentity, numbers, addresses, st.just(PORT), names)
 
 
 def alone(items: list[NodeIdentity]) -> list[NodeIdentity]:
-    """Those that can stand together: no number, name or address twice."""
+    """A subset without duplicate numbers, names or addresses."""
     kept: list[NodeIdentity] = []
     for i in items:
         if all(k.number != i.number and k.name != i.name and k.address != i.address for k in kept):
@@ -142,7 +142,7 @@ def alone(items: list[NodeIdentity]) -> list[NodeIdentity]:
 
 
 @given(st.lists(identities, max_size=4).map(alone), st.lists(identities, max_size=4).map(alone), st.sets(names))
-def test_from_any_tree_the_steps_lead_to_what_is_wanted(
+def test_steps_converge_to_the_wanted_nodes_from_any_tree(
     wanted: list[NodeIdentity], old: list[NodeIdentity], bares: set[str]
 ) -> None:
     tree = {i.name: NodeEntry(i.name, i.number, i.address, i.port, local=False) for i in old}
@@ -154,10 +154,10 @@ def test_from_any_tree_the_steps_lead_to_what_is_wanted(
         if not steps:
             break
         possible = [s for s in steps if not isinstance(s, Conflict)]
-        assert possible, "everybody waits for somebody"
+        assert possible, "deadlock: no step is possible"
         match possible[0]:
             case Remove(name):
-                assert all(tree[name].identity != w for w in wanted), "what is wanted and stands is never removed"
+                assert all(tree[name].identity != w for w in wanted), "a correct entry was removed"
                 del tree[name]
             case Make(i):
                 assert i.name not in tree

@@ -1,4 +1,4 @@
-"""The client vocabulary: each row and oddity that was measured on the real clients and daemons."""
+"""The client protocol: each message and quirk that was observed with the real clients and daemons."""
 
 import errno
 from dataclasses import replace
@@ -42,12 +42,12 @@ READ_ONLY: list[tuple[bytes, ClientMessage]] = [
 
 
 @pytest.mark.parametrize(("text", "message"), CLIENT_GRAMMAR + READ_ONLY)
-def test_each_row_of_the_grammar_is_read(text: bytes, message: ClientMessage) -> None:
+def test_every_message_type_is_parsed(text: bytes, message: ClientMessage) -> None:
     assert client.parse(text) == message
 
 
 @pytest.mark.parametrize(("text", "message"), CLIENT_GRAMMAR)
-def test_each_row_of_the_grammar_is_written(text: bytes, message: ClientMessage) -> None:
+def test_every_message_type_is_encoded(text: bytes, message: ClientMessage) -> None:
     assert client.encode(message) == text.ljust(256, b"\0")
 
 
@@ -64,7 +64,7 @@ def test_each_row_of_the_grammar_is_written(text: bytes, message: ClientMessage)
         (b"MOUNT ocfs2 U C dev ocfs2 ", "dev", "ocfs2 "),
     ],
 )
-def test_a_device_with_blanks_is_understood_when_the_last_word_is_ocfs2(text: bytes, device: str, service: str) -> None:
+def test_device_with_spaces_is_parsed_when_the_service_is_ocfs2(text: bytes, device: str, service: str) -> None:
     message = Mount("ocfs2", "U", "C", device, service)
     assert client.parse(text) == message
     assert Decoder().feed(client.encode(message)) == [text]
@@ -113,7 +113,7 @@ def test_a_device_with_blanks_is_understood_when_the_last_word_is_ocfs2(text: by
         b"LOCKED 5",
     ],
 )
-def test_what_is_no_message_is_answered_22_with_a_sentence(text: bytes) -> None:
+def test_invalid_message_is_answered_with_einval_and_a_reason(text: bytes) -> None:
     with pytest.raises(BadMessage) as caught:
         client.parse(text)
     assert caught.value.code == errno.EINVAL
@@ -123,7 +123,7 @@ def test_what_is_no_message_is_answered_22_with_a_sentence(text: bytes) -> None:
 
 
 @pytest.mark.parametrize("code", ["zz", "5x", "2147483648", "-", ""])
-def test_a_bad_number_in_mresult_is_answered_in_upstreams_words(code: str) -> None:
+def test_bad_number_in_mresult_gets_upstreams_error_text(code: str) -> None:
     with pytest.raises(BadMessage) as caught:
         client.parse(f"MRESULT ocfs2 U {code} ocfs2".encode())
     assert (caught.value.code, str(caught.value)) == (22, f"Invalid error code string: {code}")
@@ -150,12 +150,12 @@ def test_a_bad_number_in_mresult_is_answered_in_upstreams_words(code: str) -> No
         (Item("\ud83d"), "surrogate"),
     ],
 )
-def test_what_would_be_misread_is_not_written(message: ClientMessage, why: str) -> None:
+def test_ambiguous_message_is_not_encoded(message: ClientMessage, why: str) -> None:
     with pytest.raises(BadMessage, match=why):
         client.encode(message)
 
 
-def test_an_argument_is_never_cut() -> None:
+def test_argument_is_never_truncated() -> None:
     fits = Mount("ocfs2", UUID, "web", "/" + "d" * 199, "ocfs2")
     assert client.parse(Decoder().feed(client.encode(fits))[0]) == fits
     with pytest.raises(TextTooLong, match="256 bytes"):
@@ -164,7 +164,7 @@ def test_an_argument_is_never_cut() -> None:
         client.encode(Item("a\0b"))
 
 
-# Blanks go before the bytes become text: taken out behind, they could leave surrogates that together spell UTF-8.
+# Remove spaces before decoding: removing them afterwards could leave surrogates that together form valid UTF-8.
 solid = st.binary(max_size=60).map(lambda raw: framing.to_text(raw.replace(b"\0", b"").replace(b" ", b"")))
 messages: st.SearchStrategy[ClientMessage] = st.one_of(
     st.builds(Mount, solid, solid, solid, solid, anything.filter(lambda text: not text.endswith(" ocfs2"))),
@@ -184,7 +184,7 @@ messages: st.SearchStrategy[ClientMessage] = st.one_of(
 
 @settings(deadline=None)
 @given(messages)
-def test_every_message_is_read_back_as_it_was_written(message: ClientMessage) -> None:
+def test_every_message_round_trips(message: ClientMessage) -> None:
     try:
         record = client.encode(message)
     except TextTooLong:
@@ -205,7 +205,7 @@ garbage = st.one_of(
 @settings(deadline=None)
 @given(garbage)
 @example(b"STATUS " + b"9" * 248)
-def test_garbage_is_a_message_or_a_bad_message_and_nothing_else(text: bytes) -> None:
+def test_garbage_either_parses_or_raises_bad_message(text: bytes) -> None:
     try:
         message = client.parse(text)
     except BadMessage as error:
@@ -218,7 +218,7 @@ def test_garbage_is_a_message_or_a_bad_message_and_nothing_else(text: bytes) -> 
 
 @settings(deadline=None)
 @given(st.integers(0, 2**31 - 1), st.text(st.characters()))
-def test_a_status_never_fails_for_its_text(code: int, text: str) -> None:
+def test_status_can_be_encoded_with_any_text(code: int, text: str) -> None:
     (got,) = Decoder().feed(client.status(code, text))
     message = client.parse(got)
     assert isinstance(message, Status)
@@ -227,7 +227,7 @@ def test_a_status_never_fails_for_its_text(code: int, text: str) -> None:
     got.decode("utf-8", "surrogateescape")
 
 
-def test_a_long_status_is_cut_between_characters() -> None:
+def test_long_status_is_truncated_at_a_character_boundary() -> None:
     (got,) = Decoder().feed(client.status(22, "\u20ac" * 200))
     assert got.decode() == "STATUS 22 " + "\u20ac" * 80 + "..."
     assert client.parse(Decoder().feed(client.status(0, ""))[0]) == Status(0, "OK")

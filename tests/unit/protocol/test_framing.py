@@ -24,16 +24,16 @@ def test_255_bytes_are_carried_and_256_refused() -> None:
         framing.encode(b"x" * 256)
 
 
-def test_a_nul_inside_is_refused_since_it_would_cut_the_text() -> None:
+def test_embedded_nul_is_refused() -> None:
     with pytest.raises(TextTooLong, match="NUL"):
         framing.encode(b"MOUNT\0ocfs2")
 
 
-def test_text_ends_at_the_first_nul_and_what_stands_behind_means_nothing() -> None:
+def test_bytes_after_the_first_nul_are_ignored() -> None:
     assert Decoder().feed(b"DUMP\0UNMOUNT ocfs2 U ocfs2".ljust(RECORD, b"z")) == [b"DUMP"]
 
 
-def test_byte_255_counts_as_nul_whatever_it_is() -> None:
+def test_last_byte_of_a_record_is_treated_as_nul() -> None:
     assert Decoder().feed(b"y" * RECORD) == [b"y" * 255]
 
 
@@ -43,7 +43,7 @@ def test_an_empty_record_is_an_empty_text() -> None:
 
 @settings(deadline=None)
 @given(st.lists(texts, max_size=5), st.data())
-def test_chopped_in_any_way_the_same_texts_come_out(sent: list[bytes], data: st.DataObject) -> None:
+def test_decoding_does_not_depend_on_how_the_stream_is_split(sent: list[bytes], data: st.DataObject) -> None:
     stream = b"".join(framing.encode(text) for text in sent)
     cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)), max_size=20)))
     decoder = Decoder()
@@ -81,7 +81,7 @@ def test_any_stream_leaves_less_than_a_record_in_memory(chunks: list[bytes]) -> 
         (b"ITEM\ttab", 0, []),
     ],
 )
-def test_the_splitter(text: bytes, arity: int, arguments: list[bytes]) -> None:
+def test_record_is_split_into_command_and_arguments(text: bytes, arity: int, arguments: list[bytes]) -> None:
     assert framing.words(text, arity) == (framing.command(text), arguments)
 
 
@@ -97,7 +97,7 @@ def test_the_splitter(text: bytes, arity: int, arguments: list[bytes]) -> None:
         (b"", 1),
     ],
 )
-def test_too_few_or_unwanted_arguments_are_no_message(text: bytes, arity: int) -> None:
+def test_wrong_number_of_arguments_is_refused(text: bytes, arity: int) -> None:
     with pytest.raises(BadMessage) as caught:
         framing.words(text, arity)
     assert caught.value.code == errno.EINVAL
@@ -105,29 +105,29 @@ def test_too_few_or_unwanted_arguments_are_no_message(text: bytes, arity: int) -
 
 @settings(deadline=None)
 @given(st.lists(st.text("ab\n\u00e9", max_size=5), max_size=4), st.text(" ab", max_size=9))
-def test_what_is_spelled_is_split_again(inner: list[str], last: str) -> None:
+def test_joined_words_split_back(inner: list[str], last: str) -> None:
     arguments = [*inner, last]
     word, got = framing.words(framing.join_words("WORD", *arguments), len(arguments))
     assert (word, [framing.to_text(raw) for raw in got]) == (b"WORD", arguments)
 
 
-def test_a_blank_before_the_last_argument_cannot_be_spelled() -> None:
+def test_space_is_refused_in_all_but_the_last_argument() -> None:
     with pytest.raises(BadMessage, match='MOUNT cannot carry "a b"'):
         framing.join_words("MOUNT", "ocfs2", "a b", "c")
 
 
 @settings(deadline=None)
 @given(st.binary())
-def test_any_bytes_survive_as_text(raw: bytes) -> None:
+def test_any_bytes_round_trip_through_text(raw: bytes) -> None:
     assert framing.to_bytes(framing.to_text(raw)) == raw
 
 
-def test_escaped_bytes_that_together_are_utf8_keep_their_bytes_and_come_back_as_the_character() -> None:
+def test_escaped_bytes_that_form_utf8_decode_as_the_character() -> None:
     assert framing.to_bytes("\udcc2\udc80") == b"\xc2\x80"
     assert framing.to_text(b"\xc2\x80") == "\x80"
 
 
-def test_half_a_surrogate_pair_is_a_bad_message_and_no_codec_error() -> None:
+def test_lone_surrogate_raises_bad_message() -> None:
     with pytest.raises(BadMessage, match="surrogate"):
         framing.to_bytes("\ud83d")
 
@@ -144,7 +144,7 @@ def test_cut_never_splits_a_character(text: str, limit: int) -> None:
 
 @settings(deadline=None)
 @given(st.binary(), st.integers(4, 40))
-def test_cut_of_any_bytes_is_never_empty_and_reads_as_before(raw: bytes, limit: int) -> None:
+def test_cut_of_any_bytes_is_nonempty_and_keeps_the_decoding(raw: bytes, limit: int) -> None:
     got = framing.cut(raw, limit)
     assert len(got) <= limit
     assert got or not raw
@@ -153,26 +153,26 @@ def test_cut_of_any_bytes_is_never_empty_and_reads_as_before(raw: bytes, limit: 
 
 @settings(deadline=None)
 @given(st.text(st.characters()), st.integers(7, 60))
-def test_a_sentence_for_people_always_fits(text: str, limit: int) -> None:
+def test_human_readable_text_always_fits(text: str, limit: int) -> None:
     got = framing.human(text, limit)
     assert len(got) <= limit
     assert b"\0" not in got
     assert got or not text
 
 
-def test_a_cut_sentence_shows_that_it_was_cut() -> None:
+def test_truncated_text_ends_with_an_ellipsis() -> None:
     assert framing.human("x" * 255) == b"x" * 255
     assert framing.human("x" * 256) == b"x" * 252 + b"..."
     assert framing.human("\u20ac" * 100) == ("\u20ac" * 84 + "...").encode()
 
 
-def test_bytes_that_are_no_text_stay_as_they_are_in_a_sentence() -> None:
+def test_human_readable_text_keeps_undecodable_bytes() -> None:
     assert framing.human("device \udcff") == b"device \xff"
     assert framing.human("a\0b") == "a\u2400b".encode()
     assert framing.human("half \ud83d") == b"half \\ud83d"
 
 
-def test_a_sentence_behind_its_head_fills_the_record_to_the_last_byte() -> None:
+def test_long_sentence_fills_the_record_to_the_last_byte() -> None:
     record = framing.encode_sentence("STATUS 22", "x" * 500)
     assert record == b"STATUS 22 " + b"x" * 242 + b"...\0"
     with pytest.raises(TextTooLong):
@@ -183,12 +183,12 @@ def test_a_sentence_behind_its_head_fills_the_record_to_the_last_byte() -> None:
     ("raw", "quoted"),
     [(b"FOO", '"FOO"'), (b"a\nb\x1b", r'"a\nb\x1b"'), (b"\xff", r'"\xff"'), (b"x" * 70, '"' + "x" * 60 + '..."')],
 )
-def test_a_strangers_bytes_are_shown_on_one_printable_line(raw: bytes, quoted: str) -> None:
+def test_untrusted_bytes_are_shown_on_one_printable_line(raw: bytes, quoted: str) -> None:
     assert framing.shown(raw) == quoted
 
 
 @pytest.mark.parametrize("digits", ["", "-1", "+1", " 1", "1 ", "1_0", "0x1", "\u0663", "256", "9" * 200])
-def test_what_is_no_number_or_too_great_is_refused_by_name(digits: str) -> None:
+def test_invalid_or_too_large_number_is_refused_by_name(digits: str) -> None:
     with pytest.raises(BadMessage, match="a port must be a number from 0 to 255"):
         framing.number(digits, "a port", 255)
 

@@ -1,4 +1,4 @@
-"""Values that never change: the mapping and `replace`; and the tables of state machines."""
+"""Immutable values (`frozen`, `FrozenMap`, `replace`) and the transition tables of state machines."""
 
 import copy
 import dataclasses
@@ -29,7 +29,7 @@ class Plain:
 
 
 @pytest.mark.parametrize("kind", [Ours, Plain])
-def test_a_program_can_do_with_a_frozen_class_what_it_does_with_a_dataclass(kind):
+def test_frozen_class_behaves_like_a_frozen_dataclass(kind):
     @dataclass(frozen=True)
     class Heir(kind):
         more: int = 0
@@ -50,13 +50,13 @@ def test_a_program_can_do_with_a_frozen_class_what_it_does_with_a_dataclass(kind
         del one.port
 
 
-def test_frozen_refuses_what_it_would_leave_out():
+def test_frozen_refuses_unsupported_dataclass_features():
     for body in ({"x": field(default_factory=list)}, {"__post_init__": print}):
         with pytest.raises(TypeError, match="use @dataclass"):
             frozen(type("Odd", (), {"__annotations__": {"x": list}, **body}))
 
 
-def test_a_map_never_changes() -> None:
+def test_map_operations_leave_the_original_unchanged() -> None:
     source = {"a": 1}
     one = FrozenMap(source)
     source["a"] = 2
@@ -67,7 +67,7 @@ def test_a_map_never_changes() -> None:
     assert len(EMPTY) == 0
 
 
-def test_what_is_looked_up_is_what_stands_there() -> None:
+def test_map_supports_lookup_and_iteration() -> None:
     one = FrozenMap({"a": 1, "b": 2})
     two = one.put("c", 3)
     assert (list(two), list(two.keys()), list(two.values())) == (["a", "b", "c"], ["a", "b", "c"], [1, 2, 3])
@@ -102,10 +102,10 @@ def _switch() -> None:
 
 
 def _stay() -> None:
-    """Does not."""
+    """Leaves the light as it is."""
 
 
-def test_a_table_with_a_hole_is_refused_by_name() -> None:
+def test_incomplete_table_is_refused_and_the_missing_pair_named() -> None:
     with pytest.raises(ValueError, match=r"Lights: undecided pairs: \(GREEN, NOTHING\)"):
         Table(
             "Lights",
@@ -119,7 +119,7 @@ def test_a_table_with_a_hole_is_refused_by_name() -> None:
         )
 
 
-def test_a_table_is_drawn() -> None:
+def test_table_renders_as_markdown() -> None:
     table = Table(
         "Lights",
         Light,
@@ -141,7 +141,7 @@ class Pair:
     other: tuple[int, ...] = ()
 
 
-def test_replace_makes_another_value() -> None:
+def test_replace_returns_a_modified_copy() -> None:
     old = Pair(1, (2,))
     new = replace(old, one=3)
     assert (old, new) == (Pair(1, (2,)), Pair(3, (2,)))
@@ -150,11 +150,11 @@ def test_replace_makes_another_value() -> None:
     assert replace(old) is not old
 
 
-def test_replace_knows_the_fields() -> None:
+def test_replace_refuses_an_unknown_field() -> None:
     with pytest.raises(TypeError, match="Pair has no field 'two'"):
         replace(Pair(1), two=2)  # type: ignore[call-arg]
 
 
-def test_what_replace_makes_is_frozen() -> None:
+def test_result_of_replace_is_frozen() -> None:
     with pytest.raises(AttributeError):
         replace(Pair(1), one=2).one = 3  # type: ignore[misc]

@@ -1,4 +1,4 @@
-"""The words on the channel: every one survives its bytes, in pieces too, and no bytes do harm."""
+"""CPG messages: each one round-trips, also in fragments, and no input crashes the decoder."""
 
 import contextlib
 import json
@@ -34,14 +34,17 @@ from tests.support.messages import (
 
 
 @given(envelopes, numbers)
-def test_every_word_survives_its_bytes(envelope: Envelope, serial: int) -> None:
+def test_every_message_round_trips(envelope: Envelope, serial: int) -> None:
     assembler = Assembler()
     (piece,) = list(encode(envelope, serial))
     assert assembler.feed(piece) == envelope
 
 
-def test_to_the_first_version_a_daemon_is_away_in_a_stopped_group_alone() -> None:
-    """It has no other such group: of one that runs it must hear as if the daemon had just gone, and so stop it."""
+def test_version_1_0_sees_an_absent_daemon_only_in_a_stopped_group() -> None:
+    """It knows no running group with an absent daemon.
+
+    It must see the daemon as just gone, so that it stops the group.
+    """
     one, two = Life(1, "a"), Life(2, "b")
     groups = {
         "F": Group(members=(one, two), away=(two,), phase=Phase.RUN),
@@ -65,7 +68,7 @@ def large(size: int) -> Envelope:
 
 
 @pytest.mark.parametrize("size", [0, MAX_PIECE - 200, MAX_PIECE, MAX_PIECE + 1, 5 * MAX_PIECE])
-def test_a_large_document_travels_in_pieces(size: int) -> None:
+def test_large_document_is_sent_in_fragments(size: int) -> None:
     assembler = Assembler()
     pieces = list(encode(large(size), 7))
     assert all(len(p) <= MAX_PIECE for p in pieces)
@@ -73,7 +76,7 @@ def test_a_large_document_travels_in_pieces(size: int) -> None:
     assert assembler.feed(pieces[-1]) == large(size)
 
 
-def test_who_joins_in_the_middle_of_a_document_waits_for_the_next() -> None:
+def test_joiner_skips_a_partly_received_document() -> None:
     assembler = Assembler()
     first, second, *_ = list(encode(large(3 * MAX_PIECE), 1))
     assert first
@@ -82,7 +85,7 @@ def test_who_joins_in_the_middle_of_a_document_waits_for_the_next() -> None:
     assert assembler.feed(whole) == Envelope("c", (Join("F"),))
 
 
-def test_pieces_of_two_documents_are_not_mixed() -> None:
+def test_fragments_of_two_documents_are_not_mixed() -> None:
     assembler = Assembler()
     one, two = list(encode(large(3 * MAX_PIECE), 1)), list(encode(large(3 * MAX_PIECE), 2))
     assert assembler.feed(one[0]) is None
@@ -91,8 +94,8 @@ def test_pieces_of_two_documents_are_not_mixed() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_no_bytes_do_harm(payload: bytes) -> None:
-    # Nothing but a BadEnvelope may come of them, and almost none are the beginning of a document.
+def test_random_bytes_raise_only_bad_envelope(payload: bytes) -> None:
+    # Almost no random payload is the start of a document.
     with contextlib.suppress(BadEnvelope):
         assert Assembler().feed(payload) is None
 
@@ -115,18 +118,18 @@ def raw(body: bytes) -> bytes:
         ({"change": "c", "words": [{"word": "started", "fs": "F", "start": [1, 2]}]}, "a list of 3 was expected"),
     ],
 )
-def test_a_document_that_breaks_the_rules_says_how(document: object, says: str) -> None:
+def test_invalid_document_is_refused_with_the_reason(document: object, says: str) -> None:
     with pytest.raises(BadEnvelope, match=says):
         Assembler().feed(raw(json.dumps(document).encode()))
 
 
 @given(st.binary(max_size=60))
-def test_any_body_is_a_document_or_an_error(body: bytes) -> None:
+def test_body_that_is_not_utf8_is_refused(body: bytes) -> None:
     with pytest.raises(BadEnvelope):
         Assembler().feed(raw(b"\xff" + body))
 
 
-def test_another_protocol_is_refused_by_name() -> None:
+def test_foreign_or_incompatible_header_is_refused_with_the_reason() -> None:
     with pytest.raises(BadEnvelope, match=r"protocol 9\.0 is incompatible with our version, 1\.4"):
         Assembler().feed(struct.pack("<4sBBHHI", b"o2gm", 9, 0, 0, 1, 1) + b"{}")
     with pytest.raises(BadEnvelope, match="magic"):
@@ -135,7 +138,7 @@ def test_another_protocol_is_refused_by_name() -> None:
         Assembler().feed(struct.pack("<4sBBHHI", b"o2gm", MAJOR, 0, 3, 2, 1) + b"{}")
 
 
-def test_names_of_starts_ascend() -> None:
+def test_start_names_ascend() -> None:
     first = NO_START.following(Ring(4, 1))
     second = first.following(Ring(4, 1))
     later = second.following(Ring(8, 2))

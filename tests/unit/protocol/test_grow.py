@@ -1,4 +1,4 @@
-"""The words for growing."""
+"""The messages for growing a volume."""
 
 import pytest
 
@@ -15,13 +15,13 @@ def test_the_longest_request_fits_a_record():
 @pytest.mark.parametrize(
     "word", [grow.RefreshAsked(7, REQUEST), grow.Refreshed(1, 2, 3, ""), grow.Refreshed(1, 2, 3, "no such disk")]
 )
-def test_a_word_comes_back_and_not_in_another_version(word):
+def test_message_round_trips_and_another_version_is_refused(word):
     assert grow.parse(grow.text(word)) == word
     with pytest.raises(framing.BadMessage):
         grow.parse(b"2" + grow.text(word)[1:])
 
 
 @pytest.mark.parametrize("volume", ["vg/lv", "--help", "", REQUEST.volume + "-real", REQUEST.volume + "\n"])
-def test_a_peer_can_name_nothing_but_a_logical_volumes_uuid(volume):
+def test_peer_can_name_only_a_logical_volume_uuid(volume):
     with pytest.raises(framing.BadMessage, match="not the UUID"):
         grow.parse(f"1 REFRESH 1 {volume} 1 vm lvm_vg".encode())

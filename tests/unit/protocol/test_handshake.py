@@ -1,4 +1,4 @@
-"""Handshake blocks: their bytes, and that all daemons judge them alike."""
+"""Handshake blocks: their encoding, and that all daemons reach the same verdict."""
 
 import itertools
 import struct
@@ -32,7 +32,7 @@ OPTIONAL = magic_of(Mode.OPTIONAL, 100)
 
 
 def changed(raw: bytes, changes: dict[int, bytes | None]) -> bytes:
-    """The blocks with some of them replaced, added, or (None) taken out."""
+    """The blocks with some replaced, added or (with None) removed."""
     blocks: dict[int, bytes | None] = {**decode(raw), **changes}
     return encode({magic: data for magic, data in blocks.items() if data is not None})
 
@@ -48,18 +48,18 @@ def sentence(refusal: Refusal | None) -> str:
     return str(refusal)
 
 
-def test_the_bytes_of_the_first_blocks() -> None:
+def test_encoding_of_the_standard_blocks_is_stable() -> None:
     assert standard(7777).blocks() == bytes.fromhex("0140 0200 611e  0180 0400 0100 0000  0280 0400 0100 0400")
 
 
-def test_only_with_the_driver_dlm_a_block_tells_of_the_lock_manager() -> None:
+def test_only_the_dlm_driver_adds_a_lock_manager_block() -> None:
     assert bytes.fromhex("0040 0c00") + b"dlm tcp 7777" + LINKS == DLM
 
 
 @pytest.mark.parametrize(
     ("one", "other"), [(DLM, DLM), (LINKS, LINKS), (LINKS, USED)], ids=["dlm", "links", "links-cd970a4"]
 )
-def test_nodes_with_one_lock_manager_fit(one: bytes, other: bytes) -> None:
+def test_nodes_with_the_same_lock_manager_are_compatible(one: bytes, other: bytes) -> None:
     assert standard(7777).compare_nodes(one, other, "A", "B") is None
 
 
@@ -83,7 +83,7 @@ HAS = "lock manager: node A has dlm tcp 7777, but node B has "
         pytest.param(changed(DLM, {GROUP: bytes(Version(1, 1))}), TOO_OLD.replace("1.0", "1.1"), id="dlm-of-1.1"),
     ],
 )
-def test_a_node_with_the_driver_dlm_refuses_who_locks_otherwise(other: bytes, says: str) -> None:
+def test_dlm_node_refuses_a_peer_with_another_lock_manager(other: bytes, says: str) -> None:
     for judge in (standard(7777), standard(7777, dlm="tcp")):
         assert str(judge.compare_nodes(DLM, other, "A", "B")) == says
         assert str(judge.compare_nodes(other, DLM, "B", "A")) == says
@@ -93,7 +93,7 @@ def test_the_daemons_of_cd970a4_come_to_the_same_verdict(tmp_path: Path) -> None
     try:
         unpack(tmp_path)
     except NoHistory as why:
-        pytest.skip(f"the old version is in the repository's history, which is not here: {why}")
+        pytest.skip(f"this checkout lacks the history with the old version: {why}")
     old = load(tmp_path)["protocol.handshake"].standard(7777)
     assert old.blocks() == USED
     assert old.judge(USED, LINKS, "A", "B") is None
@@ -102,7 +102,7 @@ def test_the_daemons_of_cd970a4_come_to_the_same_verdict(tmp_path: Path) -> None
     assert (refusal.node, refusal.other_node) == ("A", "B")
 
 
-def test_a_mode_is_known_from_a_magic_alone() -> None:
+def test_mode_is_derived_from_the_magic() -> None:
     for mode in Mode:
         for number in (0, 1, 16383):
             assert mode_of(magic_of(mode, number)) is mode
@@ -122,7 +122,7 @@ def test_two_subsystems_cannot_share_a_magic() -> None:
         Handshake([Subsystem(MUST, "one", Mode.MUST_MATCH, bytes), Subsystem(MUST, "two", Mode.MUST_MATCH, bytes)])
 
 
-def test_a_subsystem_keeps_to_its_registered_length() -> None:
+def test_subsystem_data_must_have_its_registered_length() -> None:
     with pytest.raises(ValueError, match="3 bytes of data, but 2 registered"):
         Handshake([Subsystem(MUST, "idle", Mode.MUST_MATCH, lambda: b"abc", length=2)]).blocks()
     with pytest.raises(ValueError, match="65536 bytes"):
@@ -130,7 +130,7 @@ def test_a_subsystem_keeps_to_its_registered_length() -> None:
 
 
 @pytest.mark.parametrize("port", [0, 65535, -1])
-def test_a_port_that_no_node_can_have(port: int) -> None:
+def test_invalid_port_is_refused(port: int) -> None:
     with pytest.raises(ValueError, match="o2cb port"):
         standard(port)
 
@@ -140,7 +140,7 @@ magics = st.builds(magic_of, st.sampled_from(Mode), st.integers(0, 16383))
 
 @settings(deadline=None)
 @given(st.dictionaries(magics, st.binary(max_size=300), max_size=8))
-def test_blocks_are_read_back(blocks: dict[int, bytes]) -> None:
+def test_blocks_round_trip(blocks: dict[int, bytes]) -> None:
     assert decode(encode(blocks)) == blocks
 
 
@@ -154,7 +154,7 @@ def test_truncated_blocks_are_a_bad_message(end: int) -> None:
         decode(raw[:end])
 
 
-def test_a_block_twice_or_of_the_reserved_mode_is_a_bad_message() -> None:
+def test_duplicate_block_or_reserved_mode_is_a_bad_message() -> None:
     with pytest.raises(BadMessage, match="twice"):
         decode(struct.pack("<HHHH", OPTIONAL, 0, OPTIONAL, 0))
     with pytest.raises(BadMessage, match="mode"):
@@ -163,7 +163,7 @@ def test_a_block_twice_or_of_the_reserved_mode_is_a_bad_message() -> None:
 
 @settings(deadline=None)
 @given(st.binary(max_size=80))
-def test_garbage_is_blocks_or_a_bad_message_and_always_a_verdict(raw: bytes) -> None:
+def test_garbage_always_gets_a_refusal_that_names_its_node(raw: bytes) -> None:
     try:
         decode(raw)
         readable = True
@@ -210,9 +210,7 @@ def test_a_refusal_names_key_values_and_nodes() -> None:
         ({MUST: bytes(40)}, "node B has 0x" + "00" * 32 + "..."),
     ],
 )
-def test_what_does_not_fit_is_refused_by_either_side_in_the_same_words(
-    changes: dict[int, bytes | None], says: str
-) -> None:
+def test_mismatch_is_refused_with_the_same_text_on_both_sides(changes: dict[int, bytes | None], says: str) -> None:
     ours = standard(7777)
     mine, theirs = ours.blocks(), changed(ours.blocks(), changes)
     verdict = ours.compare_nodes(mine, theirs, "A", "B")
@@ -231,7 +229,7 @@ def test_optional_blocks_and_minor_versions_never_refuse(changes: dict[int, byte
     assert ours.compare_nodes(changed(ours.blocks(), {OPTIONAL: b"other"}), theirs, "A", "B") is None
 
 
-def test_a_node_alone_is_refused_for_a_version_that_cannot_be_read() -> None:
+def test_single_node_is_refused_for_an_unreadable_version() -> None:
     ours = standard(7777)
     verdict = ours.first_refusal([("A", changed(ours.blocks(), {GROUP: b"\x01"}))])
     assert sentence(verdict).startswith("node A: group protocol version: 0x01 is not a version")
@@ -254,7 +252,7 @@ def test_no_common_version_is_a_bad_message(change: bytes | None, why: str) -> N
         ours.lowest([ours.blocks(), changed(ours.blocks(), {GROUP: change})])
 
 
-def test_only_what_is_negotiated_of_somebody_has_a_lowest_version() -> None:
+def test_lowest_version_needs_a_negotiated_block_and_a_node() -> None:
     ours = standard(7777)
     with pytest.raises(ValueError, match="not negotiated"):
         ours.lowest([ours.blocks()], O2CB_PORT)
@@ -262,7 +260,7 @@ def test_only_what_is_negotiated_of_somebody_has_a_lowest_version() -> None:
         ours.lowest([])
 
 
-def test_a_comparison_of_its_own_sees_only_data_of_the_registered_length() -> None:
+def test_custom_comparison_sees_only_data_of_the_registered_length() -> None:
     ours = Handshake(
         [
             Subsystem(
@@ -283,8 +281,8 @@ def test_a_comparison_of_its_own_sees_only_data_of_the_registered_length() -> No
     assert "node B has 0x01" in sentence(ours.compare_nodes(ours.blocks(), short, "A", "B"))
 
 
-def test_who_does_not_know_a_block_blames_the_same_nodes_as_who_does() -> None:
-    # A and B compare a block that C has never heard of, so that theirs agree though their bytes differ.
+def test_unknown_block_gives_the_same_verdict_as_a_known_one() -> None:
+    # A and B have a custom comparison for a block that C does not know, so they agree although their bytes differ.
     knowing = Handshake(
         [Subsystem(MUST, "idle", Mode.MUST_MATCH, lambda: b"a", compare=lambda one, other: bool(one and other))]
     )
@@ -306,7 +304,7 @@ some_blocks = st.one_of(
 
 @settings(deadline=None)
 @given(st.lists(some_blocks, max_size=4))
-def test_nobody_is_refused_exactly_when_each_two_fit(raw: Sequence[bytes]) -> None:
+def test_cluster_is_accepted_exactly_when_all_pairs_are_compatible(raw: Sequence[bytes]) -> None:
     ours = standard(7777)
     nodes = [(f"n{index}", blocks) for index, blocks in enumerate(raw)]
     pairs = [ours.compare_nodes(a, b, m, n) for (m, a), (n, b) in itertools.combinations(nodes, 2)]
@@ -318,14 +316,14 @@ def test_nobody_is_refused_exactly_when_each_two_fit(raw: Sequence[bytes]) -> No
 
 @settings(deadline=None)
 @given(some_blocks, some_blocks)
-def test_either_of_two_and_a_third_with_another_registry_refuse_alike(a: bytes, b: bytes) -> None:
+def test_verdict_is_symmetric_and_independent_of_the_registry(a: bytes, b: bytes) -> None:
     ours, other = standard(7777), Handshake([])
     verdict = ours.compare_nodes(a, b, "A", "B")
     assert ours.compare_nodes(b, a, "B", "A") == verdict
     assert (other.compare_nodes(a, b, "A", "B") is None) == (verdict is None)
 
 
-def test_the_programs_version_is_told_and_refuses_nobody() -> None:
+def test_program_version_is_reported_and_never_refuses() -> None:
     ours = standard(7777, "0.1.0")
     assert program_of(ours.blocks()) == "0.1.0"
     for other in (standard(7777), standard(7777, "9.9"), standard(7777, "x" * 100)):
@@ -333,5 +331,5 @@ def test_the_programs_version_is_told_and_refuses_nobody() -> None:
         assert other.compare_nodes(ours.blocks(), other.blocks(), "A", "B") is None
     assert program_of(standard(7777).blocks()) == ""
     assert program_of(standard(7777, "x" * 100).blocks()) == "x" * 32
-    assert program_of(encode({PROGRAM: b"\x1b[2J\xff"})) == "?[2J\ufffd", "what a peer says is shown to people"
+    assert program_of(encode({PROGRAM: b"\x1b[2J\xff"})) == "?[2J\ufffd", "a peer's text must be sanitized for display"
     assert program_of(b"truncated") == ""

@@ -22,7 +22,7 @@ def read_list(records: list[bytes]) -> tuple[str, ...] | None:
     return got
 
 
-def test_an_answered_list_is_itemcount_items_and_status() -> None:
+def test_list_reply_is_itemcount_items_and_status() -> None:
     assert [record.rstrip(b"\0") for record in lists.items(["one", "and  two "])] == [
         b"ITEMCOUNT 2",
         b"ITEM one",
@@ -33,7 +33,7 @@ def test_an_answered_list_is_itemcount_items_and_status() -> None:
 
 @settings(deadline=None)
 @given(st.lists(some))
-def test_a_list_is_read_as_it_was_answered(texts: list[str]) -> None:
+def test_list_round_trips(texts: list[str]) -> None:
     assert read_list(lists.items(texts)) == tuple(texts)
 
 
@@ -57,14 +57,14 @@ def test_the_pieces_of_a_document_join_to_the_document(text: str) -> None:
 
 @settings(deadline=None)
 @given(st.binary(min_size=240, max_size=800))
-def test_a_document_may_hold_bytes_that_are_no_text(raw: bytes) -> None:
+def test_document_may_hold_undecodable_bytes(raw: bytes) -> None:
     text = framing.to_text(raw.replace(b"\0", b"\x80"))
     pieces = read_list(lists.document(text))
     assert pieces is not None
     assert "".join(pieces) == text
 
 
-def test_a_document_never_fails() -> None:
+def test_any_text_can_be_encoded_as_a_document() -> None:
     assert read_list(lists.document("")) == ()
     assert read_list(lists.document("a\0b\ud83d")) == ("a\u2400b\\ud83d",)
 
@@ -95,6 +95,6 @@ def test_a_list_reader_is_as_strict_as_upstream(texts: list[bytes], sentence: st
     assert (str(caught.value), caught.value.code) == (sentence, code)
 
 
-def test_a_list_reader_names_words_of_the_other_vocabulary_too() -> None:
+def test_list_reader_names_an_unexpected_ordering_message() -> None:
     with pytest.raises(ListError, match="Unexpected message LOCKED from daemon"):
         ListReader().feed(Locked(1))

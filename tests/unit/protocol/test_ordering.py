@@ -1,4 +1,4 @@
-"""The words between the two daemons."""
+"""The messages between the two daemons."""
 
 import errno
 
@@ -27,7 +27,7 @@ from tests.support.messages import BOOT, ORDERING_GRAMMAR
 
 
 @pytest.mark.parametrize(("text", "message"), ORDERING_GRAMMAR)
-def test_each_word_is_read_and_written(text: bytes, message: OrderingMessage) -> None:
+def test_every_message_type_is_parsed_and_encoded(text: bytes, message: OrderingMessage) -> None:
     assert ordering.parse(text) == message
     assert ordering.encode(message) == text.ljust(256, b"\0")
 
@@ -78,7 +78,7 @@ def test_each_word_is_read_and_written(text: bytes, message: OrderingMessage) ->
         b"LISTCLUSTERS",
     ],
 )
-def test_what_is_no_message_here_is_refused(text: bytes) -> None:
+def test_invalid_message_is_refused(text: bytes) -> None:
     with pytest.raises(BadMessage) as caught:
         ordering.parse(text)
     assert caught.value.code == errno.EINVAL
@@ -97,14 +97,14 @@ def test_what_is_no_message_here_is_refused(text: bytes) -> None:
         ("\u00e9" * 33, "66 bytes"),
     ],
 )
-def test_a_name_that_no_directory_can_have_is_refused_both_ways(name: str, why: str) -> None:
+def test_invalid_directory_name_is_refused_by_encoder_and_parser(name: str, why: str) -> None:
     with pytest.raises(BadMessage, match=why):
         ordering.encode(Lock(1, NodeIdentity(3, "10.0.0.3", 7777, name)))
     with pytest.raises(BadMessage, match=why):
         ordering.parse(b"LOCK 1 3 10.0.0.3 7777 " + framing.to_bytes(name))
 
 
-def test_a_nul_in_a_name_is_refused_also_where_no_record_was() -> None:
+def test_nul_in_a_name_is_refused_everywhere() -> None:
     with pytest.raises(BadMessage, match="NUL"):
         ordering.check_name("a\0b")
     with pytest.raises(BadMessage, match="NUL"):
@@ -114,7 +114,7 @@ def test_a_nul_in_a_name_is_refused_also_where_no_record_was() -> None:
 
 
 @pytest.mark.parametrize("name", ["a", " ", "my node", "...", ".hidden", "n" * 64, "\u00e9" * 32])
-def test_other_names_are_fine(name: str) -> None:
+def test_valid_names_are_accepted(name: str) -> None:
     assert ordering.check_name(name) == name
 
 
@@ -141,12 +141,12 @@ def test_other_names_are_fine(name: str) -> None:
         Status(0, ""),
     ],
 )
-def test_what_would_be_misread_is_not_written(message: OrderingMessage) -> None:
+def test_ambiguous_message_is_not_encoded(message: OrderingMessage) -> None:
     with pytest.raises(BadMessage):
         ordering.encode(message)
 
 
-def test_an_address_is_never_cut() -> None:
+def test_address_is_never_truncated() -> None:
     with pytest.raises(TextTooLong):
         ordering.encode(Lock(1, NodeIdentity(3, "1" * 255, 7777, "db3")))
 
@@ -160,7 +160,7 @@ def test_an_address_is_never_cut() -> None:
         (Waiting(3, "a\0b\ud83d"), b"WAITING 3 a\xe2\x90\x80b\\ud83d"),
     ],
 )
-def test_a_reason_is_cut_to_fit(message: OrderingMessage, text: bytes) -> None:
+def test_reason_is_truncated_to_fit(message: OrderingMessage, text: bytes) -> None:
     assert Decoder().feed(ordering.encode(message)) == [text]
     ordering.parse(text)
 
@@ -195,7 +195,7 @@ messages: st.SearchStrategy[OrderingMessage] = st.one_of(
 
 @settings(deadline=None)
 @given(messages)
-def test_every_message_is_read_back_as_it_was_written(message: OrderingMessage) -> None:
+def test_every_message_round_trips(message: OrderingMessage) -> None:
     assert [ordering.parse(text) for text in Decoder().feed(ordering.encode(message))] == [message]
 
 
@@ -210,7 +210,7 @@ def test_every_message_is_read_back_as_it_was_written(message: OrderingMessage) 
         ),
     )
 )
-def test_garbage_is_a_message_or_a_bad_message_and_nothing_else(text: bytes) -> None:
+def test_garbage_either_parses_or_raises_bad_message(text: bytes) -> None:
     try:
         message = ordering.parse(text)
     except BadMessage as error:
@@ -221,7 +221,7 @@ def test_garbage_is_a_message_or_a_bad_message_and_nothing_else(text: bytes) -> 
     assert isinstance(ordering.parse(answer[0]), Status)
 
 
-def test_a_mount_does_not_belong_here() -> None:
+def test_mount_is_refused_on_the_ordering_socket() -> None:
     (text,) = Decoder().feed(client.encode(Mount("ocfs2", "U", "C", "dev", "ocfs2")))
     with pytest.raises(BadMessage, match='Unknown message "MOUNT" on the ordering socket'):
         ordering.parse(text)

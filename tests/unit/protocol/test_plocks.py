@@ -1,4 +1,4 @@
-"""The words about POSIX locks, as bytes."""
+"""The encoding of POSIX lock messages."""
 
 import pytest
 
@@ -8,12 +8,12 @@ from tests.support.messages import PLOCK_BYTES
 WORD = LockRecord(Verb.ASK, 3, 4, 5, 6, 7, LAST_BYTE, exclusive=True, wait=False, value=8, pid=9)
 
 
-def test_the_bytes_of_version_1_stay():
+def test_encoding_of_version_1_is_stable():
     assert list(encode([WORD])) == [PLOCK_BYTES]
     assert decode(PLOCK_BYTES) == decode(b"o2pl\1\7" + PLOCK_BYTES[6:]) == [WORD]
 
 
-def test_many_words_go_in_several_messages():
+def test_large_batch_is_split_into_several_payloads():
     words = [WORD._replace(serial=serial) for serial in range(3000)]
     messages = list(encode(words))
     assert max(map(len, messages)) <= 64 * 1024
@@ -31,6 +31,6 @@ def test_many_words_go_in_several_messages():
         (next(encode([WORD._replace(value=2**64 - 1)])), "out of range"),
     ],
 )
-def test_what_is_no_message_is_refused(message, why):
+def test_invalid_payload_is_refused(message, why):
     with pytest.raises(BadLockMessage, match=why):
         decode(message)

@@ -1,4 +1,4 @@
-"""The shell of o2cb_controld on a real sandbox tree, real locks and a real socket; only the engine is scripted."""
+"""o2cb_controld's runtime on a sandbox tree, with real locks and a real socket. Only the engine is scripted."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ N1 = NodeIdentity(1, "10.0.0.1", 7777, "n1")
 FS = "F" * 32
 
 
-def test_a_lock_pins_the_node_for_as_long_as_its_descriptor_lives(tmp_path: Path) -> None:
+def test_lock_pins_the_node_until_its_descriptor_is_closed(tmp_path: Path) -> None:
     async def scene(lab: Lab, peer: Peer) -> None:
         got = await peer.locked(1)
         assert got.descriptor is not None
@@ -46,7 +46,7 @@ def test_a_lock_pins_the_node_for_as_long_as_its_descriptor_lives(tmp_path: Path
 
 
 @pytest.mark.parametrize("program", ["/bin/true", "/bin/true --off", "/nowhere/fence"])
-def test_a_fence_command_that_cannot_be_run_is_told_before_it_is_needed(tmp_path: Path, program: str) -> None:
+def test_unusable_fence_command_is_reported_before_it_is_needed(tmp_path: Path, program: str) -> None:
     async def scene(lab: Lab, peer: Peer) -> None:
         for _ in range(2):
             told = [note for note in (await peer.report()).notes if "fencing.command" in note]
@@ -56,7 +56,7 @@ def test_a_fence_command_that_cannot_be_run_is_told_before_it_is_needed(tmp_path
     assert play(tmp_path, scene, fencing=program) == 0
 
 
-def test_a_link_without_a_lock_pins_as_well_and_the_daemon_looks_by_itself(tmp_path: Path) -> None:
+def test_link_without_a_lock_pins_the_node_and_is_polled(tmp_path: Path) -> None:
     async def scene(lab: Lab, peer: Peer) -> None:
         lab.kernel.create_region("prod", FS)
         lab.kernel.link("prod", FS, "n2")
@@ -76,7 +76,7 @@ def test_a_link_without_a_lock_pins_as_well_and_the_daemon_looks_by_itself(tmp_p
 
 @contextlib.contextmanager
 def hung(lab: Lab) -> Iterator[None]:
-    """A kernel that does not come back from any change."""
+    """Make every change to the kernel block."""
     fd = os.open(lab.home / "kernel" / "lock", os.O_RDWR)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX)
@@ -85,9 +85,7 @@ def hung(lab: Lab) -> Iterator[None]:
         os.close(fd)
 
 
-def test_a_kernel_that_does_not_answer_keeps_nobody_waiting_but_its_own_changes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_hung_kernel_call_blocks_only_other_kernel_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("o2cb_controld.runtime.queries.HUNG_CALL_SECONDS", 0.0)
 
     async def scene(lab: Lab, peer: Peer) -> None:
@@ -97,7 +95,7 @@ def test_a_kernel_that_does_not_answer_keeps_nobody_waiting_but_its_own_changes(
             while not (waits := [w for w in (await peer.report()).waits if w.what == "rmdir of node n2"]):  # noqa: ASYNC110 (what is waited for is what status says)
                 await asyncio.sleep(0.005)
             assert "has not returned" in waits[0].why
-            # Wanted again, while its rmdir does not return: granted to nobody yet.
+            # n2 is wanted again while its rmdir hangs, so its lock is not granted yet.
             lab.engine.sink(Members(Ring(12, 1), True, (1, 2), (2,), ()))
             await peer.say(ordering.Lock(2, N2))
             message, _ = await peer.hear()
@@ -112,7 +110,7 @@ def test_a_kernel_that_does_not_answer_keeps_nobody_waiting_but_its_own_changes(
     assert play(tmp_path, scene) == 0
 
 
-def test_a_lock_is_taken_at_once_and_never_before_what_waits_in_line(
+def test_lock_is_taken_inline_but_never_ahead_of_queued_kernel_calls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scene(lab: Lab, peer: Peer) -> None:
@@ -129,12 +127,12 @@ def test_a_lock_is_taken_at_once_and_never_before_what_waits_in_line(
             lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
             await eventually(lambda: takers)
             monkeypatch.undo()
-            assert takers == [threading.main_thread()], "without an errand of the thread"
+            assert takers == [threading.main_thread()], "the lock should be taken without the worker thread"
             await eventually(lambda: (lab.daemon._worker.in_progress or ("", 0.0))[0] == "rmdir of node n2")
             await peer.say(ordering.Lock(1, N1))
             await peer.report()
             free = lab.locks.exclusive(1)
-            assert free is not None, "its grant waits behind the rmdir"
+            assert free is not None, "the grant should wait behind the rmdir"
             free.close()
         while not isinstance((heard := await peer.hear())[0], ordering.Locked):
             pass
@@ -143,7 +141,7 @@ def test_a_lock_is_taken_at_once_and_never_before_what_waits_in_line(
     assert play(tmp_path, scene) == 0
 
 
-def test_a_daemon_that_is_replaced_does_not_wait_for_the_kernel_and_keeps_the_lock_of_what_it_changes(
+def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("o2cb_controld.runtime.daemon.LAST_CALL_SECONDS", 0.05)
@@ -170,7 +168,7 @@ def test_a_daemon_that_is_replaced_does_not_wait_for_the_kernel_and_keeps_the_lo
 
 
 @pytest.mark.parametrize("record", [b"LOCK", b"LOCK 1 2 x", b"HELLO", b"\xff" * 30, b"", b"LOCKED 1", b"STATUS 0 OK"])
-def test_what_is_no_word_for_us_is_answered_with_an_error(tmp_path: Path, record: bytes) -> None:
+def test_invalid_request_is_answered_with_einval(tmp_path: Path, record: bytes) -> None:
     async def scene(_: Lab, peer: Peer) -> None:
         await asyncio.get_running_loop().sock_sendall(peer.sock, encode(record))
         message, _got = await peer.hear()
@@ -180,7 +178,7 @@ def test_what_is_no_word_for_us_is_answered_with_an_error(tmp_path: Path, record
     assert play(tmp_path, scene) == 0
 
 
-def test_only_the_trusted_are_believed_and_anyone_may_look(tmp_path: Path) -> None:
+def test_untrusted_user_can_only_read_the_report(tmp_path: Path) -> None:
     async def scene(_: Lab, peer: Peer) -> None:
         for word in (ordering.Lock(1, N2), ordering.Unlocked(2), ordering.Cancel(1), client.Replace()):
             await peer.say(word)
@@ -195,11 +193,11 @@ def test_only_the_trusted_are_believed_and_anyone_may_look(tmp_path: Path) -> No
     assert play(tmp_path, scene, trusted=False) == -1
 
 
-def test_who_asks_for_reports_without_end_is_told_and_closed_and_delays_nobody(tmp_path: Path) -> None:
+def test_report_flood_is_refused_and_delays_no_other_client(tmp_path: Path) -> None:
     async def scene(lab: Lab, peer: Peer) -> None:
         table = lab.home / "mounts" / "mounts"
         table.parent.mkdir(exist_ok=True)
-        os.mkfifo(table)  # the first look waits for who writes it, and the others' questions come meanwhile
+        os.mkfifo(table)  # the first read blocks until it is written, while the other requests arrive
         greedy, crowd = Peer(lab.path), Peer(lab.path)
         for _ in range(MAX_WAITING + 1):
             await greedy.say(client.Report())
@@ -209,7 +207,7 @@ def test_who_asks_for_reports_without_end_is_told_and_closed_and_delays_nobody(t
         for _ in range(MAX_WAITING):
             await crowd.say(client.Report())
         assert (await peer.report()).violations == {"too_many_requests": 1}
-        assert lab.daemon._queries._queued, "the crowd still waits: connections take turns"
+        assert lab.daemon._queries._queued, "connections should take turns"
         os.close(os.open(table, os.O_WRONLY))
         for each in (greedy, crowd):
             each.close()
@@ -217,7 +215,7 @@ def test_who_asks_for_reports_without_end_is_told_and_closed_and_delays_nobody(t
     assert play(tmp_path, scene) == 0
 
 
-def test_replace_leaves_everything_standing(tmp_path: Path) -> None:
+def test_replace_leaves_nodes_and_links_in_the_kernel(tmp_path: Path) -> None:
     async def scene(lab: Lab, _: Peer) -> None:
         lab.kernel.create_region("prod", FS)
         lab.kernel.link("prod", FS, "n2")

@@ -66,14 +66,14 @@ def kernel(tmp_path):
     return kernel
 
 
-def test_time_outs_are_written_in_an_order_that_the_kernel_accepts(kernel):
+def test_timeouts_are_written_in_an_order_that_the_kernel_accepts(kernel):
     for idle, keepalive in ((90000, 60000), (6000, 1000)):
         wanted = {"idle_timeout_ms": idle, "keepalive_delay_ms": keepalive, "dead_threshold": idle // 100}
         write_timeouts(kernel, "prod", wanted)
         assert read_timeouts(kernel, "prod") == DEFAULTS | wanted
 
 
-def test_no_time_out_changes_under_a_heartbeat(kernel):
+def test_timeouts_are_not_changed_while_a_heartbeat_region_exists(kernel):
     kernel.create_region("prod", "A")
     write_timeouts(kernel, "prod", {"idle_timeout_ms": 9000, "dead_threshold": 9})
     assert read_timeouts(kernel, "prod") == DEFAULTS
@@ -87,7 +87,7 @@ def test_no_time_out_changes_under_a_heartbeat(kernel):
         ("classic", "dead_threshold = 2", "o2cb.dead_threshold"),
     ],
 )
-def test_time_outs_that_the_kernel_would_not_take_are_refused(driver, line, error):
+def test_timeouts_that_the_kernel_would_reject_are_refused(driver, line, error):
     with pytest.raises(ConfigError, match=f"line 4: .*{error}"):
         parse(f'engine.kind = "corosync"\nkernel.driver = "{driver}"\n[o2cb]\n{line}\n')
 
@@ -104,7 +104,7 @@ class Channel:
         pass
 
 
-def test_differences_last_only_as_long_as_their_peer():
+def test_timeout_mismatch_is_dropped_when_the_peer_leaves():
     async def scene():
         channel, entries, peer = Channel(), [], ChannelMember(2, 4711)
         watch = HeartbeatWatch(lambda: Sample((), DEFAULTS), {"dead_threshold": 9}, channel)

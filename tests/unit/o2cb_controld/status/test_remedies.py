@@ -1,4 +1,4 @@
-"""Whatever waits for a person says so: ACTION, exit code 2, and what to type. What passes by itself does not."""
+"""A wait that needs an operator gives ACTION, exit code 2 and a command. A transient wait does not."""
 
 from collections.abc import Callable
 
@@ -54,37 +54,37 @@ from tests.unit.node_scenes import (
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
 )
-def test_a_state_that_needs_a_person_says_so_and_what_to_do(scene: Callable[[], Node], words: str) -> None:
+def test_state_that_needs_an_operator_reports_action_and_a_remedy(scene: Callable[[], Node], words: str) -> None:
     node = scene()
     found = node.after(6.0)
     assert found[0].verdict is Verdict.ACTION, status(node.facts())
     assert exit_code(found) == 2
     told_to = [text for finding in found for key, text in finding.lines if key == "do"]
     assert any(words in text for text in told_to), status(node.facts())
-    assert Verdict.CHANGING not in {finding.verdict for finding in found}, "one thing, told twice"
+    assert Verdict.CHANGING not in {finding.verdict for finding in found}, "one problem is reported twice"
 
 
 @pytest.mark.parametrize("scene", [still_connected, a_dead_node_is_linked, changes_places], ids=lambda s: s.__name__)
-def test_what_passes_by_itself_asks_for_nobody(scene: Callable[[], Node]) -> None:
+def test_transient_state_is_reported_as_changing(scene: Callable[[], Node]) -> None:
     found = scene().after(6.0)
     assert {finding.verdict for finding in found} == {Verdict.CHANGING}
     assert exit_code(found) == 1
 
 
-def test_what_should_pass_and_does_not_needs_somebody_after_a_minute() -> None:
+def test_transient_state_needs_an_operator_after_a_minute() -> None:
     assert still_connected().after(59.0)[0].verdict is Verdict.CHANGING
     found = still_connected().after(66.0)
     assert found[0].verdict is Verdict.ACTION
     assert found[0].tells("dmesg")
 
 
-def test_a_restart_makes_room_for_another_cluster_and_a_replacement_would_not() -> None:
+def test_restart_clears_the_entries_of_another_cluster_but_replace_does_not() -> None:
     assert of_another_cluster().tell(told.Signal("SIGTERM")).standing is None
     assert of_another_cluster().tell(told.Replace()).standing
-    assert not of_another_cluster().state.totals.surprises, "it is no fault of the engine that it tells its members"
+    assert not of_another_cluster().state.totals.surprises, "the engine's membership event is not unexpected"
 
 
-def test_the_log_says_once_what_to_do() -> None:
+def test_remedy_is_logged_once() -> None:
     node = no_tree()
     node.after(20.0)
     (said,) = [cause for cause in node.logged if "; do: " in cause]
