@@ -1,4 +1,4 @@
-"""The engines that the suite runs on. An engine joins by a class like Sandbox and a line in ENGINES."""
+"""The engines that the suite runs on. To add one, write a class like Sandbox and list it in ENGINES."""
 
 import asyncio
 import ctypes
@@ -33,37 +33,37 @@ from tests.real.corosync.cluster import Cluster, Member, Settings
 
 
 class Engine(Protocol):
-    """A running cluster of three nodes, 1 to 3, and what can be done to it."""
+    """A running cluster of nodes 1 to 3, and the operations that tests perform on it."""
 
     def membership(self, node: int, listener: str) -> MembershipPort:
-        """A port, not started."""
+        """A membership port that is not started yet."""
 
     def channel(self, node: int, listener: str) -> ChannelPort:
-        """A port, not started."""
+        """A channel port that is not started yet."""
 
     def member(self, node: int) -> list[str]:
-        """The command that runs tests.engine.member on this node, but for its last arguments."""
+        """The command that runs tests.engine.member on this node, without its last arguments."""
 
     async def do(self, node: int, what: str) -> None:
-        """To an engine: start, stop (as SIGTERM), kill, restart (before the others miss it), hang, resume.
+        """Act on a node's engine: start, stop (like SIGTERM), kill, restart (unnoticed by others), hang or resume.
 
-        Returns when it is done; what comes of it shows in events.
+        Returns when the action is done. Its consequences show in events.
         """
 
     async def cut(self, *groups: list[int]) -> None:
-        """Part the network."""
+        """Partition the network."""
 
     async def heal(self) -> None:
-        """Join it again."""
+        """End the partition."""
 
     async def add(self, node: int, address: str) -> None:
-        """Take a node with this number into the configuration of all who run; it is called n with its number."""
+        """Add a node named n<number> to the configuration of all running nodes."""
 
     async def readdress(self, node: int, address: str) -> None:
-        """Give a node another address, in the configuration of all who run. Its own engine does not."""
+        """Change a node's address in the configuration of all running nodes. Its own engine is not running."""
 
     async def ask_shutdown(self, node: int, patience: float) -> bool:
-        """Put the question; whether the engine stopped."""
+        """Request a shutdown, and return whether the engine stopped."""
 
 
 class Sandbox:
@@ -111,11 +111,11 @@ CLONE_FS: Final = 0x200
 
 
 def enter(pid: int) -> Callable[[], None]:
-    """What moves the calling thread, and it alone, into the network, mounts and name of a process."""
+    """Return a function that moves the calling thread into the network, mount and UTS namespaces of a process."""
     libc = ctypes.CDLL(None, use_errno=True)
 
     def moved() -> None:
-        done = [libc.unshare(CLONE_FS)]  # a thread that shares its directory with others may not leave their mounts
+        done = [libc.unshare(CLONE_FS)]  # a thread that shares its directory cannot change mount namespace
         for kind in ("net", "uts", "mnt"):
             fd = os.open(f"/proc/{pid}/ns/{kind}", os.O_RDONLY | os.O_CLOEXEC)
             done.append(libc.setns(fd, 0))
@@ -127,9 +127,9 @@ def enter(pid: int) -> Callable[[], None]:
 
 
 class Corosync:
-    """Real corosync on three machines of namespaces. The ports are of this process; their threads go to the machines.
+    """Real corosync on three nodes in namespaces. The ports live in this process; their threads enter the nodes.
 
-    What a port does without its thread, hearing and sending, needs only what is open already.
+    Outside its thread a port only receives and sends, which needs only descriptors that are already open.
     """
 
     def __init__(self, cluster: Cluster) -> None:
@@ -145,13 +145,13 @@ class Corosync:
         return CorosyncChannel(listener, self.enter(node))
 
     def member(self, node: int) -> list[str]:
-        path = f"PYTHONPATH={Path.cwd()}"  # entering the mounts leaves this directory
+        path = f"PYTHONPATH={Path.cwd()}"  # entering the mount namespace changes the directory
         return [*self.cluster.prefix(node), "env", path, sys.executable, "-m", "tests.engine.member", "corosync"]
 
     async def do(self, node: int, what: str) -> None:
         word = {"hang": "pause"}.get(what, what)
         if what == "restart":
-            # A token so long that nobody misses the node, however slow this machine is.
+            # A token timeout so long that no node notices the restart, however slow this machine is.
             self.cluster.settings = replace(self.cluster.settings, token=20_000)
             self.cluster.configure()
             await asyncio.to_thread(self._reload)
@@ -175,8 +175,8 @@ class Corosync:
         await asyncio.to_thread(self.cluster.readdress, node, address)
 
     async def patience(self, node: int, seconds: float) -> None:
-        """How long a question for the shutdown waits for answers."""
-        # In corosync.conf it would be taken for text, and ignored.
+        """Set how long a shutdown request waits for answers."""
+        # In corosync.conf the value would be read as a string, and ignored.
         timeout = ("corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32", str(round(seconds * 1000)))
         done = await asyncio.to_thread(self.cluster.run, node, timeout)
         assert done.returncode == 0, done.stderr
@@ -202,7 +202,7 @@ async def corosync() -> AsyncIterator[Engine]:
 async def running_corosync(
     nodes: int, settings: Settings | None = None, *, start: bool = True
 ) -> AsyncIterator[Corosync]:
-    """Corosync on n1, n2, ..., which see each other unless they are not to be started yet; gone at the end."""
+    """Run corosync on n1, n2, ... for the duration of the block. If started, the nodes form one ring first."""
     if why := no_corosync():
         pytest.skip(why)
     with Cluster.up(nodes, settings, start=start) as cluster:
@@ -210,7 +210,7 @@ async def running_corosync(
 
 
 def no_corosync() -> str:
-    """Why there is no corosync for this suite; empty if there is."""
+    """Why this suite cannot use corosync here; empty if it can."""
     if os.geteuid() != 0:
         return "the ports' threads enter the namespaces of a node, which needs root"
     return f"no real corosync here: {why}" if (why := real.missing()) else ""
@@ -220,14 +220,14 @@ ENGINES: list[Callable[[], AbstractAsyncContextManager[Engine]]] = [sandbox, cor
 
 
 class Listeners:
-    """Opens ports on an engine, with an ear each; closes them at the end."""
+    """Opens ports on an engine, each with an event recorder, and closes them at the end."""
 
     def __init__(self, engine: Engine, stack: AsyncExitStack) -> None:
         self.engine = engine
         self._stack = stack
 
     async def membership(self, node: int, listener: str = "o2cb") -> tuple[MembershipPort, Ear[MembershipEvent]]:
-        """A listener that has had its first events."""
+        """A membership port that has received its initial events."""
         port, ear = self.engine.membership(node, listener), Ear[MembershipEvent]()
         await port.start(ear)
         self._stack.push_async_callback(port.close)
@@ -236,7 +236,7 @@ class Listeners:
         return port, ear
 
     async def channel(self, node: int, listener: str = "ocfs2") -> tuple[ChannelPort, Ear[ChannelEvent]]:
-        """A member of the channel that has had its first events."""
+        """A channel port that has received its initial events."""
         port, ear = self.engine.channel(node, listener), Ear[ChannelEvent]()
         await port.start(ear)
         self._stack.push_async_callback(port.close)
@@ -246,6 +246,6 @@ class Listeners:
 
 @asynccontextmanager
 async def listeners(make: Callable[[], AbstractAsyncContextManager[Engine]]) -> AsyncIterator[Listeners]:
-    """A fresh engine, and who listens to it."""
+    """A fresh engine, and a Listeners for it."""
     async with make() as engine, AsyncExitStack() as stack:
         yield Listeners(engine, stack)

@@ -1,4 +1,4 @@
-"""What a test hears from a port, and how it waits for it."""
+"""Records the events of a port, and waits for them."""
 
 import asyncio
 from collections.abc import Callable
@@ -9,7 +9,7 @@ PATIENCE = 30.0
 
 
 class Ear(Generic[E]):
-    """A sink that keeps what it was given."""
+    """A sink that records its events."""
 
     def __init__(self) -> None:
         self.events: list[E] = []
@@ -20,17 +20,17 @@ class Ear(Generic[E]):
         self._news.set()
 
     async def until(self, done: Callable[[list[E]], bool]) -> list[E]:
-        """Wait until that is true of what was heard since the last time; return and forget that."""
+        """Wait until the events since the last call satisfy the condition; return and clear them."""
         try:
             async with asyncio.timeout(PATIENCE):
                 while not done(self.events):
                     self._news.clear()
                     await self._news.wait()
         except TimeoutError:
-            raise AssertionError(f"this did not come; heard: {self.events}") from None
+            raise AssertionError(f"the expected event did not arrive; received: {self.events}") from None
         heard, self.events = self.events, []
         return heard
 
     async def last(self, event: E) -> list[E]:
-        """Wait until that event comes."""
+        """Wait for this event."""
         return await self.until(lambda heard: event in heard)

@@ -1,4 +1,4 @@
-"""A real hub process on a temporary home, for any test that needs an engine."""
+"""A real hub process in a temporary directory, for any test that needs an engine."""
 
 import asyncio
 import json
@@ -19,11 +19,11 @@ PATIENCE = 30.0
 
 @dataclass(frozen=True, slots=True)
 class RunningHub:
-    """A hub that runs.
+    """A running hub.
 
     Attributes:
         home: its directory.
-        process: itself.
+        process: the hub process.
     """
 
     home: Path
@@ -35,16 +35,16 @@ class RunningHub:
         return str(self.home / "hub.sock")
 
     async def ask(self, op: str, **fields: object) -> Json:
-        """Say a control word without blocking the loop."""
+        """Send a control request without blocking the loop."""
         return await asyncio.to_thread(ask, self.home / "hub.sock", op, patience=PATIENCE, **fields)
 
     def history(self) -> list[Json]:
-        """What the hub wrote down so far."""
+        """The hub's history so far."""
         return [json.loads(line) for line in (self.home / "hub.jsonl").read_bytes().splitlines()]
 
 
 async def start_hub(home: Path) -> RunningHub:
-    """Start a hub on a home that has its plan, and wait until it answers."""
+    """Start a hub in a directory that has a plan, and wait until it answers."""
     command = (sys.executable, "-m", "libo2cb.sandbox.hub", "--home", str(home))
     hub = RunningHub(home, await asyncio.create_subprocess_exec(*command))
     async with asyncio.timeout(PATIENCE):
@@ -52,7 +52,7 @@ async def start_hub(home: Path) -> RunningHub:
             try:
                 await hub.ask("status")
             except HubUnreachable:
-                assert hub.process.returncode is None, "the hub ended"
+                assert hub.process.returncode is None, "the hub exited"
                 await asyncio.sleep(0.01)
             else:
                 return hub
@@ -62,7 +62,7 @@ async def start_hub(home: Path) -> RunningHub:
 async def running_hub(
     nodes: int = 3, *, seed: int = 0, two_node: bool = False, engines: bool = True
 ) -> AsyncIterator[RunningHub]:
-    """A hub with n1, n2, ..., whose engines run, or do not yet; gone with its home at the end."""
+    """A hub with nodes n1, n2, ..., with their engines running or not. Its directory is removed at the end."""
     # pytest's own directories are too long for a Unix socket's name.
     home = Path(tempfile.mkdtemp(prefix="hub"))
     try:

@@ -1,8 +1,8 @@
-"""A process on a channel, to be killed: `python -m tests.engine.member ENGINE [HUB NODE] LISTENER WORD`.
+"""A channel member for tests to kill: `python -m tests.engine.member ENGINE [HUB NODE] LISTENER WORD`.
 
-ENGINE is sandbox, with its hub and the node's name; o2cb, with its directory and the node's number; or corosync, that
-of the machine it runs on. It says WORD on the channel as soon as it is on it, prints "joined", and then hears without
-end. On o2cb a thread writes the message, so there it prints only once that has been delivered.
+ENGINE is sandbox, with its hub and the node's name; o2cb, with its directory and the node's number; or corosync, for
+the local one. It sends WORD as soon as it has joined, prints "joined", and then receives forever. On o2cb a thread
+writes the message, so it prints only after the delivery.
 """
 
 import asyncio

@@ -27,7 +27,7 @@ BLOCK = 4096
 
 
 def put(directory: Path, **files: object) -> None:
-    """Replace files in one step each, as a reader of the kernel's attributes never sees half of one."""
+    """Replace each file atomically, because a reader of kernel attributes never sees half a value."""
     directory.mkdir(parents=True, exist_ok=True)
     for name, content in files.items():
         (directory / ".new").write_text(f"{content}\n")
@@ -73,7 +73,7 @@ class Kernels:
             draft.rename(entry)
 
     def add_region(self, name: str, device: str) -> None:
-        """A region in which all nodes beat."""
+        """Add a region in which all nodes heartbeat."""
         (self.place / device).write_bytes(bytes(10 * BLOCK))
         for node in self.numbers:
             put(self.root(node) / "dev")

@@ -44,7 +44,7 @@ async def channel(engine: Corosync, node: int = 1) -> AsyncIterator[tuple[Corosy
 
 @asynccontextmanager
 async def hung(engine: Corosync, node: int = 1) -> AsyncIterator[None]:
-    """Corosync is stopped within. Should something wait for it, it goes on after a while, and the test has failed."""
+    """Suspend corosync during the block. If something waits for it, it is resumed later and the test fails."""
     rescued = threading.Event()
 
     def rescue() -> None:
@@ -60,7 +60,7 @@ async def hung(engine: Corosync, node: int = 1) -> AsyncIterator[None]:
         alarm.cancel()
         with contextlib.suppress(AssertionError):  # the test has killed it
             await engine.do(node, "resume")
-    assert not rescued.is_set(), "something waited for a corosync that hangs"
+    assert not rescued.is_set(), "something blocked on the hung corosync"
 
 
 def descriptors() -> int:

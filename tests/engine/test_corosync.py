@@ -1,4 +1,4 @@
-"""What only real corosync shows: its end, its silence, its reloads; and that none of it blocks the loop."""
+"""Behaviour with real corosync: exits, hangs and reloads, none of which may block the event loop."""
 
 import asyncio
 import ctypes
@@ -56,43 +56,43 @@ async def go_away_and_come_back(times: int) -> None:
             assert [type(e) for e in await ear.until(has(EngineDown))] == [EngineDown]
             assert [type(e) for e in await members.until(has(ChannelDown))] == [ChannelDown]
             port.send(b"lost")
-            # A corosync that is killed leaves its own memory behind.
+            # A killed corosync leaves its shared memory behind.
             engine.cluster.run(1, ("sh", "-c", "rm -rf /dev/shm/qb-*"))
             await engine.do(1, "start")
             heard = await ear.until(has(Members))
-            assert isinstance(heard[0], EngineUp), "nothing comes before it, and down was said once"
+            assert isinstance(heard[0], EngineUp), "EngineUp must come first, after a single EngineDown"
             await members.until(lambda e: {ChannelMembers, ChannelRing} <= {type(x) for x in e})
             port.send(b"word")
             await members.last(Delivered(ChannelMember(1, os.getpid()), b"word"))
             counts.append((descriptors(), len(workers())))
-        assert len(set(counts[1:])) == 1, f"descriptors and threads stay as many: {counts}"
+        assert len(set(counts[1:])) == 1, f"descriptors or threads leak: {counts}"
 
 
-def test_corosync_goes_away_and_comes_back_without_a_leak() -> None:
+def test_corosync_restarts_leak_nothing() -> None:
     asyncio.run(go_away_and_come_back(6))
 
 
 @pytest.mark.apart
-def test_corosync_goes_away_and_comes_back_200_times_without_a_leak() -> None:
+def test_200_corosync_restarts_leak_nothing() -> None:
     asyncio.run(go_away_and_come_back(200))
 
 
-def test_nothing_wakes_up_at_rest() -> None:
+def test_idle_ports_do_not_wake_up() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine), channel(engine):
             threads = workers()
             assert len(threads) == 2
-            for _ in range(10):  # a thread may only now be on its way to sleep
+            for _ in range(10):  # a thread may be just about to sleep
                 before = [switches(t) for t in threads]
                 await asyncio.sleep(1.5)
                 if [switches(t) for t in threads] == before:
                     return
-            pytest.fail("the threads wake up again and again")
+            pytest.fail("the threads keep waking up")
 
     asyncio.run(run())
 
 
-def test_while_corosync_hangs_nothing_waits_for_it_and_close_ends() -> None:
+def test_hung_corosync_blocks_neither_the_loop_nor_close() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (quorum, _), channel(engine) as (port, ear):
             async with hung(engine):
@@ -106,16 +106,16 @@ def test_while_corosync_hangs_nothing_waits_for_it_and_close_ends() -> None:
                 async with asyncio.timeout(PATIENCE - 5):
                     await asyncio.gather(quorum.close(), port.close(), late.close())
                 assert unheard.events == []
-                assert len(workers()) == 3, "each waits on its one thread"
+                assert len(workers()) == 3, "each port should block on a single thread"
             for thread in workers():
                 await asyncio.to_thread(thread.join, PATIENCE)
-            assert workers() == [], "and ends with corosync's silence"
-            assert ear.events == [], "nothing is told after close"
+            assert workers() == [], "the threads should exit when corosync resumes"
+            assert ear.events == [], "no event may follow close"
 
     asyncio.run(run())
 
 
-def test_what_was_sent_while_corosync_hung_goes_out_in_order() -> None:
+def test_messages_sent_during_a_hang_are_delivered_in_order() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, channel(engine) as (port, ear):
             payloads = [b"%d " % i + b"x" * 4096 for i in range(3000)]
@@ -123,7 +123,7 @@ def test_what_was_sent_while_corosync_hung_goes_out_in_order() -> None:
                 for payload in payloads:
                     port.send(payload)
                 assert port._link is not None
-                assert port._link._unsent, "more than corosync's own buffer takes"
+                assert port._link._unsent, "the test must send more than corosync's buffer holds"
                 await asyncio.sleep(0)
             heard = await ear.until(lambda e: len([x for x in e if isinstance(x, Delivered)]) == len(payloads))
             assert [e.payload for e in heard if isinstance(e, Delivered)] == payloads
@@ -131,7 +131,7 @@ def test_what_was_sent_while_corosync_hung_goes_out_in_order() -> None:
     asyncio.run(run())
 
 
-def test_a_corosync_that_takes_nothing_loses_the_channel_and_gets_it_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_channel_goes_down_and_rejoins_when_corosync_accepts_no_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(channel_module, "MAX_UNSENT", 1 << 20)
 
     async def run() -> None:
@@ -151,7 +151,7 @@ def test_a_corosync_that_takes_nothing_loses_the_channel_and_gets_it_back(monkey
     asyncio.run(run())
 
 
-def test_a_corosync_that_admits_nobody_is_said_to_be_silent_and_is_not_waited_for_when_killed(
+def test_unresponsive_corosync_is_reported_and_reconnected_after_a_kill(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(session_module, "CONNECT_SECONDS", 0.05)
@@ -174,7 +174,7 @@ def test_a_corosync_that_admits_nobody_is_said_to_be_silent_and_is_not_waited_fo
     asyncio.run(run())
 
 
-def test_a_leave_comes_after_all_that_was_sent() -> None:
+def test_leave_is_delivered_after_all_sent_messages() -> None:
     async def run() -> None:
         async with running_corosync(2) as engine, channel(engine, 2) as (_, ear), channel(engine, 1) as (port, _other):
             await ear.until(has(ChannelMembers))
@@ -192,7 +192,7 @@ def me(node: int) -> ChannelMember:
     return ChannelMember(node, os.getpid())
 
 
-def test_a_broken_file_changes_nothing_and_a_good_one_is_read_after_it() -> None:
+def test_invalid_reload_changes_nothing_and_the_next_valid_one_is_read() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):
             cluster = engine.cluster
@@ -206,14 +206,14 @@ def test_a_broken_file_changes_nothing_and_a_good_one_is_read_after_it() -> None
             assert cluster.reload(1).returncode == 0
             heard = await ear.until(has(Configured))
             now = [e for e in heard if isinstance(e, Configured)]
-            assert len(now) == 1, "reloads that change nothing are no news"
+            assert len(now) == 1, "a reload without changes must not be reported"
             assert [n.number for n in now[0].nodes] == [1, 2]
 
     asyncio.run(run())
 
 
-def test_a_reload_that_cannot_be_read_at_once_is_read_again() -> None:
-    """Reload after reload: what is told last is what was read last, whatever came between the keys of one reading."""
+def test_rapid_reloads_never_yield_a_mixed_configuration() -> None:
+    """The last event shows the last reload, even if others happened while the keys were being read."""
 
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):
@@ -224,12 +224,12 @@ def test_a_reload_that_cannot_be_read_at_once_is_read_again() -> None:
                 assert cluster.reload(1).returncode == 0
             last = await ear.until(lambda e: any(isinstance(x, Configured) and len(x.nodes) == 20 for x in e))
             sizes = [len(e.nodes) for e in last if isinstance(e, Configured)]
-            assert set(sizes) <= {40, 2, 30, 3, 20}, "never half of two"
+            assert set(sizes) <= {40, 2, 30, 3, 20}, "a configuration mixes two reloads"
 
     asyncio.run(run())
 
 
-def test_two_nodes_with_quorum_each() -> None:
+def test_two_node_flag_is_reported_and_cleared_by_a_third_node() -> None:
     async def run() -> None:
         async with running_corosync(2, Settings(two_node=True)) as engine:
             port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
@@ -241,7 +241,7 @@ def test_two_nodes_with_quorum_each() -> None:
             last = (await ear.until(has(Members)))[-1]
             assert isinstance(last, Members)
             assert (last.members, last.quorate) == ((1,), True)
-            # With a third node it is no longer so.
+            # A third node turns two_node off.
             cluster = engine.cluster
             cluster.settings = replace(cluster.settings, two_node=False)
             cluster.configure((*cluster.members, Member.of(3)))
@@ -254,7 +254,7 @@ def test_two_nodes_with_quorum_each() -> None:
     asyncio.run(run())
 
 
-def test_without_a_quorum_provider_there_is_no_engine_and_what_to_write_is_said() -> None:
+def test_missing_quorum_provider_is_reported_with_the_setting_to_add() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
             file = engine.cluster.seats[1].directory / "etc" / "corosync.conf"
@@ -263,7 +263,7 @@ def test_without_a_quorum_provider_there_is_no_engine_and_what_to_write_is_said(
             await engine.do(1, "start")
             port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
             await port.start(ear)
-            # Before it has started, "it does not run" is said, too.
+            # Until corosync has started, the port also reports that it is not running.
             heard = await ear.until(lambda e: any(isinstance(x, EngineDown) and "CS_ERR" not in x.reason for x in e))
             down = heard[-1]
             assert isinstance(down, EngineDown)
@@ -275,11 +275,11 @@ def test_without_a_quorum_provider_there_is_no_engine_and_what_to_write_is_said(
 
 
 @pytest.mark.skipif(platform.machine() not in SETRESUID, reason="the number of setresuid(2) is not known here")
-def test_who_is_not_admitted_is_told_where_to_write_his_name() -> None:
+def test_access_denied_is_reported_with_a_hint_at_uidgid() -> None:
     def nobody(enter: Callable[[], None]) -> Callable[[], None]:
         def entered() -> None:
             enter()
-            # The system calls themselves: this thread alone becomes nobody.
+            # Raw system calls, so that only this thread becomes nobody.
             for call in (SETRESGID, SETRESUID):
                 assert ctypes.CDLL(None).syscall(call[platform.machine()], 65534, 65534, 65534) == 0
 
@@ -298,7 +298,7 @@ def test_who_is_not_admitted_is_told_where_to_write_his_name() -> None:
     asyncio.run(run())
 
 
-def test_a_node_that_is_one_too_many_does_not_join_until_there_is_a_seat(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_does_not_join_while_the_ring_is_too_large(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
             with monkeypatch.context() as few:
@@ -316,8 +316,8 @@ def test_a_node_that_is_one_too_many_does_not_join_until_there_is_a_seat(monkeyp
     asyncio.run(run())
 
 
-def test_over_sockets_it_is_the_same() -> None:
-    """Corosync may be told to use sockets in place of shared memory (system.qb_ipc_type)."""
+def test_ports_work_with_socket_ipc() -> None:
+    """Corosync can be configured to use sockets instead of shared memory (system.qb_ipc_type)."""
 
     async def run() -> None:
         settings = Settings(system=("qb_ipc_type: socket",))
@@ -346,10 +346,10 @@ def test_over_sockets_it_is_the_same() -> None:
     asyncio.run(run())
 
 
-def test_a_stop_in_any_case_asks_nobody_and_is_the_reason() -> None:
+def test_forced_shutdown_asks_nobody_and_is_given_as_the_reason() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):
-            # Whoever says nothing would be waited for longer than this test waits.
+            # corosync would wait for a missing answer longer than this test does.
             await engine.patience(1, 120)
             done = await asyncio.to_thread(engine.cluster.run, 1, ("corosync-cfgtool", "-H", "--force"))
             assert done.returncode == 0
@@ -361,7 +361,7 @@ def test_a_stop_in_any_case_asks_nobody_and_is_the_reason() -> None:
     asyncio.run(run())
 
 
-def test_a_sink_that_raises_is_reported_and_its_port_is_silent() -> None:
+def test_exception_in_a_sink_is_reported_and_stops_its_events() -> None:
     async def run() -> None:
         reports: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reports.put_nowait(context))
@@ -384,8 +384,8 @@ def test_a_sink_that_raises_is_reported_and_its_port_is_silent() -> None:
     asyncio.run(run())
 
 
-def test_what_cannot_be_dealt_with_is_reported_and_the_port_connects_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A port that fell silent would leave its daemon with the membership of that moment for ever."""
+def test_internal_error_is_reported_and_the_port_reconnects(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A port that stopped silently would leave its daemon with a stale membership forever."""
 
     async def run() -> None:
         reports: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
@@ -403,7 +403,7 @@ def test_what_cannot_be_dealt_with_is_reported_and_the_port_connects_again(monke
             assert {EngineUp, Members} <= {type(e) for e in heard}
             assert isinstance(heard[-1], Members)
             assert heard[-1].members == (1,)
-            # The same for what fails beside the hearing: the reading of the configuration.
+            # Likewise for an error outside dispatch, while the configuration is read.
             with monkeypatch.context() as patch:
                 patch.setattr(nodelist, "read", _fails)
                 await engine.add(3, "10.99.0.3")
@@ -420,7 +420,7 @@ def _fails(*_: object, **__: object) -> None:
     raise ZeroDivisionError
 
 
-def test_a_process_without_descriptors_says_so_and_connects_when_it_has_some(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_descriptor_shortage_is_reported_and_the_port_connects_later(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
             port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
@@ -433,7 +433,7 @@ def test_a_process_without_descriptors_says_so_and_connects_when_it_has_some(mon
                 assert down.reason.startswith("this process cannot connect to corosync: Too many open files; let ")
             await ear.until(has(Members))
             await port.close()
-            assert descriptors() <= before + 1  # the loop's own
+            assert descriptors() <= before + 1  # the event loop's descriptor
 
     asyncio.run(run())
 
@@ -442,7 +442,7 @@ def _no_descriptor(_fd: int) -> int:
     raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
 
-def test_where_only_one_of_three_services_connects_nothing_is_left_open_and_all_is_tried_again() -> None:
+def test_partial_connection_is_closed_and_retried() -> None:
     """Each connection takes 3 MB of /dev/shm, and there is room for one."""
 
     async def run() -> None:
@@ -458,7 +458,7 @@ def test_where_only_one_of_three_services_connects_nothing_is_left_open_and_all_
             await room(engine, "1g")
             await ear.until(has(Members))
             await port.close()
-            assert descriptors() <= before + 1  # the loop's own
+            assert descriptors() <= before + 1  # the event loop's descriptor
 
     async def room(engine: Corosync, size: str) -> None:
         remount = f"mount -o remount,size={size} /dev/shm"
@@ -468,8 +468,8 @@ def test_where_only_one_of_three_services_connects_nothing_is_left_open_and_all_
     asyncio.run(run())
 
 
-def test_a_node_is_put_out_for_a_reason_of_any_length() -> None:
-    """Corosync takes 255 bytes; what a daemon has to say of a garbled message may be longer."""
+def test_eviction_works_with_a_reason_of_any_length() -> None:
+    """Corosync accepts 255 bytes, and a daemon's description of a garbled message may be longer."""
 
     async def run() -> None:
         async with running_corosync(2) as engine, membership(engine) as (port, ear):
@@ -482,7 +482,7 @@ def test_a_node_is_put_out_for_a_reason_of_any_length() -> None:
     asyncio.run(run())
 
 
-def test_a_port_starts_once_and_may_close_without() -> None:
+def test_port_starts_only_once_and_can_be_closed_unstarted() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (port, _):
             with pytest.raises(RuntimeError, match="already been started"):

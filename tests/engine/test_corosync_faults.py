@@ -1,4 +1,4 @@
-"""What a healthy corosync answers is not taken for its loss, and its libraries keep nothing and take nothing away."""
+"""Transient errors are not mistaken for a loss of corosync, and its libraries leak and close nothing."""
 
 import asyncio
 import os
@@ -21,17 +21,17 @@ from tests.shortage import no_descriptors
 pytestmark = pytest.mark.slow
 
 
-# What a reload changes under a reader.
+# Reloads during a read.
 
 
 def names(heard: list[MembershipEvent]) -> list[str]:
-    """The nodes' names, as they were told last."""
+    """The node names in the latest event."""
     told = [[node.name for node in event.nodes] for event in heard if isinstance(event, Configured)]
     return told[-1] if told else []
 
 
-def test_a_value_that_grows_while_it_is_read_is_no_loss_of_corosync(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two reloads in a row: the second comes between the question for a key's size and the one for its value."""
+def test_value_that_grows_while_it_is_read_keeps_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Two reloads in a row: the second falls between reading a key's size and reading its value."""
 
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear), channel(engine) as (_, group):
@@ -51,7 +51,7 @@ def test_a_value_that_grows_while_it_is_read_is_no_loss_of_corosync(monkeypatch:
 
 
 def meanwhile(monkeypatch: pytest.MonkeyPatch, key: str, do: Callable[[], None]) -> None:
-    """Do something once, when a reading of cmap has come to a key, and before it asks for the value."""
+    """Run an action once, just before the value of this cmap key is read."""
     ask = libraries.retry_for_code
     done: list[str] = []
 
@@ -66,10 +66,8 @@ def meanwhile(monkeypatch: pytest.MonkeyPatch, key: str, do: Callable[[], None])
 
 
 @pytest.mark.parametrize("error", [6, 8])
-def test_a_configuration_that_is_not_told_is_asked_for_again_and_nobody_stops(
-    monkeypatch: pytest.MonkeyPatch, error: int
-) -> None:
-    """Corosync is busy for longer than a call is made again, or has no memory for the answer."""
+def test_failed_configuration_read_is_retried_without_engine_down(monkeypatch: pytest.MonkeyPatch, error: int) -> None:
+    """Corosync is busy for longer than a call is retried, or has no memory for the answer."""
     monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 
     async def run() -> None:
@@ -78,7 +76,7 @@ def test_a_configuration_that_is_not_told_is_asked_for_again_and_nobody_stops(
                 patch.setattr(handles, "retry_for_code", lambda *_: error)
                 await engine.add(2, "10.99.0.2")
                 (told,) = [e for e in await ear.until(has(Configured)) if isinstance(e, Configured)]
-                assert [n.name for n in told.nodes] == ["n1"], "as before"
+                assert [n.name for n in told.nodes] == ["n1"], "the old configuration should remain"
                 assert "cannot read corosync's configuration" in told.notes[-1]
             heard = await ear.until(lambda heard: names(heard) == ["n1", "n2"])
             assert [e.notes for e in heard if isinstance(e, Configured)][-1] == ()
@@ -87,13 +85,13 @@ def test_a_configuration_that_is_not_told_is_asked_for_again_and_nobody_stops(
     asyncio.run(run())
 
 
-# What the libraries keep.
+# Leaks in the libraries.
 
 
-def test_an_answer_to_a_shutdown_keeps_nothing_and_is_no_veto_of_the_next() -> None:
+def test_shutdown_answer_leaks_nothing_and_does_not_veto_the_next_request() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
-            # Silence would be waited for longer than this test waits.
+            # corosync would wait for a missing answer longer than this test does.
             await engine.patience(1, 120)
             async with membership(engine) as (port, ear):
                 await refused(engine, port, ear)
@@ -119,8 +117,8 @@ def test_an_answer_to_a_shutdown_keeps_nothing_and_is_no_veto_of_the_next() -> N
     asyncio.run(run())
 
 
-def test_a_restart_of_corosync_by_its_unit_keeps_nothing_here() -> None:
-    """`systemctl restart corosync` says that it stops in any case, and that is answered as well."""
+def test_restart_of_the_corosync_unit_leaks_nothing() -> None:
+    """`systemctl restart corosync` announces a forced shutdown, which is answered too."""
 
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):
@@ -141,33 +139,33 @@ def test_a_restart_of_corosync_by_its_unit_keeps_nothing_here() -> None:
 
 
 def mapped() -> int:
-    """Pieces of the libraries' shared memory in this process, also of connections that have ended."""
+    """The libraries' shared memory mappings in this process, including those of closed connections."""
     return Path("/proc/self/maps").read_text().count("/qb-")
 
 
 def connections(engine: Corosync) -> int:
-    """Connections of which corosync has shared memory."""
+    """The number of connections for which corosync has shared memory."""
     listed = engine.cluster.run(1, ("sh", "-c", "ls -d /dev/shm/qb-*-*-*-*"))
     return len(listed.stdout.split())
 
 
-# What they take away.
+# Descriptors that the libraries close.
 
 
-def test_without_descriptors_a_port_says_so_and_closes_nothing_of_others() -> None:
+def test_descriptor_shortage_is_reported_and_closes_no_foreign_descriptor() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine, membership(engine) as (_, ear):
             with no_descriptors():
                 first = os.fstat(0)
                 await engine.do(1, "kill")
                 heard = await ear.until(lambda heard: len(heard) == 2)
-                await asyncio.sleep(0.2)  # it tries again and again
+                await asyncio.sleep(0.2)  # it keeps retrying
                 assert (os.fstat(0).st_dev, os.fstat(0).st_ino) == (first.st_dev, first.st_ino)
             assert isinstance(heard[-1], EngineDown)
             assert "cannot connect to corosync: Too many open files; let this process open more" in heard[-1].reason
             (down,) = await ear.until(bool)
             assert isinstance(down, EngineDown)
-            assert "corosync is not running" in down.reason, "what is told last is what is to be mended"
+            assert "corosync is not running" in down.reason, "the latest reason should be the current problem"
             await engine.do(1, "start")
             await ear.until(has(Members))
 

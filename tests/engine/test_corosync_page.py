@@ -1,4 +1,4 @@
-"""What docs/corosync.md says of the four libraries, as one program on node n1 of three."""
+"""Checks what docs/corosync.md says about the four libraries, with one program on n1 of three nodes."""
 
 import os
 import subprocess
@@ -91,7 +91,7 @@ True 0
 """
 
 
-def test_the_libraries_answer_as_the_page_says() -> None:
+def test_libraries_behave_as_documented() -> None:
     if why := no_corosync():
         pytest.skip(why)
     with Cluster.up(3) as cluster:

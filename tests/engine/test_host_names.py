@@ -1,4 +1,4 @@
-"""Nodes that corosync's nodelist knows by host names: at which addresses they stand."""
+"""The addresses of nodes that corosync's nodelist gives by host name."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,7 +21,7 @@ LOCALHOST: Final = "127.0.0.1 localhost\n"
 
 @asynccontextmanager
 async def by_host_name(monkeypatch: pytest.MonkeyPatch, hosts: str) -> AsyncIterator[tuple[Corosync, Path]]:
-    """Corosync on n1, which it knows as db1, with db2 beside it in the nodelist; and /etc/hosts there, once it runs."""
+    """Corosync on n1 with db1 (itself) and db2 in the nodelist, and the node's /etc/hosts."""
     monkeypatch.setattr(Member, "of", classmethod(lambda cls, n: cls(n, f"n{n}", (f"fd00::{n}", f"10.99.0.{n}"))))
     async with running_corosync(1, start=False) as engine:
         cluster = engine.cluster
@@ -41,7 +41,7 @@ async def first(ear: Ear[MembershipEvent], kind: type[E]) -> E:
     )
 
 
-def test_a_host_name_that_nobody_knew_is_asked_for_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresolved_host_name_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 
     async def run() -> None:
@@ -60,11 +60,11 @@ def test_a_host_name_that_nobody_knew_is_asked_for_again(monkeypatch: pytest.Mon
     asyncio.run(run())
 
 
-def test_a_node_stands_at_the_address_at_which_corosync_meets_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_address_that_corosync_uses_wins_over_the_hosts_file(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         four = f"{LOCALHOST}10.99.0.1 db1\n10.99.0.2 db2\n"
         async with by_host_name(monkeypatch, four) as (engine, hosts):
-            hosts.write_text(f"{LOCALHOST}127.0.1.1 db1\n10.99.0.77 db2\n")  # other words than corosync had
+            hosts.write_text(f"{LOCALHOST}127.0.1.1 db1\n10.99.0.77 db2\n")  # not what corosync resolved
             port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
             await port.start(ear)
             assert [(n.address, n.unreached) for n in (await first(ear, EngineUp)).nodes] == [
@@ -76,7 +76,7 @@ def test_a_node_stands_at_the_address_at_which_corosync_meets_the_others(monkeyp
     asyncio.run(run())
 
 
-def test_the_own_name_at_a_loopback_address_is_passed_over_or_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_own_name_on_a_loopback_address_is_skipped_or_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     """As Debian's installer writes it."""
     monkeypatch.setattr(membership_module, "RETRY_SECONDS", 0.05)
 

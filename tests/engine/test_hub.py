@@ -1,4 +1,4 @@
-"""The hub: the skew that it makes, the orders that it keeps, its history, and clients that do not behave."""
+"""The hub: its skew, delivery order and history, and misbehaving clients."""
 
 import asyncio
 import json
@@ -26,7 +26,7 @@ async def membership(hub: RunningHub, node: str, listener: str) -> tuple[Sandbox
 
 
 async def shake(hub: RunningHub, times: int, *ears: Ear[MembershipEvent]) -> None:
-    """Cut n3 off and heal, again and again; each time all hear of it."""
+    """Repeatedly partition n3 and heal, and wait each time until all listeners have the event."""
     for _ in range(times):
         await hub.ask("cut", groups=[["n3"]])
         for ear in ears:
@@ -37,7 +37,7 @@ async def shake(hub: RunningHub, times: int, *ears: Ear[MembershipEvent]) -> Non
 
 
 def firsts(hub: RunningHub) -> list[str]:
-    """Which listener of n1 heard first of each ring that both heard of, after their beginning."""
+    """For each later ring that both listeners of n1 received, the one that received it first."""
     heard: dict[str, list[str]] = {}
     for line in hub.history():
         if line["op"] == "deliver" and line["node"] == 1 and line["kind"] == "Members":
@@ -60,11 +60,11 @@ def test_the_skew_is_seeded_or_forced(order: tuple[str, ...]) -> None:
     asyncio.run(run())
 
 
-def test_an_order_waits_until_the_first_has_dealt_with_it() -> None:
+def test_forced_order_waits_for_the_first_listeners_acknowledgement() -> None:
     async def run() -> None:
         async with running_hub(3) as hub:
             port, ear = await membership(hub, "n1", B)
-            # A raw listener, which reads and does not acknowledge: it is still busy with what it was told.
+            # A raw listener that reads but does not acknowledge, as if it were still busy with the event.
             reader, writer = await asyncio.open_unix_connection(hub.path)
             writer.write(encode({"op": "listen", "node": "n1", "listener": A}))
             seen: list[Json] = [decode(await reader.readline()) for _ in range(2)]
@@ -73,7 +73,7 @@ def test_an_order_waits_until_the_first_has_dealt_with_it() -> None:
             await hub.ask("engine", node="n3", do="kill")
             seen.append(decode(await reader.readline()))
             assert seen[-1]["members"] == [1, 2]
-            for _ in range(20):  # each lets the hub look again at who may hear what
+            for _ in range(20):  # each request makes the hub reconsider its deliveries
                 await hub.ask("order", node="n1", listeners=[A, B])
             acked = len(hub.history())
             assert ear.events == []
@@ -113,7 +113,7 @@ def test_a_held_stream_delivers_nothing_until_it_is_released() -> None:
     asyncio.run(run())
 
 
-def test_a_client_that_does_not_read_is_dropped_and_hurts_nobody() -> None:
+def test_client_that_does_not_read_is_dropped_without_affecting_others() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
             port, ear = SandboxChannel(hub.path, "n1", B), Ear[ChannelEvent]()
@@ -149,7 +149,7 @@ def test_a_client_that_does_not_read_is_dropped_and_hurts_nobody() -> None:
         (b"x" * (MAX_LINE + 1), "at most"),
     ],
 )
-def test_whatever_a_client_says_is_answered(said: bytes, answer: str) -> None:
+def test_invalid_request_gets_an_error_reply(said: bytes, answer: str) -> None:
     async def run() -> None:
         async with running_hub(2, engines=False) as hub:
             reader, writer = await asyncio.open_unix_connection(hub.path)
@@ -165,7 +165,7 @@ def test_whatever_a_client_says_is_answered(said: bytes, answer: str) -> None:
     asyncio.run(run())
 
 
-def test_a_last_word_is_read_although_its_sender_can_be_told_nothing_more() -> None:
+def test_final_message_is_read_although_writing_to_its_sender_fails() -> None:
     async def run() -> None:
         heard: list[object] = []
         over = asyncio.Event()
@@ -178,14 +178,14 @@ def test_a_last_word_is_read_although_its_sender_can_be_told_nothing_more() -> N
         await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, ours)
         with theirs:
             theirs.sendall(encode({"op": "last"}))
-        connection.say({"event": "refused by the kernel"})  # before the loop has looked for anything to read
+        connection.say({"event": "refused by the kernel"})  # before the loop has polled for input
         await asyncio.wait_for(over.wait(), 30)
         assert heard == [{"op": "last"}]
 
     asyncio.run(run())
 
 
-def test_a_second_process_of_a_name_is_refused_and_comes_in_when_the_first_has_gone() -> None:
+def test_duplicate_listener_is_refused_until_the_first_has_gone() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
             first, _ = await membership(hub, "n1", A)
@@ -195,13 +195,13 @@ def test_a_second_process_of_a_name_is_refused_and_comes_in_when_the_first_has_g
             assert isinstance(event, EngineDown)
             assert "already" in event.reason
             await first.close()
-            assert isinstance((await ear.until(bool))[0], EngineUp), "nothing comes before it"
+            assert isinstance((await ear.until(bool))[0], EngineUp), "EngineUp must come first"
             await second.close()
 
     asyncio.run(run())
 
 
-def test_without_a_hub_a_port_is_down_once_and_comes_up_by_itself() -> None:
+def test_port_reports_a_missing_hub_once_and_reconnects() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
             port, ear = await membership(hub, "n1", A)
@@ -218,7 +218,7 @@ def test_without_a_hub_a_port_is_down_once_and_comes_up_by_itself() -> None:
                 heard = await ear.until(lambda events: any(isinstance(e, Members) for e in events))
                 assert isinstance(heard[0], EngineUp)
                 assert (await again.ask("status"))["nodes"][1]["engine"] == "down"
-                assert other.events == [], "down is said once"
+                assert other.events == [], "EngineDown must be reported only once"
             finally:
                 again.process.kill()
                 await again.process.wait()
@@ -228,7 +228,7 @@ def test_without_a_hub_a_port_is_down_once_and_comes_up_by_itself() -> None:
     asyncio.run(run())
 
 
-def test_the_history_tells_what_happened_and_the_plan_keeps_the_configuration() -> None:
+def test_history_records_events_and_the_plan_stores_the_configuration() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
             port, _ = await membership(hub, "n1", A)
@@ -251,7 +251,7 @@ def test_the_history_tells_what_happened_and_the_plan_keeps_the_configuration() 
     asyncio.run(run())
 
 
-def test_one_home_has_one_hub() -> None:
+def test_second_hub_in_one_directory_is_refused() -> None:
     async def run() -> None:
         async with running_hub(1) as hub:
             command = ("-m", "libo2cb.sandbox.hub", "--home", str(hub.home))
@@ -260,6 +260,6 @@ def test_one_home_has_one_hub() -> None:
             _, errors = await other.communicate()
             assert other.returncode == 1
             assert b"already has a hub" in errors
-            assert (await hub.ask("status"))["nodes"], "the first one still serves"
+            assert (await hub.ask("status"))["nodes"], "the first hub should still serve"
 
     asyncio.run(run())

@@ -1,4 +1,4 @@
-"""What only the O2CB engine has, with its real threads: a control volume that blocks, and its configuration."""
+"""What is specific to the O2CB engine, with its real threads: a blocked control volume, and its configuration."""
 
 import asyncio
 import threading
@@ -64,7 +64,7 @@ def test_a_channel_with_too_many_queued_messages_goes_down_and_joins_again(monke
     asyncio.run(run())
 
 
-def test_rules_10_and_12_the_defaults_fit_those_of_o2cb():
+def test_rules_10_and_12_defaults_match_those_of_o2cb():
     config = parse(CONFIGURATION)
     assert (config.cluster.port, config.timeouts.grace, config.fencing.kind) == (21064, 240, "heartbeat")
     config = parse(CONFIGURATION + 'timeouts.grace = 400\nfencing.kind = "manual"')
@@ -80,13 +80,13 @@ def test_rules_10_and_12_the_defaults_fit_those_of_o2cb():
         ('engine.kind = "corosync"\nkernel.driver = "dlm"\nfencing.kind = "heartbeat"', "fencing.kind"),
     ],
 )
-def test_what_does_not_fit_the_engine_is_refused(text, key):
+def test_configuration_that_conflicts_with_the_engine_is_refused(text, key):
     with pytest.raises(ConfigError) as refusal:
         parse(text)
     assert [problem.key for problem in refusal.value.problems] == [key]
 
 
-def test_rule_11_classic_mounts_are_not_ours(monkeypatch):
+def test_rule_11_classic_mounts_are_ignored(monkeypatch):
     monkeypatch.setattr(mounts, "_read_table", lambda: b"9 1 8:1 / /srv/control rw - ocfs2 /dev/sda1 rw\n")
     assert choose.choose_mounts(parse('engine.kind = "corosync"\nkernel.driver = "dlm"')).mounts()
     assert not choose.choose_mounts(parse(CONFIGURATION)).mounts()

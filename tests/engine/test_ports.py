@@ -1,4 +1,4 @@
-"""One suite for every engine behind the two ports: what libo2cb.engine.port promises."""
+"""The contract of libo2cb.engine.port, tested on every engine."""
 
 import asyncio
 import os
@@ -63,12 +63,12 @@ def members(*nodes: int) -> Callable[[list[MembershipEvent]], bool]:
 
 
 def configured(*nodes: int) -> Callable[[list[MembershipEvent]], bool]:
-    """A configuration came in which these nodes are."""
+    """Condition: a configuration with these nodes has arrived."""
     return lambda heard: any(isinstance(e, Configured) and set(nodes) <= {n.number for n in e.nodes} for e in heard)
 
 
 def at(node: int, address: str) -> Callable[[list[MembershipEvent]], bool]:
-    """A configuration came in which this node has this address."""
+    """Condition: a configuration in which this node has this address has arrived."""
     return lambda heard: any(
         isinstance(e, Configured) and (node, address) in {(n.number, n.address) for n in e.nodes} for e in heard
     )
@@ -79,13 +79,13 @@ def ring_of(*nodes: int) -> Callable[[list[ChannelEvent]], bool]:
 
 
 def changes(heard: list[MembershipEvent]) -> tuple[set[int], set[int]]:
-    """Who came and who went, all told: corosync may get to a ring by way of a smaller one."""
+    """All joined and all departed nodes; corosync may reach a ring by way of a smaller one."""
     events = [e for e in heard if isinstance(e, Members)]
     return {n for e in events for n in e.joined}, {n for e in events for n in e.left}
 
 
 def one_change_and_then_the_ring(heard: list[ChannelEvent]) -> bool:
-    """Who is gone or has come is told once, and then the ring; on the way to it there may be smaller ones."""
+    """Whether one membership change is followed only by rings, of which the first may be smaller."""
     return [type(e) for e in heard] == [ChannelMembers, *[ChannelRing] * (len(heard) - 1)]
 
 
@@ -97,7 +97,7 @@ def last_ring(heard: list[ChannelEvent]) -> ChannelRing:
     return [e for e in heard if isinstance(e, ChannelRing)][-1]
 
 
-def test_first_events_and_configuration(make: Make) -> None:
+def test_port_delivers_engine_up_members_and_configuration_changes(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as world:
             port = world.engine.membership(2, "first")
@@ -127,7 +127,7 @@ def test_first_events_and_configuration(make: Make) -> None:
     asyncio.run(run())
 
 
-def test_messages_have_one_order_for_all_and_a_leave_comes_after_them(make: Make) -> None:
+def test_messages_are_totally_ordered_and_precede_their_senders_leave(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as world:
             ports = [await world.channel(n) for n in ALL]
@@ -163,7 +163,7 @@ def test_a_payload_beyond_64_kib_is_refused(make: Make) -> None:
     asyncio.run(run())
 
 
-def test_a_killed_process_is_process_down_and_its_last_word_is_read(make: Make) -> None:
+def test_killed_process_is_reported_as_procdown_after_its_last_message(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as world:
             _, ear = await world.channel(1)
@@ -179,12 +179,12 @@ def test_a_killed_process_is_process_down_and_its_last_word_is_read(make: Make) 
             heard = await ear.last(gone)
             assert heard[0] == ChannelMembers((me(1), victim), ((victim, Reason.JOIN),), ())
             assert heard[-2:] == [Delivered(victim, b"word"), gone]
-            assert quorum.events == [], "a process's death is no node's"
+            assert quorum.events == [], "a process failure is not a node failure"
 
     asyncio.run(run())
 
 
-def test_a_crash_is_node_down_and_then_the_ring(make: Make) -> None:
+def test_crash_is_reported_as_nodedown_followed_by_the_ring(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as world:
             (_, ear), (_, dead) = await world.channel(1), await world.channel(3)
@@ -205,20 +205,20 @@ def test_a_crash_is_node_down_and_then_the_ring(make: Make) -> None:
             back = await lost.until(members(*ALL))
             if make is o2cb:  # the node may read that it was removed before it sees that its heartbeat has ended
                 back = list(dropwhile(lambda event: isinstance(event, EngineDown), back))
-            assert isinstance(back[0], EngineUp), "nothing before it"
-            # A fresh engine is alone first, without quorum. Whoever connects too late for that does not see it.
+            assert isinstance(back[0], EngineUp), "EngineUp must come first"
+            # A fresh engine is first alone and without quorum. A listener that connects late does not see that.
             alone = [e for e in back if isinstance(e, Members) and e.members == (3,)]
             assert not any(e.quorate for e in alone)
             assert isinstance(back[1], Members)
             assert (back[1].joined, back[1].left) == (back[1].members, ())
-            # It has joined by itself, before or after it met the others.
+            # The port has rejoined by itself, before or after the node met the others.
             again = await ear.until(lambda e: ring_of(*ALL)(e) and joined(3)(e))
             assert last_ring(await dead.until(ring_of(*ALL))).ring == last_ring(again).ring
 
     asyncio.run(run())
 
 
-def test_a_clean_stop_is_process_down_and_later_the_ring_alone(make: Make) -> None:
+def test_clean_stop_is_reported_as_procdown_and_then_the_ring(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as world:
             (_, ear), (_, _gone) = await world.channel(1), await world.channel(3)
@@ -269,7 +269,7 @@ def test_a_fast_restart_is_one_event_with_the_node_in_both_lists(make: Make) -> 
     asyncio.run(run())
 
 
-def test_a_cut_and_its_healing(make: Make) -> None:
+def test_partition_and_merge_are_reported_on_both_sides(make: Make) -> None:
     unless_o2cb(make, "a partition blocks the log until it heals or one side has reset itself")
 
     async def run() -> None:
@@ -287,14 +287,14 @@ def test_a_cut_and_its_healing(make: Make) -> None:
             await world.engine.heal()
             heard = await ear.until(ring_of(*ALL))
             up = ChannelMembers((me(1), me(3)), ((me(3), Reason.NODEUP),), ())
-            assert one_change_and_then_the_ring(heard), "what the other side said is unheard"
-            assert heard[0] == up, "the same pid"
+            assert one_change_and_then_the_ring(heard), "messages from the other side must not be delivered"
+            assert heard[0] == up, "the pid should be the same"
             assert changes(await lonely.until(members(*ALL)))[0] >= {1, 2}
 
     asyncio.run(run())
 
 
-def test_a_pause_shows_all_others_leave_and_come_back(make: Make) -> None:
+def test_paused_node_sees_all_others_leave_and_return(make: Make) -> None:
     unless_o2cb(make, "a node never has a ring of its own: it reads that it was removed, and its ports go down")
 
     async def run() -> None:
@@ -311,7 +311,9 @@ def test_a_pause_shows_all_others_leave_and_come_back(make: Make) -> None:
             assert changes(heard) == ({1, 2}, {1, 2})
             port.send(b"all hear it")
             told = await paused.last(Delivered(me(3), b"all hear it"))
-            assert told[0] == Delivered(me(3), b"nobody else hears it"), "in the ring that the others have left"
+            assert told[0] == Delivered(me(3), b"nobody else hears it"), (
+                "it should be delivered in the ring that the others have left"
+            )
             assert left(Reason.NODEDOWN, 1)(told)
             back = await ear.last(Delivered(me(3), b"all hear it"))
             assert any(isinstance(e, ChannelMembers) and e.joined == ((me(3), Reason.NODEUP),) for e in back)
@@ -320,7 +322,7 @@ def test_a_pause_shows_all_others_leave_and_come_back(make: Make) -> None:
     asyncio.run(run())
 
 
-def test_a_node_that_is_put_out_is_gone_and_its_listeners_have_no_engine(make: Make) -> None:
+def test_evicted_node_leaves_the_ring_and_its_ports_go_down(make: Make) -> None:
     async def run() -> None:
         async with listeners(make) as world:
             (port, quorum), (_, lost) = await world.membership(1), await world.membership(3)
@@ -341,7 +343,9 @@ def test_a_node_that_is_put_out_is_gone_and_its_listeners_have_no_engine(make: M
 @pytest.mark.parametrize(
     ("first", "second", "stopped"), [(True, True, True), (True, False, False), (True, None, False)]
 )
-def test_a_shutdown_needs_every_yes(make: Make, first: bool, second: bool | None, stopped: bool) -> None:
+def test_shutdown_needs_the_consent_of_every_listener(
+    make: Make, first: bool, second: bool | None, stopped: bool
+) -> None:
     unless_o2cb(make, "nobody is asked: the pin keeps the heartbeat from stopping")
 
     async def run() -> None:
@@ -359,6 +363,8 @@ def test_a_shutdown_needs_every_yes(make: Make, first: bool, second: bool | None
             else:
                 ports[1][0].answer_shutdown(1, True, "too late")
                 await world.engine.add(4, "10.99.0.4")
-                assert EngineDown not in {type(e) for e in await ports[0][1].until(configured(4))}, "the engine stays"
+                assert EngineDown not in {type(e) for e in await ports[0][1].until(configured(4))}, (
+                    "the engine should keep running"
+                )
 
     asyncio.run(run())

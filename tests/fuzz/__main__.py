@@ -1,8 +1,7 @@
-"""`python -m tests.fuzz --minutes N`: new scripts against the real daemon, for so long.
+"""`python -m tests.fuzz --minutes N` runs new scripts against the real daemon.
 
-A script that gets answers of a kind that no script got before is worth to be changed further; `--keep` writes it to the
-corpus, which everyday runs replay. One that breaks something is made as short as it can be, written, and named; the
-exit code is then 1.
+A script that gets a new kind of answer is mutated further; `--keep` adds it to the corpus that the tests replay. A
+script that finds a failure is minimized and saved, its name is printed, and the exit code is 1.
 """
 
 import argparse
@@ -19,7 +18,7 @@ from tests.process.lab import Lab
 
 
 def main() -> int:
-    """Fuzz."""
+    """Run the fuzzer."""
     parser = argparse.ArgumentParser(prog="python -m tests.fuzz", description="Fuzz the clients' socket.")
     parser.add_argument("--minutes", type=float, default=1.0)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32))

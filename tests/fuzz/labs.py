@@ -1,4 +1,4 @@
-"""The real daemon of a sandbox as what is fuzzed."""
+"""The fuzzing target: a real daemon in a sandbox."""
 
 import os
 import socket
@@ -13,7 +13,7 @@ CORPUS: Final = Path(__file__).with_name("corpus")
 
 
 class Target:
-    """The clients' socket of n1.
+    """The client socket of n1.
 
     Args:
         lab: a lab with at least that node.
@@ -26,10 +26,10 @@ class Target:
         self._read = 0
 
     def run(self, script: Script) -> frozenset[str]:
-        """Run a script, and clean up; what kinds of answers came.
+        """Run a script and clean up; return the kinds of answers.
 
         Raises:
-            Broken: the daemon did what it may not.
+            Broken: the daemon misbehaved.
         """
         try:
             seen = self._runner.run(script)
@@ -43,7 +43,7 @@ class Target:
         return seen
 
     def fails(self, script: Script) -> bool:
-        """Whether a script breaks the daemon, which is started again first if it does not live."""
+        """Whether a script makes the daemon misbehave. A daemon that has exited is restarted first."""
         for daemon in DAEMONS:
             if not self._node.lives(daemon):
                 self._node.start(daemon)
@@ -61,7 +61,7 @@ class Target:
         return sock
 
     def _tracebacks(self) -> str:
-        """What was written since the last look that is no line of the log."""
+        """Output since the last call that is not a log line."""
         with self._node.log(OCFS2).open("rb") as file:
             file.seek(self._read)
             text = file.read()

@@ -1,4 +1,4 @@
-"""Fuzzes every parser of ours: `python -m tests.fuzz.parsers [--runs N] [--seed N] [NAME...]`.
+"""Fuzzes all our parsers: `python -m tests.fuzz.parsers [--runs N] [--seed N] [NAME...]`.
 
 Each gets valid samples with a few mutations. It must give a result, or the error that it documents. The inputs follow
 from the seed, so a failure can be repeated.

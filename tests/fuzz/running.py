@@ -1,8 +1,8 @@
-"""Runs a script against a clients' socket, and judges what came back.
+"""Runs a script against a client socket, and checks the answers.
 
-Judged is what holds for any bytes: each answer is a message that a daemon says, with a text; the answers to one
-connection are no more than were asked for; the connection ends when its client has ended; and a client that keeps to
-the rules is served at once, meanwhile and afterwards.
+The checks hold for any input: each answer is a valid daemon message with a text; a connection gets no more answers than
+it sent requests; the daemon closes it when the client has; and a well-behaved client is served at once, during and
+after the script.
 """
 
 import re
@@ -20,13 +20,13 @@ from tests.fuzz.scripts import DEVICE, UUID, Script, Step, record
 
 PATIENCE: Final = 60.0
 A_MOMENT: Final = 0.2
-"""Seconds that a step "read" waits: what is answered later is read at the end."""
+"""Seconds that a "read" step waits. Later answers are read at the end."""
 
 _VARYING: Final = re.compile(r'[0-9A-Fa-f]{4,}|[0-9]+|".*"')
 
 
 class Broken(Exception):
-    """Something that may not be. Its text says what."""
+    """The daemon misbehaved."""
 
 
 @dataclass(slots=True)
@@ -51,13 +51,13 @@ class Runner:
         self._names = {UUID: uuid, DEVICE: device}
 
     def run(self, script: Script) -> frozenset[str]:
-        """Run one.
+        """Run a script.
 
         Returns:
-            What kinds of answers came, to tell what is new.
+            The kinds of answers, so that the fuzzer can recognize new behaviour.
 
         Raises:
-            Broken: the daemon did what it may not.
+            Broken: the daemon misbehaved.
         """
         clients: dict[int, _Client] = {}
         seen: set[str] = set()
@@ -102,7 +102,7 @@ class Runner:
         return data
 
     def _read(self, each: _Client) -> bool:
-        """Read what is there; whether anything came."""
+        """Read what is available; return whether there was anything."""
         try:
             data = each.socket.recv(1 << 16)
         except TimeoutError:
@@ -118,7 +118,7 @@ class Runner:
         return True
 
     def _taken(self, clients: Iterable[_Client], *, wait: bool) -> set[str]:
-        """What has come so far, or all up to the end of the connection."""
+        """The kinds of answers so far, or of all up to the end of the connection."""
         kinds: set[str] = set()
         for each in clients:
             end = time.monotonic() + PATIENCE
@@ -131,10 +131,10 @@ class Runner:
         return kinds
 
     def cleaned(self) -> None:
-        """End whatever scripts have left in use, until no filesystem is.
+        """Unmount whatever scripts have left mounted.
 
         Raises:
-            Broken: that does not help, or the daemon does not answer.
+            Broken: a filesystem stays in use, or the daemon does not answer.
         """
         end = time.monotonic() + PATIENCE
         with self._connect() as sock:
@@ -152,7 +152,7 @@ class Runner:
 
 
 def _listed(sock: socket.socket, asked: client.ClientMessage) -> tuple[str, ...]:
-    """The items of a list; none for what nobody knows."""
+    """The items of a list; none if the daemon does not know the subject."""
     reader = lists.ListReader()
     try:
         for message in _asked(sock, asked):
@@ -162,11 +162,11 @@ def _listed(sock: socket.socket, asked: client.ClientMessage) -> tuple[str, ...]
         if error.code == ENOENT:
             return ()
         raise Broken(f"{asked} was answered wrongly: {error}") from error
-    raise AssertionError(asked)  # either of the two comes of the last message
+    raise AssertionError(asked)  # unreachable: the last message returns or raises
 
 
 def _asked(sock: socket.socket, message: client.ClientMessage) -> list[client.ClientMessage]:
-    """What answers one request, up to its STATUS."""
+    """The replies to one request, up to its STATUS."""
     sock.settimeout(PATIENCE)
     answers: list[client.ClientMessage] = []
     try:
@@ -187,10 +187,10 @@ def _asked(sock: socket.socket, message: client.ClientMessage) -> list[client.Cl
 
 
 def kind(text: bytes) -> str:
-    """An answer without what tells one instance from the next.
+    """Classify an answer, ignoring the details that vary.
 
     Raises:
-        Broken: a daemon does not say that.
+        Broken: it is not a daemon's message.
     """
     try:
         message = client.parse(text)
@@ -210,11 +210,11 @@ def kind(text: bytes) -> str:
 
 
 def shortest(script: Script, fails: Callable[[Script], bool]) -> Script:
-    """The script with all steps and bytes left out without which it still fails.
+    """Minimize a failing script by dropping steps and bytes.
 
     Args:
-        script: one that fails.
-        fails: whether another one does.
+        script: a failing script.
+        fails: tests a candidate.
     """
     size = max(1, len(script) // 2)
     while size:

@@ -1,13 +1,13 @@
-"""A script: what some clients do, byte by byte, one step after the other; and how a new one is made of old ones.
+"""Scripts, which list what several clients send, and their mutation.
 
 A script is kept as a file of lines, `STEP CLIENT [HEX]`:
 
     open 0            a connection
     send 0 4d4f55     bytes, of any length
     pad 0 4d4f55      one record: these bytes (255 at most), then NULs
-    read 0            wait for one record, a moment
-    half 0            send no more, and go on reading
-    close 0           the end
+    read 0            wait briefly for one record
+    half 0            stop sending, but keep reading
+    close 0           close the connection
 """
 
 import random
@@ -23,7 +23,7 @@ CLIENTS: Final = 4
 MOST_STEPS: Final = 40
 UUID: Final = b"0123456789ABCDEF0123456789ABCDEF"
 DEVICE: Final = b"/DEVICE"
-"""Stands for the path of a real volume, and `UUID` for its UUID, wherever a script is run."""
+"""Replaced with the path of a real volume when a script runs; `UUID` likewise with its UUID."""
 WORDS: Final = (
     b"MOUNT ocfs2 %b demo %b ocfs2" % (UUID, DEVICE),
     b"MOUNT ocfs2 %b demo %b fsck.ocfs2" % (UUID, DEVICE),
@@ -62,7 +62,7 @@ INTERESTING: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One thing that one client does."""
+    """One action of one client."""
 
     what: str
     client: int
@@ -73,15 +73,15 @@ Script = tuple[Step, ...]
 
 
 def written(script: Script) -> str:
-    """A script as a file has it."""
+    """Serialize a script."""
     return "".join(f"{s.what} {s.client}{' ' + s.data.hex() if s.data else ''}\n" for s in script)
 
 
 def parsed(text: str) -> Script:
-    """The script of a file; lines that begin with # are for people.
+    """Parse a script. Lines that begin with # are comments.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the text is not a script.
     """
     steps = []
     for line in text.splitlines():
@@ -95,7 +95,7 @@ def parsed(text: str) -> Script:
 
 
 def obeyed(script: Script) -> bool:
-    """Whether a script may say REPLACE, at which the daemon ends, as it should: no script for the corpus."""
+    """Whether a script may send REPLACE. The daemon then rightly exits, so it cannot be in the corpus."""
     said: dict[int, bytes] = {}
     for step in script:
         said[step.client] = said.get(step.client, b"") + step.data
@@ -124,7 +124,7 @@ def _new_step(chance: random.Random) -> Step:
 
 
 def _bent(chance: random.Random, data: bytes) -> bytes:
-    """The same bytes with a few changes."""
+    """The bytes with a few random changes."""
     for _ in range(chance.randrange(1, 4)):
         at = chance.randrange(len(data) + 1)
         match chance.randrange(5):
@@ -144,7 +144,7 @@ def _bent(chance: random.Random, data: bytes) -> bytes:
 
 
 def mutated(chance: random.Random, corpus: Sequence[Script]) -> Script:
-    """A new script, from those that are known."""
+    """A new script derived from the corpus."""
     script = list(chance.choice(corpus))
     for _ in range(chance.randrange(1, 6)):
         at = chance.randrange(len(script) + 1)

@@ -1,4 +1,4 @@
-"""What the fuzzer needs to know of a parser, and ways to hand it bytes."""
+"""Describes a parser to the fuzzer, and adapts its input."""
 
 import tempfile
 from collections.abc import Callable, Sequence

@@ -1,4 +1,4 @@
-"""The kept scripts, against the real daemon; and the fuzzer's own parts."""
+"""Replays the corpus against the real daemon, and tests the fuzzer itself."""
 
 import random
 import socket
@@ -18,7 +18,7 @@ __all__ = ["up"]
 
 
 @pytest.mark.process
-def test_no_kept_script_breaks_the_daemon(up: Up) -> None:
+def test_no_script_of_the_corpus_breaks_the_daemon(up: Up) -> None:
     target = Target(up(1))
     scripts = {path.name: parsed(path.read_text()) for path in sorted(CORPUS.glob("*.txt"))}
     assert len(scripts) > 10
@@ -37,12 +37,12 @@ steps = st.builds(Step, st.sampled_from(STEPS), st.integers(0, CLIENTS - 1), st.
 
 
 @given(st.lists(steps).map(tuple))
-def test_a_script_is_read_as_it_was_written(script: Script) -> None:
+def test_script_round_trips(script: Script) -> None:
     assert parsed("# for people\n" + written(script)) == script
 
 
 @pytest.mark.parametrize("line", ["jump 0", "open 9", "send 0 00 00", "send 0 zz"])
-def test_what_is_no_script_is_refused(line: str) -> None:
+def test_invalid_script_is_refused(line: str) -> None:
     with pytest.raises(ValueError, match=r"is no step|non-hexadecimal"):
         parsed(line)
 
@@ -58,7 +58,7 @@ def test_the_same_seed_makes_the_same_scripts() -> None:
     assert len(set(made())) > 100
 
 
-def test_a_script_that_says_replace_is_told_also_in_pieces() -> None:
+def test_replace_is_detected_even_when_split_across_steps() -> None:
     whole = (Step("open", 0), Step("pad", 0, b"REPLACE"))
     pieces = (Step("open", 0), Step("send", 0, b"REP"), Step("pad", 1, b"DUMP"), Step("send", 0, b"LACE"))
     assert obeyed(whole)
@@ -66,7 +66,7 @@ def test_a_script_that_says_replace_is_told_also_in_pieces() -> None:
     assert not obeyed((Step("send", 0, b"REP"), Step("send", 1, b"LACE")))
 
 
-def test_what_breaks_is_made_short() -> None:
+def test_failing_script_is_minimized() -> None:
     script = tuple(Step("pad", i % CLIENTS, b"x" * 100) for i in range(20))
     script = (*script, Step("send", 1, b"poison and more"), *script)
 
@@ -77,14 +77,14 @@ def test_what_breaks_is_made_short() -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"STATUS -5 x", b"STATUS 0 ", b"MOUNT a b c d e", b"nonsense"])
-def test_an_answer_that_no_daemon_gives_is_seen(text: bytes) -> None:
+def test_invalid_answer_is_detected(text: bytes) -> None:
     with pytest.raises(Broken):
         kind(text)
 
 
 @pytest.mark.parametrize("answer", [encode(b"nonsense"), encode(b"STATUS 0 OK")[:100]])
 def test_a_server_that_answers_wrongly_is_found(answer: bytes) -> None:
-    """The first connection is that of the client that keeps to the rules, the second the script's."""
+    """The first connection belongs to the well-behaved client, the second to the script."""
     good, bad = socket.socketpair(), socket.socketpair()
     ends = [good[0], bad[0]]
     with good[1] as server, bad[1] as other:

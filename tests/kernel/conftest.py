@@ -31,7 +31,7 @@ class Lab:
 
 
 def answer(call: Callable[..., object], *arguments: object) -> str:
-    """What a primitive call answers: "ok", or the errno's name."""
+    """The result of a primitive call: "ok", or the errno's name."""
     try:
         call(*arguments)
     except OSError as refusal:
@@ -40,7 +40,7 @@ def answer(call: Callable[..., object], *arguments: object) -> str:
 
 
 def killed_at(count: int, run: Callable[[], object]) -> bool:
-    """Run in a child that is killed -9 just before its count-th audited call; whether it was killed."""
+    """Run in a child that is killed just before its count-th audited call; return whether it was killed."""
     child = os.fork()
     if child == 0:
         left = count
@@ -94,10 +94,10 @@ def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
         if not Path(CLUSTER_ROOT).is_dir():
             pytest.skip(f"there is no {CLUSTER_ROOT}: configfs is not mounted, or ocfs2_nodemanager is not loaded")
         if os.geteuid() != 0:
-            pytest.skip("configfs is root's")
+            pytest.skip("configfs needs root")
         fs = RealFs()
         if others := [entry.name for entry in fs.listdir("") if entry.name != CLUSTER]:
-            pytest.skip(f"cluster {others[0]} stands in this kernel, and it has room for one")
+            pytest.skip(f"this kernel already has cluster {others[0]}, and allows only one")
         sweep(fs)
     yield Lab(fs, TreeKernel(fs), _allows_links(fs))
     sweep(fs)
@@ -106,14 +106,14 @@ def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
 
 @pytest.fixture
 def dlm(tmp_path: Path) -> Iterator[DlmLab]:
-    """fs/dlm with nothing in it."""
+    """An empty fs/dlm."""
     with dlm_lab(tmp_path) as lab:
         yield lab
 
 
 @pytest.fixture
 def fresh_dlm(tmp_path: Path) -> Iterator[DlmLab]:
-    """fs/dlm that nobody has used yet."""
+    """An fs/dlm that has never been used."""
     with dlm_lab(tmp_path, fresh=True) as lab:
         yield lab
 
@@ -137,7 +137,7 @@ def linking(cluster: Lab) -> Lab:
 
 
 def make_node(fs: TreeFs, name: str, number: int, address: str) -> None:
-    """A complete node."""
+    """Create a complete node."""
     path = f"{CLUSTER}/node/{name}"
     fs.mkdir(path)
     fs.write(f"{path}/ipv4_port", b"7777")

@@ -1,7 +1,7 @@
-"""What the suite of fs/dlm runs on: a kernel without nodes, and programs that make lockspaces there.
+"""The fixture of the fs/dlm suite: a kernel without nodes, and programs that create lockspaces in it.
 
-On this machine that is the sandbox. In a guest that is there for it (tests/real/vm/test_dlm.py) it is the real fs/dlm,
-which a failing test can leave with processes that nothing ends.
+On this machine that is the sandbox. In a dedicated guest (tests/real/vm/test_dlm.py) it is the real fs/dlm, where a
+failing test can leave unkillable processes.
 """
 
 import errno
@@ -32,33 +32,33 @@ CLUSTER = "kernel/config/dlm/cluster"
 UUID = "94A94C12FF614DD894BF9D0CF62F3987"
 MKFS = ("mkfs.ocfs2", "-F", "-q", "-b", "4096", "-C", "4096", "-N", "2", "-J", "size=4M")
 DISK: Final = os.environ.get("OCFS2_LAB_DISK")
-"""Set in a guest that is there for this suite: a disk on which it may make volumes."""
+"""Set in the dedicated guest: a disk that the suite may format."""
 
 
 class Programs(Protocol):
-    """Who makes lockspaces and leaves them. Each call waits in the kernel, but `format`, `mounted` and `process`."""
+    """Creates and leaves lockspaces. All calls except `format`, `mounted` and `process` block in the kernel."""
 
     def join(self, name: str, *, new_only: bool = False) -> None:
-        """Make a lockspace."""
+        """Create a lockspace."""
 
     def format(self, label: str, cluster: str) -> None:
-        """Make a volume. Its lockspace is called UUID."""
+        """Create a volume. Its lockspace is named UUID."""
 
     def mount(self, label: str, cluster: str) -> None:
-        """Mount it."""
+        """Mount the volume."""
 
     def mounted(self) -> bool:
-        """Whether the mount table has it."""
+        """Whether the volume is in the mount table."""
 
     def leave(self, name: str) -> None:
-        """Leave a lockspace; that of a volume by umount(2)."""
+        """Leave a lockspace; for a volume, by umount(2)."""
 
     def process(self, name: str, label: str = "") -> subprocess.Popen[bytes]:
-        """A process of its own that makes a lockspace, or with a label mounts the volume."""
+        """Start a process that creates a lockspace or, given a cluster stack, mounts the volume."""
 
 
 class SandboxPrograms:
-    """Those of a sandbox node."""
+    """The programs of a sandbox node."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
@@ -67,13 +67,13 @@ class SandboxPrograms:
         programs.join(self._home, name, new_only=new_only)
 
     def format(self, label: str, cluster: str) -> None:
-        """A volume without files is its label."""
+        """Do nothing: a simulated volume has no content."""
 
     def mount(self, label: str, cluster: str) -> None:
         programs.join(self._home, UUID, cluster, label)
 
     def mounted(self) -> bool:
-        return False  # these programs enter nothing there
+        return False  # these programs do not update the mount table
 
     def leave(self, name: str) -> None:
         programs.leave(self._home, name)
@@ -84,10 +84,10 @@ class SandboxPrograms:
 
 
 class KernelPrograms:
-    """Those of a real kernel.
+    """The programs on a real kernel.
 
     Args:
-        disk: a device on which volumes may be made.
+        disk: a device that may be formatted.
         point: an empty directory.
     """
 
@@ -99,7 +99,7 @@ class KernelPrograms:
 
     def format(self, label: str, cluster: str) -> None:
         with Path(self._disk).open("r+b") as disk:
-            disk.write(bytes(1 << 20))  # mkfs asks about an old volume of another label
+            disk.write(bytes(1 << 20))  # mkfs prompts if the old volume has another cluster stack
         which = (f"--cluster-stack={label}", f"--cluster-name={cluster}")
         subprocess.run((*MKFS, *which, "-U", UUID, self._disk), check=True, capture_output=True)
 
@@ -128,7 +128,7 @@ def _python(text: str) -> subprocess.Popen[bytes]:
 
 
 class Program(threading.Thread):
-    """Something that waits in the kernel."""
+    """A thread whose call blocks in the kernel."""
 
     def __init__(self, call: Callable[[], object]) -> None:
         super().__init__(daemon=True)
@@ -143,19 +143,19 @@ class Program(threading.Thread):
             self.errno = refusal.errno or errno.EIO
 
     def answer(self) -> str:
-        """What the call gave: "ok", or the errno's name. Fails where it does not return."""
+        """The call's result: "ok", or the errno's name. Fails if the call does not return."""
         self.join(PATIENCE)
-        assert not self.is_alive(), "the kernel does not let it go"
+        assert not self.is_alive(), "the call is still blocked in the kernel"
         return errno.errorcode[self.errno] if self.errno else "ok"
 
     def waits(self) -> bool:
-        """Whether it is still in the kernel after a while."""
+        """Whether the call is still blocked after a moment."""
         self.join(0.3)
         return self.is_alive()
 
 
 class DlmLab:
-    """fs/dlm with nothing in it."""
+    """An empty fs/dlm."""
 
     def __init__(self, fs: DlmFs, of: Programs) -> None:
         self.fs = fs
@@ -164,36 +164,36 @@ class DlmLab:
         self.programs = of
 
     def join(self, name: str, *, new_only: bool = False) -> Program:
-        """A program makes a lockspace."""
+        """Start a program that creates a lockspace."""
         return Program(lambda: self.programs.join(name, new_only=new_only))
 
     def leave(self, name: str) -> Program:
-        """It leaves it."""
+        """Start a program that leaves a lockspace."""
         return Program(lambda: self.programs.leave(name))
 
     def up(self) -> None:
-        """A cluster in which this is node 1, and node 2 is known."""
+        """Configure a cluster with this node as node 1, and node 2."""
         self.nodes.set_up("demo", port=PORT)
         self.lockspaces.hold_monitor()
         self.nodes.add_node(2, ["127.0.0.2"])
         self.nodes.add_node(1, ["127.0.0.1"], local=True)
 
     def event(self, name: str, waits: Waits) -> Lockspace:
-        """The lockspace, once this event of it waits."""
+        """Wait until this event of the lockspace is pending, and return the lockspace."""
         return self.until(name, lambda space: space.waits is waits)
 
     def until(self, name: str, true: Callable[[Lockspace], bool]) -> Lockspace:
-        """The lockspace, once something is true of it."""
+        """Wait until the lockspace satisfies the condition, and return it."""
         end = time.monotonic() + PATIENCE
         while time.monotonic() < end:
             for space in self.lockspaces.lockspaces():
                 if space.name == name and true(space):
                     return space
             time.sleep(0.01)
-        raise AssertionError(f"{name} never was like that: {self.lockspaces.lockspaces()}")
+        raise AssertionError(f"{name} never reached the expected state: {self.lockspaces.lockspaces()}")
 
     def let_in(self, name: str) -> None:
-        """As the daemon answers a join."""
+        """Accept a join as the daemon does."""
         self.event(name, Waits.JOIN)
         self.lockspaces.identify(name)
         self.lockspaces.link(name, 1)
@@ -201,30 +201,30 @@ class DlmLab:
         self.lockspaces.answer(name)
 
     def until_any(self) -> Lockspace:
-        """The lockspace of which an event waits, once one does."""
+        """Wait until any lockspace has a pending event, and return it."""
         end = time.monotonic() + PATIENCE
         while time.monotonic() < end:
             if waiting := [space for space in self.lockspaces.lockspaces() if space.waits]:
                 return waiting[0]
             time.sleep(0.01)
-        raise AssertionError("no event came")
+        raise AssertionError("no event arrived")
 
     def joined(self, name: str = "F") -> None:
-        """This node alone has joined a lockspace, and it runs."""
+        """Join a lockspace as its only member, and wait until it runs."""
         program = self.join(name)
         self.let_in(name)
         assert program.answer() == "ok"
         self.until(name, lambda space: space.running is Running.RUNNING)
 
     def left(self, name: str = "F") -> None:
-        """It has left it again."""
+        """Leave a lockspace, and wait until that is done."""
         program = self.leave(name)
         self.event(name, Waits.LEAVE)
         self.let_go(name)
         assert program.answer() == "ok"
 
     def let_go(self, name: str) -> None:
-        """As the daemon answers a leave."""
+        """Answer a leave as the daemon does."""
         self.lockspaces.stop(name)
         for number in self._links(name):
             self.lockspaces.unlink(name, number)
@@ -234,7 +234,7 @@ class DlmLab:
         return next(space.links for space in self.lockspaces.lockspaces() if space.name == name)
 
     def sweep(self) -> None:
-        """End whatever a test has left."""
+        """Clean up whatever a test has left."""
         self.lockspaces.hold_monitor()
         end = time.monotonic() + PATIENCE
         while (spaces := self.lockspaces.lockspaces()) and time.monotonic() < end:
@@ -262,7 +262,7 @@ class DlmLab:
 
 
 def _load() -> None:
-    """Load the module anew: what was ever written to it is forgotten."""
+    """Reload the module, which resets all its settings."""
     for command in (
         ("modprobe", "-r", "ocfs2_stack_user"),
         ("modprobe", "-r", "dlm"),
@@ -273,11 +273,11 @@ def _load() -> None:
 
 @contextmanager
 def dlm_lab(directory: Path, *, fresh: bool = False) -> Iterator[DlmLab]:
-    """A lab.
+    """Provide a DlmLab, and clean up afterwards.
 
     Args:
-        directory: an empty one.
-        fresh: nobody has used this fs/dlm yet. A sandbox is always fresh; a module that has to be takes a second.
+        directory: an empty directory.
+        fresh: require an unused fs/dlm. A sandbox always is; reloading the real module takes a second.
     """
     if DISK is None:
         boot(directory)

@@ -1,4 +1,4 @@
-"""What makes lockspaces on a real kernel: requests as those of libdlm, and mount(2)."""
+"""Creates lockspaces on a real kernel, by libdlm's requests or by mount(2)."""
 
 import ctypes
 import os
@@ -15,12 +15,12 @@ LENGTH: Final = 120
 
 
 def make(name: str, *, new_only: bool = False) -> None:
-    """Make a lockspace, or share it, and wait as mount(2) does."""
+    """Create or share a lockspace. Blocks as mount(2) does."""
     _ask(MAKE, NEW_ONLY if new_only else 0, 0, os.fsencode(name))
 
 
 def end(name: str) -> None:
-    """Leave a lockspace, and wait as umount(2) does."""
+    """Leave a lockspace. Blocks as umount(2) does."""
     _ask(END, 0, os.minor(Path(f"/dev/dlm_{name}").stat().st_rdev), b"")
 
 

@@ -1,4 +1,4 @@
-"""The journal of a sandbox's fs/dlm, played again: for its tests, and for whoever judges a run."""
+"""Replays the journal of a sandbox's fs/dlm, for its tests and for the invariant checkers."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ from libo2cb.sandbox.kernel.journal import Entry, effects
 
 
 def kernels(entries: list[Entry]) -> Iterator[tuple[Entry, DlmKernel]]:
-    """Each line that had an effect, with the kernel after it. Where the cluster was broken, the line has "breaks"."""
+    """Yield each effective line with the resulting kernel. A line that broke the cluster has "breaks"."""
     kernel = DlmKernel()
     for entry in effects(entries):
         if entry["call"] in {"boot", "clear"}:

@@ -1,4 +1,4 @@
-"""What a journal says the tree must look like, and what it does look like."""
+"""The tree according to a journal, and the actual tree."""
 
 import os
 from pathlib import Path
@@ -11,7 +11,7 @@ Tree = dict[str, bytes | str | None]
 
 
 def replay(entries: list[Entry]) -> Tree | None:
-    """The tree after these journal lines; None when there is none. Fails on a line that cannot follow the others."""
+    """The tree after these journal lines, or None if there is no tree. Fails on an impossible line."""
     tree: Tree | None = None
     for entry in effects(entries):
         path: str = entry["path"]
@@ -62,7 +62,7 @@ def _made(path: str) -> Tree:
 
 
 def snapshot(home: Path) -> Tree | None:
-    """The tree of a home as it stands, while nobody changes it."""
+    """The actual tree of a node. Nothing may change it meanwhile."""
     root = home / "kernel" / "tree"
     if not root.is_dir():
         return None

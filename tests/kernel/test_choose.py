@@ -1,4 +1,4 @@
-"""Which kernel a configuration leads to, and who may reset the machine by it."""
+"""Which kernel adapter a configuration selects, and when it may reset the machine."""
 
 import errno
 from pathlib import Path
@@ -37,7 +37,7 @@ def test_a_real_driver_reads_configfs_and_the_kernels_mount_table(engine: str, d
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_the_sandbox_reads_its_home_under_either_engine(engine: str, tmp_path: Path) -> None:
+def test_sandbox_driver_uses_its_directory_with_either_engine(engine: str, tmp_path: Path) -> None:
     boot(tmp_path / "n1")
     chosen = config(engine, "sandbox", tmp_path / "n1" / "kernel")
     choose_kernel(chosen).create_cluster("prod")
@@ -52,7 +52,7 @@ def test_the_sandbox_reads_its_home_under_either_engine(engine: str, tmp_path: P
     ("engine", "may_reset", "resets"),
     [("corosync", True, True), ("corosync", False, False), ("sandbox", True, False), ("sandbox", False, False)],
 )
-def test_only_a_real_engine_and_who_may_resets_the_machine(
+def test_machine_is_reset_only_with_a_real_engine_and_permission(
     engine: str, may_reset: bool, resets: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trigger = tmp_path / "sysrq-trigger"
@@ -68,7 +68,7 @@ def test_only_a_real_engine_and_who_may_resets_the_machine(
     assert not trigger.exists()
 
 
-def test_in_the_sandbox_o2cb_controld_cannot_power_off_its_home(tmp_path: Path) -> None:
+def test_o2cb_controld_cannot_power_off_a_sandbox_node(tmp_path: Path) -> None:
     boot(tmp_path / "n1")
     with pytest.raises(KernelRefusal) as caught:
         choose_kernel(config("sandbox", "sandbox", tmp_path / "n1" / "kernel")).power_off("no reason")

@@ -1,4 +1,4 @@
-"""The classic driver's hands: who beats on disk, as o2hb tells, and what that pins."""
+"""The classic driver's kernel calls: which nodes o2hb lists as live, and which entries that pins."""
 
 import socket
 import subprocess
@@ -55,11 +55,11 @@ def lab(tmp_path: Path) -> Lab:
     return Lab(tmp_path)
 
 
-def test_without_a_region_nothing_beats_and_nothing_has_to_be_seen(lab: Lab) -> None:
+def test_nothing_is_pinned_without_a_region(lab: Lab) -> None:
     assert lab.pins(2) == told.LinksListed(2, ())
 
 
-def test_a_node_is_pinned_by_the_regions_in_which_it_beats(lab: Lab) -> None:
+def test_node_is_pinned_by_the_regions_in_which_it_heartbeats(lab: Lab) -> None:
     for region, text in ((F, "1 2 \n"), (G, "1 12 \n")):
         lab.kernel.create_region("prod", region)
         lab.live(region, text)
@@ -71,7 +71,7 @@ def test_a_node_is_pinned_by_the_regions_in_which_it_beats(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("text", [None, "garbage\n", "1 \xff\n"])
-def test_what_cannot_be_seen_pins_as_long_as_the_region_stands(lab: Lab, text: str | None) -> None:
+def test_unreadable_region_pins_every_node_until_it_is_removed(lab: Lab, text: str | None) -> None:
     lab.kernel.create_region("prod", F)
     lab.live(F, "1 \n")
     lab.live(F, text)
@@ -84,7 +84,7 @@ def test_what_cannot_be_seen_pins_as_long_as_the_region_stands(lab: Lab, text: s
     assert lab.pins(2) == told.LinksListed(2, ())
 
 
-def test_ocfs2_controld_says_that_it_is_not_needed_and_ends_with_its_own_code(tmp_path: Path) -> None:
+def test_ocfs2_controld_exits_with_3_as_not_needed(tmp_path: Path) -> None:
     config = tmp_path / "c.toml"
     config.write_text(CLASSIC.format(run=tmp_path / "run"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
@@ -96,4 +96,4 @@ def test_ocfs2_controld_says_that_it_is_not_needed_and_ends_with_its_own_code(tm
         assert done.returncode == 3
         assert "not needed: kernel.driver is classic" in done.stderr
         assert manager.recv(4096).startswith(b"READY=1\nSTATUS=not needed")
-    assert not (tmp_path / "run").exists(), "it touches nothing"
+    assert not (tmp_path / "run").exists(), "it should create no files"

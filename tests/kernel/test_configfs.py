@@ -1,4 +1,4 @@
-"""What the configfs adapter does by itself, on a plain directory; what configfs answers is test_tree's."""
+"""The configfs adapter's own logic, on a plain directory. test_tree.py covers configfs itself."""
 
 import errno
 import io
@@ -22,12 +22,12 @@ def root(tmp_path: Path) -> Path:
     return root
 
 
-def test_a_link_as_the_kernel_shows_it_is_read_as_a_path_below_the_root(root: Path) -> None:
+def test_kernel_link_target_is_returned_relative_to_the_root(root: Path) -> None:
     (root / "c/heartbeat/F1/n1").symlink_to("../../../../cluster/c/node/n1")
     assert RealFs(str(root)).readlink("c/heartbeat/F1/n1") == "c/node/n1"
 
 
-def test_links_are_made_absolute_wherever_the_caller_stands(
+def test_links_are_absolute_whatever_the_working_directory(
     root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -39,7 +39,7 @@ def test_links_are_made_absolute_wherever_the_caller_stands(
     assert kernel.linked("c", "n1") == []
 
 
-def test_an_absolute_target_is_handed_on_as_it_is(root: Path) -> None:
+def test_absolute_target_is_passed_on_unchanged(root: Path) -> None:
     RealFs(str(root)).symlink("/etc", "c/heartbeat/F1/etc")
     assert (root / "c/heartbeat/F1/etc").readlink() == Path("/etc")
 
@@ -55,7 +55,7 @@ def test_directories_attributes_and_links_are_told_apart(root: Path) -> None:
     assert DirectoryEntry("mode", EntryType.ATTRIBUTE) in fs.listdir("c/heartbeat")
 
 
-def test_a_kernel_without_the_module_is_not_there(tmp_path: Path) -> None:
+def test_missing_module_raises_not_there(tmp_path: Path) -> None:
     kernel = TreeKernel(RealFs(str(tmp_path / "nothing")))
     with pytest.raises(NotThere):
         kernel.clusters()
@@ -63,11 +63,11 @@ def test_a_kernel_without_the_module_is_not_there(tmp_path: Path) -> None:
         kernel.create_cluster("c")
 
 
-def test_the_boot_id_is_the_kernels(root: Path) -> None:
+def test_boot_id_comes_from_the_kernel(root: Path) -> None:
     assert TreeKernel(RealFs(str(root))).boot_id() == Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
-def test_only_who_was_told_so_resets_the_machine(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reset_needs_explicit_permission(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     trigger = tmp_path / "trigger"
     monkeypatch.setattr(configfs, "SYSRQ_TRIGGER", str(trigger))
     with pytest.raises(NotAllowed) as refusal:
@@ -78,7 +78,7 @@ def test_only_who_was_told_so_resets_the_machine(root: Path, tmp_path: Path, mon
     assert trigger.read_bytes() == b"b"
 
 
-def test_each_call_is_told_with_its_answer(root: Path) -> None:
+def test_verbose_mode_logs_each_call_and_result(root: Path) -> None:
     told = io.StringIO()
     kernel = TreeKernel(RealFs(str(root)))
     o2cb_set_verbose(told)

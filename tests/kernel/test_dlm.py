@@ -1,4 +1,4 @@
-"""fs/dlm as the kernel answers: first its own rules, then what our port refuses in its place."""
+"""The behaviour of fs/dlm: first the kernel's own rules, then the guards that our port adds."""
 
 import asyncio
 import errno
@@ -38,7 +38,7 @@ def names(dlm: DlmLab, path: str, what: EntryType) -> set[str]:
 # The kernel's own rules: configfs.
 
 
-def test_directories_and_defaults(fresh_dlm: DlmLab) -> None:
+def test_cluster_directory_has_the_default_groups_and_settings(fresh_dlm: DlmLab) -> None:
     dlm, fs = fresh_dlm, fresh_dlm.fs
     assert names(dlm, "kernel/config/dlm", EntryType.DIRECTORY) == set()
     fs.mkdir(CLUSTER)
@@ -61,7 +61,7 @@ def test_directories_and_defaults(fresh_dlm: DlmLab) -> None:
     assert answer(fs.rmdir, f"{COMMS}/1") == "ENOENT"
 
 
-def test_what_is_not_empty_stays(dlm: DlmLab) -> None:
+def test_nonempty_directory_cannot_be_removed(dlm: DlmLab) -> None:
     fs = dlm.fs
     for path in (CLUSTER, f"{SPACES}/F", f"{SPACES}/F/nodes/1"):
         fs.mkdir(path)
@@ -75,7 +75,7 @@ def test_what_is_not_empty_stays(dlm: DlmLab) -> None:
         assert answer(fs.rmdir, path) == "ok"
 
 
-def test_settings(dlm: DlmLab) -> None:
+def test_settings_are_validated_and_read_back(dlm: DlmLab) -> None:
     dlm.fs.mkdir(CLUSTER)
     for setting, value, said in (
         ("protocol", b"2", "EINVAL"),
@@ -119,7 +119,7 @@ def test_the_cluster_name_is_kept_as_it_is_written_and_outlives_its_directory(dl
     assert fs.read(f"{CLUSTER}/recover_callbacks") == b"1\n"
 
 
-def test_an_entry_in_comms(dlm: DlmLab) -> None:
+def test_comms_entry_validates_its_attributes(dlm: DlmLab) -> None:
     fs = dlm.fs
     fs.mkdir(CLUSTER)
     fs.mkdir(f"{COMMS}/3")
@@ -146,8 +146,8 @@ def test_an_entry_in_comms(dlm: DlmLab) -> None:
     fs.rmdir(f"{COMMS}/3")
 
 
-def test_addresses_and_marks_are_kept_by_number(dlm: DlmLab) -> None:
-    """Whichever entry they were written to: so the number is written first, and no two entries have the same."""
+def test_addresses_and_marks_belong_to_the_node_number(dlm: DlmLab) -> None:
+    """They do not belong to the entry. So the number must be written first, and be unique."""
     fs = dlm.fs
     fs.mkdir(CLUSTER)
     fs.write(f"{CLUSTER}/mark", b"7")
@@ -156,21 +156,25 @@ def test_addresses_and_marks_are_kept_by_number(dlm: DlmLab) -> None:
         fs.write(f"{COMMS}/{name}/nodeid", number)
     fs.write(f"{COMMS}/3/addr", sockaddr("10.0.0.3"))
     assert answer(fs.write, f"{COMMS}/other/addr", sockaddr("10.0.0.3")) == "EEXIST"
-    assert answer(fs.write, f"{COMMS}/4/addr", sockaddr("10.0.0.3")) == "ok", "another node's: the kernel does not mind"
+    assert answer(fs.write, f"{COMMS}/4/addr", sockaddr("10.0.0.3")) == "ok", (
+        "the kernel accepts another node's address"
+    )
     for address, said in (("10.0.1.3", "ok"), ("10.0.2.3", "ok"), ("10.0.3.3", "ENOSPC")):
         assert answer(fs.write, f"{COMMS}/other/addr", sockaddr(address)) == said
     fs.write(f"{COMMS}/other/mark", b"0")
-    assert fs.read(f"{COMMS}/other/mark") == b"7\n", "the cluster's"
+    assert fs.read(f"{COMMS}/other/mark") == b"7\n", "the default is the cluster's mark"
     fs.rmdir(f"{COMMS}/3")
-    assert answer(fs.write, f"{COMMS}/other/mark", b"1") == "ENOENT", "with the entry went all addresses of its number"
+    assert answer(fs.write, f"{COMMS}/other/mark", b"1") == "ENOENT", (
+        "removing an entry removes all addresses of its number"
+    )
     fs.rmdir(f"{COMMS}/other")
     fs.rmdir(f"{COMMS}/4")
     fs.rmdir(CLUSTER)
     fs.mkdir(CLUSTER)
-    assert fs.read(f"{CLUSTER}/mark") == b"0\n", "the one setting that a new directory does not show"
+    assert fs.read(f"{CLUSTER}/mark") == b"0\n", "a new directory resets only this setting"
 
 
-def test_a_link(dlm: DlmLab) -> None:
+def test_member_entry_has_nodeid_and_weight(dlm: DlmLab) -> None:
     fs = dlm.fs
     for path in (CLUSTER, f"{SPACES}/F", f"{SPACES}/F/nodes/1"):
         fs.mkdir(path)
@@ -185,12 +189,12 @@ def test_a_link(dlm: DlmLab) -> None:
 # The kernel's own rules: lockspaces.
 
 
-def test_no_lockspace_without_this_node(dlm: DlmLab) -> None:
+def test_join_fails_without_the_local_node(dlm: DlmLab) -> None:
     dlm.nodes.set_up("demo")
     assert dlm.join("F").answer() == "ENOTCONN"
 
 
-def test_no_lockspace_without_a_daemon_that_was_there(dlm: DlmLab) -> None:
+def test_join_fails_after_the_monitor_was_closed(dlm: DlmLab) -> None:
     dlm.up()
     dlm.lockspaces.close_monitor()
     assert dlm.join("F").answer() == "EUNATCH"
@@ -206,7 +210,7 @@ def test_a_monitor_that_was_never_opened_counts_as_a_daemon(fresh_dlm: DlmLab) -
     assert program.answer() == "EPERM"
 
 
-def test_names(dlm: DlmLab) -> None:
+def test_lockspace_name_is_limited_to_64_bytes_and_can_be_exclusive(dlm: DlmLab) -> None:
     dlm.up()
     assert dlm.join("x" * 65).answer() == "EINVAL"
     dlm.joined("x" * 64)
@@ -214,7 +218,7 @@ def test_names(dlm: DlmLab) -> None:
     dlm.left("x" * 64)
 
 
-def test_attributes_of_a_lockspace(dlm: DlmLab) -> None:
+def test_lockspace_has_the_expected_sysfs_attributes(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     fs = dlm.fs
@@ -239,7 +243,7 @@ def test_attributes_of_a_lockspace(dlm: DlmLab) -> None:
     dlm.left()
 
 
-def test_transport_and_port_are_in_use_while_a_lockspace_stands(dlm: DlmLab) -> None:
+def test_transport_and_port_cannot_change_while_a_lockspace_exists(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     assert answer(dlm.fs.write, f"{CLUSTER}/protocol", b"1") == "EBUSY"
@@ -260,7 +264,7 @@ def test_a_refused_join_leaves_nothing(dlm: DlmLab) -> None:
     dlm.left()
 
 
-def test_a_start_without_links_starts_nothing_and_says_so_to_nobody(dlm: DlmLab) -> None:
+def test_start_without_members_silently_does_nothing(dlm: DlmLab) -> None:
     dlm.up()
     program = dlm.join("F")
     dlm.event("F", Waits.JOIN)
@@ -270,11 +274,11 @@ def test_a_start_without_links_starts_nothing_and_says_so_to_nobody(dlm: DlmLab)
     assert program.waits()
     assert dlm.fs.read(f"{F}/recover_status") == b"0\n"
     dlm.lockspaces.answer("F", errno.EIO)
-    assert names(dlm, SPACES, EntryType.DIRECTORY) == set(), "the answer takes an empty directory with it"
+    assert names(dlm, SPACES, EntryType.DIRECTORY) == set(), "the answer should remove the empty directory"
     assert program.answer() == "EIO"
 
 
-def test_a_join_that_was_let_in_waits_for_the_start(dlm: DlmLab) -> None:
+def test_accepted_join_blocks_until_the_start(dlm: DlmLab) -> None:
     dlm.up()
     program = dlm.join("F")
     dlm.event("F", Waits.JOIN)
@@ -287,7 +291,7 @@ def test_a_join_that_was_let_in_waits_for_the_start(dlm: DlmLab) -> None:
     dlm.left()
 
 
-def test_one_join_or_leave_at_a_time(dlm: DlmLab) -> None:
+def test_kernel_handles_one_join_or_leave_at_a_time(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined("F")
     first = dlm.join("G")
@@ -317,12 +321,12 @@ def test_two_programs_share_a_lockspace_and_the_last_one_ends_it(dlm: DlmLab) ->
     dlm.left()
 
 
-def test_a_program_that_is_killed_in_its_join_leaves_the_lockspace_standing(dlm: DlmLab) -> None:
+def test_lockspace_survives_a_program_killed_during_its_join(dlm: DlmLab) -> None:
     dlm.up()
     program = dlm.programs.process("F")
     dlm.event("F", Waits.JOIN)
     program.kill()
-    assert dlm.event("F", Waits.JOIN), "only the answer ends it"
+    assert dlm.event("F", Waits.JOIN), "the join should stay pending until it is answered"
     dlm.let_in("F")
     program.wait()
     dlm.until("F", lambda space: space.running is Running.RUNNING)
@@ -331,8 +335,8 @@ def test_a_program_that_is_killed_in_its_join_leaves_the_lockspace_standing(dlm:
 
 
 @pytest.mark.parametrize("label", ["pcmk", "cman"])
-def test_a_volume(dlm: DlmLab, label: str) -> None:
-    """Volumes with either label are mounted, one label at a time."""
+def test_volume_mounts_only_with_the_matching_cluster_stack_and_name(dlm: DlmLab, label: str) -> None:
+    """Volumes of either cluster stack can be mounted, but only one stack at a time."""
     other = "cman" if label == "pcmk" else "pcmk"
     dlm.up()
     dlm.programs.format(label, "demo")
@@ -356,7 +360,7 @@ def test_a_volume(dlm: DlmLab, label: str) -> None:
     dlm.nodes.set_stack(other)
 
 
-def test_a_mount_that_is_killed_in_its_join_leaves_again_or_is_made_all_the_same(dlm: DlmLab) -> None:
+def test_mount_killed_during_its_join_either_leaves_or_completes(dlm: DlmLab) -> None:
     dlm.up()
     dlm.programs.format("pcmk", "demo")
     dlm.nodes.set_stack("pcmk")
@@ -374,7 +378,7 @@ def test_a_mount_that_is_killed_in_its_join_leaves_again_or_is_made_all_the_same
     assert dlm.lockspaces.lockspaces() == []
 
 
-def test_a_second_answer_lets_the_leave_pass_unasked(dlm: DlmLab) -> None:
+def test_duplicate_answer_lets_the_next_leave_pass_without_the_daemon(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     assert answer(dlm.fs.write, f"{F}/event_done", b"0") == "ok"
@@ -384,12 +388,12 @@ def test_a_second_answer_lets_the_leave_pass_unasked(dlm: DlmLab) -> None:
     assert dlm.lockspaces.lockspaces() == []
 
 
-def test_the_last_close_of_the_monitor_stops_lockspaces_and_a_new_cycle_brings_them_back(dlm: DlmLab) -> None:
+def test_closing_the_monitor_stops_lockspaces_until_the_next_stop_and_start(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     parked = os.dup(dlm.lockspaces.hold_monitor())
     os.close(dlm.lockspaces.hold_monitor())
-    assert dlm.until("F", lambda _: True).running is Running.RUNNING, "somebody keeps a copy"
+    assert dlm.until("F", lambda _: True).running is Running.RUNNING, "a duplicate of the descriptor is still open"
     os.close(parked)
     assert dlm.until("F", lambda space: space.running is Running.STOPPED).links == (1,)
     leaving = DlmLab.leave
@@ -403,7 +407,7 @@ def test_the_last_close_of_the_monitor_stops_lockspaces_and_a_new_cycle_brings_t
     dlm.let_go("F")
 
 
-def test_without_a_daemon_nobody_is_asked_about_a_leave(dlm: DlmLab) -> None:
+def test_leave_completes_without_a_daemon(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     os.close(dlm.lockspaces.hold_monitor())
@@ -416,7 +420,7 @@ def test_without_a_daemon_nobody_is_asked_about_a_leave(dlm: DlmLab) -> None:
 # The port.
 
 
-def test_nodes_as_the_port_makes_them(dlm: DlmLab) -> None:
+def test_port_adds_and_removes_nodes(dlm: DlmLab) -> None:
     dlm.nodes.set_up("demo", Transport.TCP, 7777)
     dlm.nodes.set_up("demo")
     assert dlm.fs.read(f"{CLUSTER}/tcp_port") == b"7777\n"
@@ -435,13 +439,13 @@ def test_nodes_as_the_port_makes_them(dlm: DlmLab) -> None:
             dlm.nodes.add_node(number, addresses)
     with pytest.raises(AlreadyThere):
         dlm.nodes.add_node(5, ["127.0.0.9", "127.0.0.9"])
-    assert [node.number for node in dlm.nodes.nodes()] == [1, 2], "what fails leaves nothing"
+    assert [node.number for node in dlm.nodes.nodes()] == [1, 2], "a failed call should leave nothing behind"
     dlm.nodes.remove_node(2)
     dlm.nodes.remove_node(2)
     assert [node.number for node in dlm.nodes.nodes()] == [1]
 
 
-def test_a_node_whose_maker_was_stopped_half_way_is_made_again(dlm: DlmLab) -> None:
+def test_half_created_node_is_recreated(dlm: DlmLab) -> None:
     dlm.nodes.set_up("demo")
     dlm.fs.mkdir(f"{COMMS}/2")
     assert [node.complete for node in dlm.nodes.nodes()] == [False]
@@ -459,7 +463,7 @@ def test_another_clusters_directory_is_refused(dlm: DlmLab) -> None:
     dlm.fs.rmdir("kernel/config/dlm/other")
 
 
-def test_the_cluster_is_not_changed_under_a_lockspace(dlm: DlmLab) -> None:
+def test_cluster_settings_cannot_change_while_a_lockspace_exists(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     dlm.nodes.set_up("demo")
@@ -474,7 +478,7 @@ def test_the_cluster_is_not_changed_under_a_lockspace(dlm: DlmLab) -> None:
     dlm.left()
 
 
-def test_a_linked_node_stays(dlm: DlmLab) -> None:
+def test_linked_node_cannot_be_removed(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     dlm.lockspaces.link("F", 2)
@@ -497,7 +501,7 @@ def test_a_linked_node_stays(dlm: DlmLab) -> None:
     assert dlm.nodes.nodes() == []
 
 
-def test_links(dlm: DlmLab) -> None:
+def test_port_links_and_unlinks_only_known_nodes(dlm: DlmLab) -> None:
     dlm.up()
     with pytest.raises(NotThere) as refusal:
         dlm.lockspaces.link("F", 3)
@@ -560,7 +564,7 @@ def test_two_lockspaces_do_not_share_an_id(dlm: DlmLab) -> None:
     dlm.left(first)
 
 
-def test_a_join_is_let_in_once_it_was_started_whatever_came_of_that(dlm: DlmLab) -> None:
+def test_join_can_be_accepted_after_a_start_even_if_stopped_again(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined()
     dlm.left()
@@ -595,7 +599,7 @@ def test_each_event_is_answered_once_and_in_order(dlm: DlmLab) -> None:
     dlm.lockspaces.identify("F")
     dlm.lockspaces.link("F", 1)
     dlm.lockspaces.start("F")
-    assert refused(errno.EPERM) == "EBUSY", "it runs"
+    assert refused(errno.EPERM) == "EBUSY", "the lockspace is already running"
     dlm.lockspaces.answer("F")
     assert refused() == "EALREADY"
     assert program.answer() == "ok"
@@ -609,7 +613,7 @@ def test_each_event_is_answered_once_and_in_order(dlm: DlmLab) -> None:
     assert program.answer() == "ok"
 
 
-def test_a_daemon_that_comes_later_finds_what_waits(dlm: DlmLab) -> None:
+def test_successor_finds_pending_events(dlm: DlmLab) -> None:
     dlm.up()
     dlm.joined("G")
     program = dlm.join("F")
@@ -626,7 +630,7 @@ def test_a_daemon_that_comes_later_finds_what_waits(dlm: DlmLab) -> None:
 
 
 def successor_of(dlm: DlmLab, kept: dict[str, int]) -> DlmLockspaces:
-    """A new daemon that gets copies of parked descriptors, and finds the kernel's log overwritten up to now."""
+    """A new daemon's port, with copies of the stored descriptors, for which the kernel log has been overwritten."""
     log = dlm.fs.open_log()
     log.read()
     with patch.object(dlm.fs, "open_log", lambda: log):
@@ -642,7 +646,7 @@ def parked(daemon: DlmLockspaces) -> Iterator[dict[str, int]]:
 
 
 @pytest.mark.parametrize("was_read", [False, True], ids=["sent while no daemon ran", "read by the predecessor"])
-def test_no_event_is_lost_with_the_kernels_log(dlm: DlmLab, was_read: bool) -> None:
+def test_pending_event_survives_an_overwritten_kernel_log(dlm: DlmLab, was_read: bool) -> None:
     dlm.up()
     dlm.joined("G")
     for name, waits, begin in (("F", Waits.JOIN, dlm.join), ("G", Waits.LEAVE, dlm.leave)):
@@ -667,7 +671,7 @@ def test_no_event_is_lost_with_the_kernels_log(dlm: DlmLab, was_read: bool) -> N
             assert program.answer() == ("EPERM" if waits is Waits.JOIN else "ok")
 
 
-def test_events_that_an_older_release_has_answered_meanwhile_do_not_wait(dlm: DlmLab) -> None:
+def test_events_answered_by_an_older_release_are_not_pending(dlm: DlmLab) -> None:
     dlm.up()
     with closing(DlmLockspaces(dlm.fs)) as first, parked(first) as kept:
         for happens in (dlm.joined, dlm.left):
@@ -676,7 +680,7 @@ def test_events_that_an_older_release_has_answered_meanwhile_do_not_wait(dlm: Dl
                 assert successor.waiting() is None
 
 
-def test_the_loop_hears_of_each_event(dlm: DlmLab) -> None:
+def test_event_loop_is_notified_of_each_event(dlm: DlmLab) -> None:
     dlm.up()
 
     async def listen() -> list[str]:
@@ -692,7 +696,7 @@ def test_the_loop_hears_of_each_event(dlm: DlmLab) -> None:
             dlm.lockspaces.answer(name, errno.EPERM)
             await asyncio.to_thread(program.answer)
         await asyncio.sleep(0.1)
-        assert heard.empty(), "each once, though the kernel says it twice"
+        assert heard.empty(), "each event should be reported once, though the kernel sends it twice"
         return names
 
     assert asyncio.run(listen()) == ["E", "F", "G"]
@@ -718,9 +722,9 @@ def test_the_monitor_is_handed_over(dlm: DlmLab) -> None:
 
 
 def test_events_that_were_lost_are_noticed(dlm: DlmLab, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The socket runs over while a program joins: every lockspace is told, so that all are looked at again."""
+    """The socket overflows while a program joins. Every lockspace is then reported, so that all are read again."""
     if not isinstance(dlm.fs, real.RealDlm):
-        pytest.skip("a socket that runs over is the real kernel's")
+        pytest.skip("only the real kernel's socket can overflow")
     dlm.up()
     dlm.joined("G")
     monkeypatch.setattr(real, "_BUFFER", 2048)
@@ -743,7 +747,7 @@ def test_events_that_were_lost_are_noticed(dlm: DlmLab, monkeypatch: pytest.Monk
         return names
 
     assert asyncio.run(listen()) == {"F", "G"}
-    assert events.read() == ([], False), "the last ones are lost, the first are of others"
+    assert events.read() == ([], False), "the last events are lost, and the first are unrelated"
     assert events.read() == ([], True)
     listener.close()
     events.close()

@@ -1,4 +1,4 @@
-"""What the sandbox's fs/dlm promises beyond its rules: calls that no kill tears, a true journal."""
+"""What the sandbox's fs/dlm adds to the kernel's rules: calls that are atomic under kills, and an exact journal."""
 
 import errno
 import os
@@ -47,7 +47,7 @@ def lines(home: Path) -> list[Entry]:
 
 
 def replayed(home: Path) -> DlmKernel:
-    """The kernel that the journal tells of."""
+    """The kernel state according to the journal."""
     return [kernel for _, kernel in kernels(lines(home))][-1]
 
 
@@ -65,7 +65,7 @@ def wanted(kernel: DlmKernel, path: tuple[str, ...] = ()) -> dict[str, bytes]:
     return found
 
 
-def test_find_and_cat_read_it(lab: DlmLab, home: Path) -> None:
+def test_state_is_mirrored_in_plain_files(lab: DlmLab, home: Path) -> None:
     shown = home / "kernel" / "dlm" / "sys"
     assert (shown / CLUSTER / "comms/2/addr_list").read_text() == "AF_INET\t127.0.0.2\n"
     assert (shown / F / "recover_status").read_text() == "ff\n"
@@ -75,7 +75,7 @@ def test_find_and_cat_read_it(lab: DlmLab, home: Path) -> None:
     assert files(shown) == wanted(DlmHome(home).current())
 
 
-def test_the_journal_can_be_played_again(lab: DlmLab, home: Path) -> None:
+def test_journal_replays_to_the_current_state(lab: DlmLab, home: Path) -> None:
     assert answer(lab.fs.rmdir, f"{CLUSTER}/comms/9") == "ENOENT"
     assert replayed(home) == DlmHome(home).current()
     told = [(e["call"], e["path"], e["errno"], e.get("log")) for e in lines(home) if e["path"] in {"F", f"{F}/control"}]
@@ -90,8 +90,8 @@ def test_the_journal_can_be_played_again(lab: DlmLab, home: Path) -> None:
     assert lines(home)[-1]["errno"] == errno.ENOENT
 
 
-def test_the_journal_names_what_breaks_a_cluster(lab: DlmLab, home: Path) -> None:
-    """A real kernel says nothing. Our port would have refused each."""
+def test_journal_marks_calls_that_would_break_a_cluster(lab: DlmLab, home: Path) -> None:
+    """A real kernel reports nothing. Our port would have refused each of these calls."""
     lab.lockspaces.link("F", 2)
     lab.lockspaces.stop("F")
     lab.lockspaces.start("F")
@@ -119,13 +119,13 @@ def test_a_kill_at_any_point_leaves_the_kernel_as_before_or_as_after(lab: DlmLab
     for count in range(1, 500):
         again = home.with_name("again")
         shutil.copytree(home, again, symlinks=True)
-        # A copy of the monitor is nobody's.
+        # Hold the monitor, because no process has the copied one open.
         held = os.open(again / "kernel" / "dlm" / "monitor", os.O_RDWR)
         lease.take(held)
         killed = killed_at(count, partial(CALLS[call], again))
         seen.append(DlmHome(again).current())
         if seen[-1].cluster:
-            # The next caller takes the lock, though its holder was killed, and puts all in order.
+            # The next caller gets the lock although its holder was killed, and repairs the state.
             SandboxDlm(again).write(f"{CLUSTER}/mark", b"1")
             now = DlmHome(again).current()
             assert replayed(again) == now
@@ -138,19 +138,19 @@ def test_a_kill_at_any_point_leaves_the_kernel_as_before_or_as_after(lab: DlmLab
         if not killed:
             break
     else:
-        pytest.fail("the call never came to its end")
+        pytest.fail("the call never completed")
     assert all(kernel in (before, seen[-1]) for kernel in seen)
     assert seen[0] == before
     if call not in {"open monitor", "clear"}:
         assert seen[-1] != before
-        assert undone, "no kill fell between a line and its effect, so this proves less than it says"
+        assert undone, "no kill fell between a journal line and its effect, so that case is untested"
 
 
-def test_who_has_joined_hears_of_it_while_the_next_one_waits(lab: DlmLab, home: Path) -> None:
-    """F's program and a killed mount are late to go on, and G's join has begun: neither is in its way."""
+def test_finished_join_returns_while_the_next_one_is_pending(lab: DlmLab, home: Path) -> None:
+    """F's program and a killed mount resume late, after G's join has begun. Neither blocks that join."""
     mount = lab.programs.process("M", "o2cb")
     lab.event("M", Waits.JOIN)
-    with DlmHome(home).locked():  # so it has not: a stopped one would keep it from us
+    with DlmHome(home).locked():  # so that it is not stopped while holding the lock
         mount.send_signal(signal.SIGSTOP)
         os.waitpid(mount.pid, os.WUNTRACED)
     lab.let_in("M")
@@ -166,7 +166,7 @@ def test_who_has_joined_hears_of_it_while_the_next_one_waits(lab: DlmLab, home: 
     assert [space.name for space in lab.lockspaces.lockspaces()] == ["F", "G"]
 
 
-def test_a_join_that_was_refused_to_a_dead_program_leaves_nothing(lab: DlmLab) -> None:
+def test_refused_join_of_a_dead_program_leaves_nothing(lab: DlmLab) -> None:
     mount = lab.programs.process("G")
     lab.event("G", Waits.JOIN)
     mount.kill()
@@ -193,12 +193,12 @@ def test_the_daemons_death_closes_the_monitor_unless_it_is_kept(lab: DlmLab, hom
     assert lines(home)[-1]["call"] == "close_monitor"
 
 
-def test_nobody_leaves_what_does_not_stand(lab: DlmLab, home: Path) -> None:
+def test_leaving_an_unknown_lockspace_fails(lab: DlmLab, home: Path) -> None:
     del lab
     assert answer(programs.leave, home, "G") == "EINVAL"
 
 
-def test_a_new_life_has_a_new_kernel(lab: DlmLab, home: Path) -> None:
+def test_boot_resets_the_kernel(lab: DlmLab, home: Path) -> None:
     assert lab.lockspaces.lockspaces()
     boot(home)
     assert DlmHome(home).current() == DlmKernel()
@@ -212,7 +212,7 @@ def test_a_new_life_has_a_new_kernel(lab: DlmLab, home: Path) -> None:
     assert not (home / "kernel" / "dlm" / "sys").exists()
 
 
-def test_faults_and_stops(lab: DlmLab, home: Path) -> None:
+def test_injected_faults_and_stops_take_effect(lab: DlmLab, home: Path) -> None:
     set_fault(home, "rmdir", f"{CLUSTER}/comms/2", errno.EBUSY)
     with pytest.raises(KernelRefusal) as refusal:
         lab.nodes.remove_node(2)
@@ -227,13 +227,15 @@ def test_faults_and_stops(lab: DlmLab, home: Path) -> None:
         SandboxDlm(home).rmdir(f"{CLUSTER}/comms/2")
         os._exit(0)
     assert os.WIFSTOPPED(os.waitpid(child, os.WUNTRACED)[1])
-    assert [node.number for node in lab.nodes.nodes()] == [1], "stopped after the effect, and without the lock"
+    assert [node.number for node in lab.nodes.nodes()] == [1], (
+        "it should stop after the effect, without holding the lock"
+    )
     clear_stop(home, "rmdir", "*/comms/2")
     os.kill(child, signal.SIGCONT)
     assert os.waitpid(child, 0)[1] == 0
 
 
-def test_lost_events_are_looked_for(lab: DlmLab, home: Path) -> None:
+def test_lost_events_make_the_port_report_every_lockspace(lab: DlmLab, home: Path) -> None:
     heard: list[str] = []
     lab.lockspaces._changed = heard.append
     program = Program(lambda: programs.join(home, "G"))
@@ -244,13 +246,13 @@ def test_lost_events_are_looked_for(lab: DlmLab, home: Path) -> None:
     assert program.answer() == "EPERM"
     program = Program(lambda: programs.join(home, "G"))
     lab.event("G", Waits.JOIN)
-    assert heard == ["G", "F", "G"], "nobody knows what was lost"
+    assert heard == ["G", "F", "G"], "any lockspace may have lost an event"
     clear_fault(home, "read", "events")
     lab.lockspaces.answer("G", errno.EPERM)
     assert program.answer() == "EPERM"
 
 
-def test_a_thousand_calls_leave_no_trace_but_the_journal(lab: DlmLab, home: Path) -> None:
+def test_many_calls_leave_no_files_but_the_journal(lab: DlmLab, home: Path) -> None:
     begin = time.monotonic()
     for number in range(100):
         lab.fs.write(f"{CLUSTER}/mark", b"%d" % number)

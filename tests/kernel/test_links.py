@@ -1,4 +1,4 @@
-"""Whether a kernel takes links, asked without harm, and what that means for a MOUNT."""
+"""The harmless probe for heartbeat links, and its effect on a MOUNT."""
 
 import errno
 from pathlib import Path
@@ -17,12 +17,12 @@ from tests.kernel.conftest import CLUSTER, Lab
 NO_LINKS = "*/heartbeat/*/*"
 
 
-def test_the_question_is_answered_and_leaves_nothing(cluster: Lab) -> None:
+def test_probe_gives_the_right_answer_and_leaves_nothing(cluster: Lab) -> None:
     assert supports_links(cluster.kernel, CLUSTER) is cluster.links
     assert cluster.kernel.regions(CLUSTER) == []
 
 
-def test_what_a_killed_probe_left_is_removed_by_the_next(cluster: Lab) -> None:
+def test_next_probe_removes_the_leftovers_of_a_killed_one(cluster: Lab) -> None:
     cluster.kernel.create_region(CLUSTER, PROBE)
     assert supports_links(cluster.kernel, CLUSTER) is cluster.links
     assert cluster.kernel.regions(CLUSTER) == []
@@ -30,7 +30,7 @@ def test_what_a_killed_probe_left_is_removed_by_the_next(cluster: Lab) -> None:
 
 @pytest.fixture
 def stock(tmp_path: Path) -> TreeKernel:
-    """A kernel whose regions take no links."""
+    """A kernel whose regions refuse links."""
     boot(tmp_path)
     set_fault(tmp_path, "symlink", NO_LINKS, errno.EPERM)
     kernel = TreeKernel(SandboxFs(tmp_path))
@@ -43,9 +43,7 @@ def test_a_stock_kernel_refuses_and_is_left_as_it_was(stock: TreeKernel) -> None
     assert stock.regions("prod") == []
 
 
-def test_with_links_each_mount_is_refused_by_name_until_the_kernel_takes_them(
-    stock: TreeKernel, tmp_path: Path
-) -> None:
+def test_links_driver_refuses_mounts_until_the_kernel_supports_links(stock: TreeKernel, tmp_path: Path) -> None:
     probe = LinksProbe(stock)
     assert probe.refusal() == (errno.EPERM, LINKS_REFUSED)
     assert RegionCalls(stock).found().regions == FrozenMap({})
@@ -53,13 +51,13 @@ def test_with_links_each_mount_is_refused_by_name_until_the_kernel_takes_them(
     assert probe.refusal() is None
 
 
-def test_nothing_is_said_where_no_cluster_stands_or_there_is_no_tree(stock: TreeKernel, tmp_path: Path) -> None:
+def test_probe_refuses_nothing_without_a_cluster_or_tree(stock: TreeKernel, tmp_path: Path) -> None:
     stock.remove_cluster("prod")
     assert LinksProbe(stock).refusal() is None
     assert LinksProbe(TreeKernel(RealFs(str(tmp_path / "no")))).refusal() is None
 
 
-def test_any_other_refusal_says_nothing_of_links(stock: TreeKernel, tmp_path: Path) -> None:
+def test_other_errors_do_not_count_as_missing_link_support(stock: TreeKernel, tmp_path: Path) -> None:
     clear_fault(tmp_path, "symlink", NO_LINKS)
     set_fault(tmp_path, "symlink", NO_LINKS, errno.ENOMEM)
     with pytest.raises(KernelRefusal):
@@ -68,7 +66,7 @@ def test_any_other_refusal_says_nothing_of_links(stock: TreeKernel, tmp_path: Pa
     assert LinksProbe(stock).refusal() is None
 
 
-def test_without_the_module_the_words_say_what_to_load(tmp_path: Path) -> None:
+def test_missing_module_error_advises_modprobe(tmp_path: Path) -> None:
     with pytest.raises(ModuleNotLoaded) as caught:
         RegionCalls(TreeKernel(RealFs(str(tmp_path / "no")))).found()
     assert "modprobe ocfs2_nodemanager" in caught.value.sentence()

@@ -1,4 +1,4 @@
-"""What the sandbox promises beyond configfs: atomic calls under any kill, a true journal, faults, boots."""
+"""What the sandbox adds to configfs: calls that are atomic under kills, an exact journal, faults and boots."""
 
 import errno
 import fcntl
@@ -47,7 +47,7 @@ def lines(home: Path) -> list[journal.Entry]:
     return journal.read(home / "log" / "kernel.jsonl")
 
 
-def test_find_and_cat_read_the_tree(home: Path) -> None:
+def test_tree_is_readable_as_plain_files(home: Path) -> None:
     tree = home / "kernel" / "tree"
     assert (tree / R / "n1" / "num").read_text() == "1\n"
     assert (
@@ -57,7 +57,7 @@ def test_find_and_cat_read_the_tree(home: Path) -> None:
     assert os.readlink(tree / R / "n1") == "../../node/n1"  # noqa: PTH115 (as find -printf %l shows it)
 
 
-def test_the_journal_tells_calls_refusals_and_the_node_of_the_time(home: Path) -> None:
+def test_journal_records_calls_errors_and_node_attributes(home: Path) -> None:
     fs = SandboxFs(home)
     assert answer(fs.rmdir, "c/node/n1") == "EBUSY"
     fs.unlink(f"{R}/n1")
@@ -75,7 +75,7 @@ def test_the_journal_tells_calls_refusals_and_the_node_of_the_time(home: Path) -
     assert replay(lines(home)) == snapshot(home)
 
 
-def test_a_fault_is_an_answer_until_it_is_cleared(home: Path) -> None:
+def test_injected_fault_lasts_until_it_is_cleared(home: Path) -> None:
     kernel = TreeKernel(SandboxFs(home))
     kernel.make_node("c", "n3")
     set_fault(home, "rmdir", "c/node/n3", errno.EBUSY)
@@ -89,7 +89,7 @@ def test_a_fault_is_an_answer_until_it_is_cleared(home: Path) -> None:
     kernel.remove_node("c", "n3")
 
 
-def test_a_kernel_whose_regions_allow_no_links(home: Path) -> None:
+def test_fault_can_simulate_a_kernel_without_links(home: Path) -> None:
     kernel = TreeKernel(SandboxFs(home))
     set_fault(home, "symlink", "*/heartbeat/*/*", errno.EPERM)
     with pytest.raises(NotAllowed):
@@ -105,7 +105,7 @@ def test_reading_can_be_made_to_fail(home: Path, call: str, path: str) -> None:
     assert answer(getattr(SandboxFs(home), call), path) == "EIO"
 
 
-def test_boot_is_a_new_life_with_an_empty_tree(home: Path) -> None:
+def test_boot_gives_a_new_boot_id_and_an_empty_tree(home: Path) -> None:
     kernel = TreeKernel(SandboxFs(home))
     first = kernel.boot_id()
     second = boot(home)
@@ -125,7 +125,7 @@ def test_clear_leaves_nothing_until_the_next_boot(home: Path) -> None:
     assert answer(fs.mkdir, "c") == "ok"
 
 
-def test_power_off_is_recorded_before_it_strikes(home: Path) -> None:
+def test_power_off_is_recorded_before_it_takes_effect(home: Path) -> None:
     struck: list[tuple[str, str]] = []
     fs = SandboxFs(home, lambda why: struck.append((why, lines(home)[-1]["call"])))
     fs.power_off("others recovered this life")
@@ -158,7 +158,7 @@ CALLS: dict[str, Callable[[Path], object]] = {
 
 
 def _ready_for(call: str, home: Path) -> None:
-    """The home of the fixture, changed where the call needs it."""
+    """Prepare the fixture's tree for this call."""
     fs = SandboxFs(home)
     if call == "rmdir region":
         fs.mkdir("c/heartbeat/F2")
@@ -179,7 +179,7 @@ def test_a_kill_at_any_point_leaves_the_tree_as_before_or_as_after(home: Path, c
     for count in range(1, 500):
         killed = killed_at(count, lambda: CALLS[call](home))
         seen.append(snapshot(home))
-        # The next caller takes the lock, though its holder was killed, and puts the journal and aside/ right.
+        # The next caller gets the lock although its holder was killed, and repairs the journal and aside/.
         clear_fault(home, "rmdir", "c/node/n1")
         assert list((home / "kernel" / "aside").iterdir()) == []
         assert replay(lines(home)) == snapshot(home) == seen[-1]
@@ -191,23 +191,23 @@ def test_a_kill_at_any_point_leaves_the_tree_as_before_or_as_after(home: Path, c
             _ready_for(call, home)
             assert snapshot(home) == before
     else:
-        pytest.fail("the call never came to its end")
+        pytest.fail("the call never completed")
     after = seen[-1]
     assert all(tree in (before, after) for tree in seen)
     if call != "refused":
         assert after != before
         assert seen[0] == before
-        assert undone, "no kill fell between a line and its effect, so this proves less than it says"
+        assert undone, "no kill fell between a journal line and its effect, so that case is untested"
 
 
-def test_who_reads_an_attribute_reads_the_old_value_or_the_new_one(home: Path) -> None:
+def test_attribute_write_is_atomic_for_readers(home: Path) -> None:
     with (home / "kernel" / "tree" / "c" / "node" / "n2" / "ipv4_port").open() as early:
         SandboxFs(home).write("c/node/n2/ipv4_port", b"7777")
         assert early.read() == "0\n"
     assert SandboxFs(home).read("c/node/n2/ipv4_port") == b"7777\n"
 
 
-def test_the_last_line_counts_however_long_it_is(home: Path) -> None:
+def test_sequence_continues_after_a_very_long_journal_line(home: Path) -> None:
     fs = SandboxFs(home)
     long = "\udcff" * 255  # six characters each
     assert answer(fs.symlink, "c/node/n1", f"{R}/{long}/x") != "0"
@@ -226,7 +226,7 @@ def test_a_line_torn_by_a_kill_is_dropped(home: Path) -> None:
     assert [e["seq"] for e in lines(home)] == list(range(1, len(lines(home)) + 1))
 
 
-def test_a_killed_holder_leaves_no_lock_to_its_child(home: Path) -> None:
+def test_child_of_a_killed_holder_does_not_inherit_the_lock(home: Path) -> None:
     reader, writer = os.pipe()
     holder = os.fork()
     if holder == 0:
@@ -245,11 +245,11 @@ def test_a_killed_holder_leaves_no_lock_to_its_child(home: Path) -> None:
         os.kill(child_pid, signal.SIGKILL)
 
 
-# Several processes at once, killed again and again.
+# Concurrent processes that are killed repeatedly.
 
 
 def _churn(home: Path, seed: int) -> None:
-    """Random calls for ever; every refusal is one of configfs's."""
+    """Make random calls forever. Every error must be one that configfs gives."""
     rng = random.Random(seed)  # noqa: S311 (a seed, so that a failure can be run again)
     fs = SandboxFs(home)
     while True:
@@ -280,7 +280,7 @@ def _churn(home: Path, seed: int) -> None:
 
 @contextmanager
 def _workers(home: Path, count: int) -> Iterator[Callable[[int], None]]:
-    """Workers that churn, and a function that kills the n-th and puts another in its place."""
+    """Start workers, and provide a function that kills the n-th and replaces it."""
     seeds = iter(range(1, 10_000))
     pids: list[int] = []
 
@@ -296,7 +296,7 @@ def _workers(home: Path, count: int) -> Iterator[Callable[[int], None]]:
 
     def replace(index: int) -> None:
         os.kill(pids[index], signal.SIGKILL)
-        assert os.WIFSIGNALED(os.waitpid(pids[index], 0)[1]), "a worker ended by itself"
+        assert os.WIFSIGNALED(os.waitpid(pids[index], 0)[1]), "a worker exited by itself"
         pids[index] = start()
 
     try:
@@ -309,10 +309,10 @@ def _workers(home: Path, count: int) -> Iterator[Callable[[int], None]]:
 
 
 def _observe(home: Path) -> int:
-    """What an observer who takes no lock must never see; returns how many looks were sharp.
+    """Check what a reader without the lock must never see; return the number of conclusive checks.
 
-    A look is sharp when the journal did not grow meanwhile: then at most one effect fell into it, so that what stands
-    before and after has stood throughout.
+    A check is conclusive if the journal did not grow during it. Then at most one change fell into it, so whatever
+    exists before and after has existed throughout.
     """
     tree = home / "kernel" / "tree" / "c"
     path = home / "log" / "kernel.jsonl"
@@ -337,12 +337,12 @@ def _observe(home: Path) -> int:
             stands = link.exists()
             link.lstat()
             if path.stat().st_size == size:
-                assert stands, f"{link} points to {link.readlink()}, which is not there"
+                assert stands, f"{link} points to {link.readlink()}, which does not exist"
                 sharp += 1
     return sharp
 
 
-def test_many_processes_and_kills(home: Path) -> None:
+def test_tree_stays_consistent_under_concurrent_calls_and_kills(home: Path) -> None:
     path = home / "log" / "kernel.jsonl"
     rng = random.Random(2007)  # noqa: S311 (a seed, so that a failure can be run again)
     grown = path.stat().st_size
@@ -353,7 +353,7 @@ def test_many_processes_and_kills(home: Path) -> None:
             grown = max(grown, path.stat().st_size) + rng.randrange(200, 3000)
             while path.stat().st_size < grown:
                 sharp += _observe(home)
-                assert time.monotonic() < deadline, "the workers stand still"
+                assert time.monotonic() < deadline, "the workers make no progress"
             replace(rng.randrange(3))
     assert sharp
     fs = SandboxFs(home)
@@ -365,7 +365,7 @@ def test_many_processes_and_kills(home: Path) -> None:
     assert replay(entries) == snapshot(home)
     nodes = TreeKernel(fs).nodes("c")
     for node in nodes:
-        assert node.number == 0 or node.complete, "a number comes after address and port"
+        assert node.number == 0 or node.complete, "the number must be set after address and port"
     for known in ([n.number for n in nodes if n.number], [n.address for n in nodes if n.address != "0.0.0.0"]):  # noqa: S104
         assert len(known) == len(set(known))
     for region in TreeKernel(fs).regions("c"):

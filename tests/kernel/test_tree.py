@@ -1,4 +1,4 @@
-"""The tree as configfs answers, row for row of what was measured on a real kernel."""
+"""The behaviour of the configfs tree, as measured on a real kernel."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def names(lab: Lab, path: str, what: EntryType) -> set[str]:
     return {entry.name for entry in lab.fs.listdir(path) if entry.what is what}
 
 
-def test_second_cluster_duplicates_and_strangers(cluster: Lab) -> None:
+def test_mkdir_refuses_a_second_cluster_duplicates_and_unknown_groups(cluster: Lab) -> None:
     fs = cluster.fs
     fs.mkdir(N1)
     assert answer(fs.mkdir, "another") == "ENOSPC"
@@ -30,7 +30,7 @@ def test_second_cluster_duplicates_and_strangers(cluster: Lab) -> None:
     assert answer(fs.mkdir, f"{N1}/num/x") == "ENOTDIR"
 
 
-def test_rmdir_of_what_cannot_go(cluster: Lab) -> None:
+def test_rmdir_refuses_default_groups_and_a_nonempty_cluster(cluster: Lab) -> None:
     fs = cluster.fs
     fs.mkdir(N1)
     assert answer(fs.rmdir, f"{C}/node") == "EPERM"
@@ -47,7 +47,7 @@ def test_rmdir_of_what_cannot_go(cluster: Lab) -> None:
     fs.mkdir(C)
 
 
-def test_cluster_defaults(cluster: Lab) -> None:
+def test_new_cluster_has_the_default_settings(cluster: Lab) -> None:
     fs = cluster.fs
     assert names(cluster, C, EntryType.DIRECTORY) == {"node", "heartbeat"}
     assert {a: fs.read(f"{C}/{a}") for a in ("idle_timeout_ms", "keepalive_delay_ms", "reconnect_delay_ms")} == {
@@ -60,7 +60,7 @@ def test_cluster_defaults(cluster: Lab) -> None:
     assert fs.read(f"{C}/heartbeat/mode") == b"local\n"
 
 
-def test_node_defaults(cluster: Lab) -> None:
+def test_new_node_has_empty_attributes(cluster: Lab) -> None:
     cluster.fs.mkdir(N1)
     assert names(cluster, N1, EntryType.ATTRIBUTE) == {"num", "ipv4_address", "ipv4_port", "local"}
     assert cluster.fs.read(f"{N1}/num") == b"0\n"
@@ -83,18 +83,18 @@ def test_node_defaults(cluster: Lab) -> None:
         ("\udcff", "ok"),
     ],
 )
-def test_node_names(cluster: Lab, name: str, said: str) -> None:
+def test_node_names_are_validated(cluster: Lab, name: str, said: str) -> None:
     assert answer(cluster.fs.mkdir, f"{C}/node/{name}") == said
     assert names(cluster, f"{C}/node", EntryType.DIRECTORY) == ({name} if said == "ok" else set())
 
 
-def test_cluster_names(lab: Lab) -> None:
+def test_cluster_name_is_limited_to_255_bytes(lab: Lab) -> None:
     assert answer(lab.fs.mkdir, "c" * 256) == "ENAMETOOLONG"
     assert answer(lab.fs.mkdir, "c" * 255) == "ok"
     lab.fs.rmdir("c" * 255)
 
 
-def test_region_names_and_attributes(cluster: Lab) -> None:
+def test_region_has_a_limited_name_and_the_expected_attributes(cluster: Lab) -> None:
     fs = cluster.fs
     assert answer(fs.mkdir, f"{C}/heartbeat/{'B' * 33}") == "ENAMETOOLONG"
     assert answer(fs.mkdir, R) == "ok"
@@ -117,7 +117,7 @@ def test_region_names_and_attributes(cluster: Lab) -> None:
         *(("dev", value, "EINVAL") for value in (b"0", b"x")),
     ],
 )
-def test_where_a_region_lies_on_its_device(cluster: Lab, attribute: str, value: bytes, said: str) -> None:
+def test_region_geometry_is_validated(cluster: Lab, attribute: str, value: bytes, said: str) -> None:
     fs, path = cluster.fs, f"{R}/{attribute}"
     fs.mkdir(R)
     unset = fs.read(path)
@@ -125,12 +125,12 @@ def test_where_a_region_lies_on_its_device(cluster: Lab, attribute: str, value: 
     assert fs.read(path) == (b"%d\n" % (8 if value == b"010" else int(value, 0)) if said == "ok" else unset)
 
 
-def test_how_the_kernel_beats_is_settled_before_the_first_region(cluster: Lab) -> None:
+def test_heartbeat_settings_cannot_change_once_a_region_exists(cluster: Lab) -> None:
     fs, mode, threshold = cluster.fs, f"{C}/heartbeat/mode", f"{C}/heartbeat/dead_threshold"
     fs.mkdir(R)
     for path, value in ((mode, b"global\n"), (threshold, b"61")):
         before = fs.read(path)
-        assert answer(fs.write, path, value) == "ok", "it is not refused, and changes nothing"
+        assert answer(fs.write, path, value) == "ok", "the write succeeds, but changes nothing"
         assert fs.read(path) == before
     assert answer(fs.write, mode, b"x") == "EINVAL"
     fs.rmdir(R)
@@ -140,7 +140,7 @@ def test_how_the_kernel_beats_is_settled_before_the_first_region(cluster: Lab) -
         fs.write(path, usual)
 
 
-def test_an_empty_line_is_the_number_zero(cluster: Lab) -> None:
+def test_empty_line_is_parsed_as_zero(cluster: Lab) -> None:
     fs = cluster.fs
     fs.mkdir(N1)
     assert answer(fs.write, f"{N1}/ipv4_port", b"\n") == "EINVAL"
@@ -153,7 +153,7 @@ def test_an_empty_line_is_the_number_zero(cluster: Lab) -> None:
 
 
 @pytest.mark.parametrize("value", [b"x", b"1x", b"254 ", b"-1", b" 1", b"0x", b"08"])
-def test_num_that_is_none(cluster: Lab, value: bytes) -> None:
+def test_nonnumeric_num_is_refused(cluster: Lab, value: bytes) -> None:
     cluster.fs.mkdir(N1)
     cluster.fs.write(f"{N1}/ipv4_port", b"7777")
     cluster.fs.write(f"{N1}/ipv4_address", b"127.0.0.1")
@@ -162,7 +162,7 @@ def test_num_that_is_none(cluster: Lab, value: bytes) -> None:
 
 
 @pytest.mark.parametrize("written", [("ipv4_port",), ("ipv4_address",), ()])
-def test_num_before_address_and_port(cluster: Lab, written: tuple[str, ...]) -> None:
+def test_num_is_refused_before_address_and_port_are_set(cluster: Lab, written: tuple[str, ...]) -> None:
     cluster.fs.mkdir(N1)
     for attribute in written:
         cluster.fs.write(f"{N1}/{attribute}", {"ipv4_port": b"7777", "ipv4_address": b"127.0.0.1"}[attribute])
@@ -172,7 +172,7 @@ def test_num_before_address_and_port(cluster: Lab, written: tuple[str, ...]) -> 
 
 
 @pytest.mark.parametrize(("value", "said"), [(b"255", "ERANGE"), (b"256", "ERANGE"), (b"254\n", "ok"), (b"0x10", "ok")])
-def test_num_range(cluster: Lab, value: bytes, said: str) -> None:
+def test_num_is_range_checked(cluster: Lab, value: bytes, said: str) -> None:
     cluster.fs.mkdir(N1)
     cluster.fs.write(f"{N1}/ipv4_port", b"7777")
     cluster.fs.write(f"{N1}/ipv4_address", b"127.0.0.1")
@@ -180,7 +180,7 @@ def test_num_range(cluster: Lab, value: bytes, said: str) -> None:
     assert cluster.fs.read(f"{N1}/num") == (b"%d\n" % int(value, 0) if said == "ok" else b"0\n")
 
 
-def test_num_is_set_once_and_is_nobody_elses(cluster: Lab) -> None:
+def test_num_is_set_once_and_unique(cluster: Lab) -> None:
     fs = cluster.fs
     make_node(fs, "n1", 1, "127.0.0.1")
     assert answer(fs.write, f"{N1}/num", b"1") == "EEXIST"
@@ -211,7 +211,7 @@ def test_num_zero_counts_as_set_though_it_reads_as_before(cluster: Lab) -> None:
         (b"65534\n", "ok"),
     ],
 )
-def test_port(cluster: Lab, value: bytes, said: str) -> None:
+def test_port_is_validated_and_set_once(cluster: Lab, value: bytes, said: str) -> None:
     cluster.fs.mkdir(N1)
     assert answer(cluster.fs.write, f"{N1}/ipv4_port", value) == said
     assert answer(cluster.fs.write, f"{N1}/ipv4_port", b"7777") == ("EBUSY" if said == "ok" else "ok")
@@ -230,17 +230,17 @@ def test_port(cluster: Lab, value: bytes, said: str) -> None:
         (b"127.0.0.1\n", "ok", b"127.0.0.1\n"),
     ],
 )
-def test_address(cluster: Lab, value: bytes, said: str, reads: bytes) -> None:
+def test_address_is_validated_and_set_once(cluster: Lab, value: bytes, said: str, reads: bytes) -> None:
     cluster.fs.mkdir(N1)
     assert answer(cluster.fs.write, f"{N1}/ipv4_address", value) == said
     assert cluster.fs.read(f"{N1}/ipv4_address") == reads
     assert answer(cluster.fs.write, f"{N1}/ipv4_address", b"127.0.0.9") == ("EBUSY" if said == "ok" else "ok")
 
 
-def test_address_is_one_nodes_alone_until_it_goes(cluster: Lab) -> None:
+def test_address_is_unique_until_its_node_is_removed(cluster: Lab) -> None:
     fs = cluster.fs
     make_node(fs, "n1", 1, "127.0.0.1")
-    assert answer(fs.write, f"{N1}/ipv4_address", b"127.0.0.1") == "EEXIST", "its own as well"
+    assert answer(fs.write, f"{N1}/ipv4_address", b"127.0.0.1") == "EEXIST", "even the node's own address is refused"
     fs.mkdir(N2)
     assert answer(fs.write, f"{N2}/ipv4_address", b"127.0.0.1") == "EEXIST"
     assert answer(fs.rmdir, N1) == "ok"
@@ -248,12 +248,12 @@ def test_address_is_one_nodes_alone_until_it_goes(cluster: Lab) -> None:
 
 
 @pytest.mark.parametrize("attribute", ["num", "ipv4_address", "ipv4_port", "local"])
-def test_empty_write_to_a_node(cluster: Lab, attribute: str) -> None:
+def test_empty_write_to_a_node_attribute_fails(cluster: Lab, attribute: str) -> None:
     cluster.fs.mkdir(N1)
     assert answer(cluster.fs.write, f"{N1}/{attribute}", b"") == "EFAULT"
 
 
-def test_fence_method(cluster: Lab) -> None:
+def test_fence_method_accepts_only_reset_and_panic(cluster: Lab) -> None:
     fs, path = cluster.fs, f"{C}/fence_method"
     assert answer(fs.write, path, b"") == "EFAULT"
     assert answer(fs.write, path, b"panic") == "EINVAL"
@@ -263,7 +263,7 @@ def test_fence_method(cluster: Lab) -> None:
     assert answer(fs.write, path, b"reset\n") == "ok"
 
 
-def test_timeouts(cluster: Lab) -> None:
+def test_timeouts_are_validated_against_each_other(cluster: Lab) -> None:
     fs = cluster.fs
     assert answer(fs.write, f"{C}/idle_timeout_ms", b"2000") == "EINVAL"
     assert answer(fs.write, f"{C}/keepalive_delay_ms", b"30000") == "EINVAL"
@@ -275,7 +275,7 @@ def test_timeouts(cluster: Lab) -> None:
     assert answer(fs.write, f"{C}/node", b"1") == "EISDIR"
 
 
-def test_local_is_one_node_with_an_address_of_this_host(cluster: Lab) -> None:
+def test_only_one_node_with_a_local_address_can_be_local(cluster: Lab) -> None:
     fs = cluster.fs
     make_node(fs, "n1", 1, "127.0.0.1")
     make_node(fs, "n2", 2, "127.0.0.2")
@@ -293,7 +293,7 @@ def test_local_is_one_node_with_an_address_of_this_host(cluster: Lab) -> None:
     assert answer(fs.write, f"{N2}/local", b"0") == "ok"
 
 
-def test_rmdir_of_a_complete_node(cluster: Lab) -> None:
+def test_complete_node_can_be_removed(cluster: Lab) -> None:
     make_node(cluster.fs, "n1", 1, "127.0.0.1")
     assert answer(cluster.fs.rmdir, N1) == "ok"
     assert cluster.kernel.nodes(C) == []
@@ -318,7 +318,7 @@ def test_stock_regions_refuse_links(cluster: Lab) -> None:
     assert refusal.value.call == "symlink"
 
 
-def test_the_pin_rule(linking: Lab) -> None:
+def test_linked_node_cannot_be_removed_until_its_last_link_is_gone(linking: Lab) -> None:
     fs = linking.fs
     second = f"{C}/heartbeat/{'A' * 32}"
     fs.mkdir(second)
@@ -329,14 +329,14 @@ def test_the_pin_rule(linking: Lab) -> None:
     assert answer(fs.rmdir, f"{R}/n1") == "ENOTDIR"
     assert answer(fs.symlink, N1, f"{R}/n1") == "EEXIST"
     assert answer(fs.symlink, N2, f"{R}/n1") == "EEXIST"
-    assert answer(fs.write, f"{N1}/local", b"1") == "ok", "a link freezes no attribute"
+    assert answer(fs.write, f"{N1}/local", b"1") == "ok", "a link does not make attributes read-only"
     fs.unlink(f"{R}/n1")
-    assert answer(fs.rmdir, N1) == "EBUSY", "one more region links it"
+    assert answer(fs.rmdir, N1) == "EBUSY", "another region still links it"
     fs.unlink(f"{second}/n1")
     assert answer(fs.rmdir, N1) == "ok"
 
 
-def test_through_a_link_one_reaches_the_node(linking: Lab) -> None:
+def test_node_attributes_are_reachable_through_a_link(linking: Lab) -> None:
     fs = linking.fs
     fs.symlink(N1, f"{R}/n1")
     assert fs.read(f"{R}/n1/num") == b"1\n"
@@ -345,7 +345,7 @@ def test_through_a_link_one_reaches_the_node(linking: Lab) -> None:
     assert answer(fs.rmdir, f"{R}/n1/num") == "ENOTDIR"
 
 
-def test_links_to_what_is_no_node(linking: Lab) -> None:
+def test_link_to_anything_but_a_node_is_refused(linking: Lab) -> None:
     fs = linking.fs
     assert answer(fs.symlink, f"{C}/node/nobody", f"{R}/nobody") == "ENOENT"
     assert answer(fs.symlink, f"{N1}/num", f"{R}/num") == "ENOTDIR"
@@ -355,7 +355,7 @@ def test_links_to_what_is_no_node(linking: Lab) -> None:
     assert answer(fs.symlink, N1, f"{R}/pid") == "EEXIST"
 
 
-def test_unlink(linking: Lab) -> None:
+def test_unlink_removes_only_links(linking: Lab) -> None:
     fs = linking.fs
     fs.symlink(N1, f"{R}/n1")
     assert fs.readlink(f"{R}/n1") == N1
@@ -366,7 +366,7 @@ def test_unlink(linking: Lab) -> None:
     assert answer(fs.unlink, f"{R}/n1") == "ENOENT"
 
 
-def test_the_port_tells_what_stands(linking: Lab) -> None:
+def test_port_lists_nodes_regions_and_links(linking: Lab) -> None:
     kernel = linking.kernel
     kernel.make_node(C, "half")
     create_region(kernel, C, "B" * 32)
@@ -426,11 +426,11 @@ def test_names_that_leave_the_tree_are_refused_before_any_call(cluster: Lab, nam
         cluster.kernel.linked(C, name)
 
 
-def test_this_boot_has_a_name(lab: Lab) -> None:
+def test_boot_id_is_a_stable_uuid(lab: Lab) -> None:
     assert len(lab.kernel.boot_id()) == 36
     assert lab.kernel.boot_id() == lab.kernel.boot_id()
 
 
-def test_power_off_is_refused_where_nobody_allowed_it(lab: Lab) -> None:
+def test_power_off_is_refused_without_permission(lab: Lab) -> None:
     with pytest.raises(NotAllowed):
         lab.kernel.power_off("a test asks for it")

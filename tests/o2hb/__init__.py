@@ -1,1 +1,1 @@
-"""The O2CB engine itself against a model of o2hb and of the control volume: scenes, a search and a simulation."""
+"""The O2CB engine against a model of o2hb and of the control volume: scenarios, a search and a simulation."""

@@ -21,8 +21,8 @@ class Heartbeat:
         delay: after how many seconds its next write reaches the disk, and completes.
         write: the write in flight: its content, and those two times.
         reset_at: the write timeout.
-        negotiate_at: from when on it reports that the disk hangs.
-        hung: on the lowest live node, who has reported that.
+        negotiate_at: when it starts to report that the disk hangs.
+        hung: on the lowest live node, the nodes that have reported a hang.
         samples: by node, the last slot read, and for how many reads it has changed and stayed equal.
     """
 
@@ -55,7 +55,7 @@ class Region:
         self.slots[node] = Slot(self.now, 0, DEAD)
 
     def tick(self):
-        """Let a second pass; the nodes that reset themselves."""
+        """Advance by one second; return the nodes that reset themselves."""
         self.now += 1
         for node, heartbeat in self.beating.items():
             self._beat(node, heartbeat)

@@ -1,4 +1,4 @@
-"""Scenes for the rules, each tried in all its variants. A scene raises Broken if the engine fails in one of them."""
+"""A scenario for each rule, run in all its variants. It raises Broken if the engine fails in one of them."""
 
 from contextlib import suppress
 from itertools import count, product
@@ -11,7 +11,7 @@ from tests.o2hb.world import REGION, Broken, World
 
 
 def at_every_call(prepare, interruption, conclude=lambda _: None):
-    """Interrupt the process of n1 before its first call, in a new world before its second, and so on; how often."""
+    """Interrupt n1's process before each of its calls in turn, each time in a new cluster; return the count."""
     for index in count():
         world = prepare()
         process, calls = world.nodes[1].process, count()
@@ -42,7 +42,7 @@ def _agree(world):
 
 
 def power_fails_while_sending():
-    """Rule 1: what n1 has heard of its own message, the others hear too."""
+    """Rule 1: if n1 has received its own message, the others receive it too."""
     return at_every_call(_sending, lambda world: world.power_off(1), _agree)
 
 
@@ -78,7 +78,7 @@ def dead_node_returns_under_a_sleeper():
 
 
 def daemons_die_while_joining_or_leaving():
-    """Rule 4: whenever they are killed, the heartbeat cannot be stopped under a lockspace."""
+    """Rule 4: whenever the daemons are killed, the heartbeat cannot be stopped while a lockspace exists."""
 
     def joining():
         world = World(1)
@@ -117,7 +117,7 @@ def heartbeat_is_stopped_by_force():
 
 
 def lonely_node_hangs():
-    """Rule 6: the heartbeat disk of n2 hangs while it is alone, or some seconds after n1 has begun to beat."""
+    """Rule 6: the heartbeat disk of n2 hangs while it is alone, or some seconds after n1's heartbeat has started."""
     delays = range(-4, 10)
     for delay in delays:
         world = World(2)

@@ -1,4 +1,4 @@
-"""Seeded histories of the engine on three nodes, with faults at any call. n4 only listens, and nothing befalls it."""
+"""Seeded histories of the engine on three nodes, with faults at any call. n4 is an observer that never fails."""
 
 import random
 from math import inf
@@ -10,7 +10,7 @@ OBSERVER = 4
 
 
 def run(seed, faults=40):
-    """Run one history, and let the cluster recover; the number of nodes that were disarmed after a failure."""
+    """Run one history and let the cluster recover; return how many nodes were disarmed after a failure."""
     chance, world, disarmed = random.Random(seed), World.running(OBSERVER), set()  # noqa: S311 (a seed is a history)
     observer = world.nodes[OBSERVER].process
     left = [faults]

@@ -1,4 +1,4 @@
-"""Rules 1 to 7 hold in all variants of their scenes, and no scene passes without its rule."""
+"""Rules 1 to 7 hold in all variants of their scenarios, and no scenario passes without its rule."""
 
 import inspect
 import textwrap
@@ -47,23 +47,23 @@ def remove(monkeypatch, name):
 
 
 @pytest.mark.parametrize("rule", SCENES)
-def test_a_rule_holds_in_every_variant_of_its_scene(rule):
+def test_rule_holds_in_every_variant_of_its_scenario(rule):
     assert SCENES[rule]() > 0
 
 
 @pytest.mark.parametrize("name", REMOVALS)
-def test_a_scene_fails_without_its_rule(monkeypatch, name):
+def test_scenario_fails_without_its_rule(monkeypatch, name):
     remove(monkeypatch, name)
     with pytest.raises(Broken):
         SCENES[int(name[0])]()
 
 
-def test_no_seed_breaks_a_promise():
+def test_two_random_histories_violate_no_guarantee():
     assert sum(map(simulation.run, range(2))) > 0
 
 
 @pytest.mark.apart
-def test_no_seed_of_many_breaks_a_promise():
+def test_200_random_histories_violate_no_guarantee():
     assert sum(map(simulation.run, range(200))) > 200
 
 

@@ -1,4 +1,4 @@
-"""Nodes that run the engine's real Follower on the model of o2hb, and on a control volume in memory.
+"""Nodes that run the engine's real Follower on the model of o2hb, with a control volume in memory.
 
 Before each call of a follower to its volume or kernel, `World.interrupt` may let anything else happen. `judge` raises
 Broken if a node is disarmed while it has a lockspace, a healthy node is removed, or two processes disagree on a record.
@@ -19,11 +19,11 @@ REGION = "A" * 32
 
 
 class Broken(AssertionError):
-    """A promise of the engine does not hold."""
+    """A guarantee of the engine is violated."""
 
 
 class Killed(BaseException):
-    """The process has ended in the midst of a step."""
+    """The process was killed in the middle of a step."""
 
 
 @lru_cache(maxsize=8)
@@ -72,7 +72,7 @@ class Process:
 
     Attributes:
         events: of both ports.
-        sleeping: it is in the midst of a step.
+        sleeping: it is in the middle of a step.
     """
 
     path = "the log"
@@ -220,7 +220,7 @@ class World:
 
     @classmethod
     def running(cls, size):
-        """A cluster in which all nodes have a lockspace, and have seen each other beat."""
+        """A cluster in which all nodes have a lockspace, and have seen each other's heartbeat."""
         world = cls(size)
         for number in world.region.slots:
             world.boot(number)
@@ -263,7 +263,7 @@ class World:
         self.region.beating[number].delay = lands, completes
 
     def stop_heartbeat(self, number, *, force=False):
-        """Unmount the control volume; whether that has stopped the heartbeat. With `force`, root removes the pin."""
+        """Unmount the control volume; return whether the heartbeat stopped. With `force`, root removes the pin."""
         if self.nodes[number].pinned and not force:
             return False
         self.nodes[number].troubled = True
@@ -312,7 +312,7 @@ class World:
         self._members = {(number, roster.nodes[number].boot) for number in roster.members}
 
     def judge_messages(self, observer):
-        """Each process has heard an unbroken part of what this one has, which was on the channel throughout."""
+        """Check that each process received a contiguous part of the messages of the observer, which never left."""
         everything = b" ".join((b"", *self.heard.get(observer.channel, ()), b""))
         for messages in self.heard.values():
             if messages and b" ".join((b"", *messages, b"")) not in everything:

@@ -1,4 +1,4 @@
-"""Fresh Debians to run commands in, and the package as `make deb` builds it there. This machine gets nothing."""
+"""Fresh Debian chroots, and the package as `make deb` builds it in one. Nothing is installed on this machine."""
 
 import functools
 import os
@@ -39,7 +39,7 @@ class Chroot:
     """A Debian whose changes go into a directory of its own.
 
     Attributes:
-        files: the directory in which its commands begin.
+        files: the working directory of its commands.
         changes: the files that its commands have written elsewhere.
     """
 
@@ -51,7 +51,7 @@ class Chroot:
             (home / name).mkdir()
 
     def run(self, command: str) -> Done:
-        """Run a command; whatever it has started ends with it."""
+        """Run a command. All processes that it started end with it."""
         begin = time.monotonic()
         proxies = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
         done = subprocess.run(
@@ -69,7 +69,7 @@ class Chroot:
 
 @contextmanager
 def fresh(suite: str, packages: tuple[str, ...] = ()) -> Iterator[Chroot]:
-    """A Debian with nothing but these packages, and no service that starts."""
+    """A Debian with only these packages, in which no service starts."""
     tree = debian.bootstrap(suite, packages)
     with tempfile.TemporaryDirectory(prefix="chroot") as home:
         made = Chroot(tree, Path(home))
@@ -78,12 +78,12 @@ def fresh(suite: str, packages: tuple[str, ...] = ()) -> Iterator[Chroot]:
 
 
 def wheels(suite: str) -> Path:
-    """What pip needs for a build. It is fetched here, where pip knows the way."""
+    """The wheels that a build needs. They are fetched outside the chroot, where pip is configured."""
     pins = SOURCE / "constraints.txt"
     names = ("hatchling", "argparse-manpage", "shtab", "cffi", "prometheus-client", "psutil", "pydantic", "structlog")
 
     def make(new: Path) -> None:
-        # That one is published as source alone.
+        # This one is published only as source.
         cache.run(sys.executable, "-m", "pip", "wheel", "-c", str(pins), "-w", str(new), "argparse-manpage")
         fitting = ("--only-binary=:all:", "--find-links", str(new), "--python-version", PYTHONS[suite])
         cache.run(sys.executable, "-m", "pip", "download", "-c", str(pins), *fitting, "-d", str(new), *names)
@@ -93,7 +93,7 @@ def wheels(suite: str) -> Path:
 
 @functools.cache
 def built(suite: str) -> Path:
-    """The package of the source as it is now."""
+    """The package built from the current source."""
     files = [file for name in FILES for file in sorted((SOURCE / name, *(SOURCE / name).rglob("*")))]
     files = [file for file in files if file.is_file() and "__pycache__" not in file.parts]
 
@@ -113,7 +113,7 @@ def built(suite: str) -> Path:
 
 
 def next_version(package: Path) -> bytes:
-    """The same package as a later version, which its daemons tell with -V."""
+    """The same package with a later version, which its daemons print with -V."""
     with tempfile.TemporaryDirectory() as name:
         tree = Path(name, "tree")
         cache.run("dpkg-deb", "--raw-extract", str(package), str(tree))

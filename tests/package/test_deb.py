@@ -24,7 +24,7 @@ def test_lintian_finds_nothing(suite: str) -> None:
         debian.run("lintian --allow-root --fail-on error,warning --tag-display-limit 0 *.deb").worked()
 
 
-def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
+def test_package_can_be_installed_used_updated_removed_and_purged(suite: str) -> None:
     with fresh(suite) as debian:
         shutil.copy(built(suite), debian.files / "first.deb")
         (debian.files / "next.deb").write_bytes(next_version(built(suite)))
@@ -33,7 +33,7 @@ def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
         assert not debian.run("dpkg --verify ocfs2-tools ocfs2-controld; dpkg-divert --list '*ocfs2*'").worked()
         files = debian.run("dpkg -L ocfs2-controld").worked()
         assert ("/pydantic/" in files) == (suite == "bookworm")
-        assert "/psutil/" not in files, "Debian's is new enough in both"
+        assert "/psutil/" not in files, "Debian's psutil is new enough in both releases"
         assert ("/lvm-adopt" in files) == (suite == "trixie")
         units = "o2cb_controld.service ocfs2_controld.service ocfs2-cluster.service ocfs2-unmount.service"
         assert not debian.run(f"systemd-analyze verify --man=no {units}").worked()
@@ -55,7 +55,7 @@ def test_it_is_installed_used_updated_removed_and_purged(suite: str) -> None:
         debian.run("echo '# mine' >>/etc/ocfs2/controld.toml; systemctl disable ocfs2_controld").worked()
         debian.run(f"{APT} install ./next.deb dlm-controld").worked()
         assert "+next" in debian.run("ocfs2_controld -V").worked()
-        assert debian.run(ENABLED).out.split() == ["enabled", "disabled"], "the operator's choice stays"
+        assert debian.run(ENABLED).out.split() == ["enabled", "disabled"], "an update must keep the operator's choice"
 
         debian.run("systemctl enable ocfs2-metrics.timer").worked()
         debian.run(f"{APT} remove ocfs2-controld; test ! -e /usr/lib/ocfs2-controld").worked()

@@ -55,7 +55,7 @@ class Host:
 
 
 def result(process):
-    """What the method returned, or the text with which it died. It also fails if a child keeps the output open."""
+    """The method's return value, or the text with which it died. Also fails if a child keeps the output open."""
     with process:
         try:
             return json.loads(process.communicate(timeout=2 * PATIENT)[0])
@@ -69,11 +69,11 @@ def host(tmp_path):
 
 
 @pytest.mark.parametrize(("host_api", "ours"), [(11, 11), (12, 12), (15, 15), (16, 15)])
-def test_it_declares_the_api_of_ve_8_and_9(host, host_api, ours):
+def test_plugin_declares_the_api_of_ve_8_and_9(host, host_api, ours):
     assert [int(number) for number in host.call("api", api=host_api)] == [ours]
 
 
-def test_it_has_the_options_of_a_directory_except_those_about_mounting(host):
+def test_plugin_has_the_directory_options_except_those_about_mounting(host):
     assert set(host.call("options")[0]) == {"path", *host.call("properties")[0]}
 
 
@@ -93,7 +93,7 @@ def test_an_error_of_the_base_class_reaches_the_caller(host):
     assert host.call("activate_storage", "task") == "no space for a content directory\n"
 
 
-def test_a_freeze_that_the_daemon_does_not_know_yet_hangs_one_process_and_no_caller(host):
+def test_undetected_freeze_blocks_one_helper_process_and_no_caller(host):
     with host.frozen():
         task = host.begin("activate_storage", "task", seconds=2)
         [hanging] = until("the volume is touched", lambda: host.touched_by() or None)
@@ -106,7 +106,7 @@ def test_a_freeze_that_the_daemon_does_not_know_yet_hangs_one_process_and_no_cal
     assert host.call("status") == ACTIVE
 
 
-def test_it_reaches_a_daemon_by_an_abstract_name(host):
+def test_plugin_reaches_a_daemon_on_an_abstract_socket(host):
     host.socket = f"@{uuid.uuid4()}"
     report = {"groups": [{"mount_points": ["/srv/vm"], "stopped_for": 42.5}], "notes": ["long " * 200]}
     with socket.socket(socket.AF_UNIX) as server:

@@ -17,7 +17,7 @@ PLACES += ("/run/ocfs2/stack", "/etc/ocfs2", "/sys/fs/gfs2", "/etc/pve", "/usr/s
 
 
 class Node:
-    """A directory that stands for a machine. Each program of it records its call."""
+    """A directory that simulates a machine. Each of its programs records its calls."""
 
     def __init__(self, root):
         self.root = root
@@ -79,7 +79,7 @@ def test_a_gfs2_volume_that_was_made_local_stays_mounted(node):
     assert (node.run("unmount").returncode, node.calls("systemctl")) == (0, ["stop -- /shared"])
 
 
-def test_the_unmount_ends_when_the_lockspace_does(node):
+def test_unmount_waits_until_the_lockspace_is_gone(node):
     node.file(f"/sys/kernel/dlm/{UUID}/id")
     node.program("sleep", "rm -r sys")
     assert node.run("unmount", PATIENCE="60").returncode == 0
@@ -87,7 +87,7 @@ def test_the_unmount_ends_when_the_lockspace_does(node):
 
 
 @pytest.mark.parametrize(("answer", "code"), [("exit 0", 1), ("exit 1", 0), ("exit 127", 1)])
-def test_lockspaces_are_left_alone_only_if_they_are_known_to_be_anothers(node, answer, code):
+def test_lockspaces_are_left_alone_only_if_another_daemon_is_known_to_serve_them(node, answer, code):
     node.file(f"/sys/kernel/dlm/{UUID}/id")
     node.program("/usr/lib/ocfs2-controld/serves-dlm", answer)
     assert node.run("unmount").returncode == code
@@ -154,7 +154,9 @@ def test_an_update_restarts_the_daemons_only_if_the_new_ones_can_start(node, dri
         ("", "active", "", []),
     ],
 )
-def test_only_a_restart_that_the_peers_wait_for_or_a_crash_leaves_the_mounts(node, job, corosync, status, queued):
+def test_mounts_are_kept_only_across_a_corosync_crash_or_a_restart_that_peers_wait_for(
+    node, job, corosync, status, queued
+):
     node.program(
         "systemctl", f"case $* in *is-active*) [ {corosync} = active ] ;; *) echo 5 corosync.service {job} x; esac"
     )
@@ -173,13 +175,13 @@ def test_only_a_restart_that_the_peers_wait_for_or_a_crash_leaves_the_mounts(nod
         ('kind = "o2cb"', '{"engine": {"kind": "corosync"}}', 1),
     ],
 )
-def test_the_engine_that_runs_counts_before_the_configured_one(node, text, record, code):
+def test_running_engine_takes_precedence_over_the_configured_one(node, text, record, code):
     node.file("/etc/ocfs2/controld.toml", text)
     node.file("/run/ocfs2/stack.json", record)
     assert node.run("on-o2cb").returncode == code
 
 
-def test_on_o2cb_classic_volumes_go_with_their_volume_group_only(node):
+def test_on_o2cb_classic_volumes_are_unmounted_only_with_their_volume_group(node):
     table = "/dev/sdb /control ocfs2 rw,heartbeat=local\n/dev/mapper/vg-db /db ocfs2 rw,heartbeat=global\n"
     node.file("/table", table)
     node.program("findmnt", "cat table")
@@ -199,7 +201,7 @@ def test_on_o2cb_neither_corosync_nor_a_classic_volume_concerns_the_daemons(node
     assert node.run("ocfs2-controld.prerm", "remove").returncode == 1
 
 
-def test_a_late_disk_and_a_volume_that_cannot_be_shared_block_no_other(node):
+def test_late_disk_and_unshareable_volume_block_no_other_volume(node):
     node.program("findmnt", f"echo {node.root}/late")
     node.program("systemd-notify", "echo lvm READY >>calls")
     node.program(
@@ -234,7 +236,7 @@ def test_a_restart_of_lvmlocks_alone_stops_no_lockspace(node, job, of, stops):
     assert ("stop ocfs2-lvm@*.service" in node.calls("systemctl")) == (job == "stop")
 
 
-def test_what_lvmlockd_cannot_adopt_stops_nothing_and_is_kept_for_the_next_start(node):
+def test_failed_lvmlockd_adoption_stops_nothing_and_is_retried_at_the_next_start(node):
     for path in ("/sys/kernel/dlm/lvm_bad/id", "/sys/kernel/dlm/lvm_good/id", "/dev/good/lv"):
         node.file(path)
     node.program("lvm", "case $* in *bad) exit 5 ;; lvs*) echo '  good/lv' ;; esac")
@@ -252,7 +254,7 @@ def test_what_lvmlockd_cannot_adopt_stops_nothing_and_is_kept_for_the_next_start
 
 
 @pytest.mark.skipif(not shutil.which("systemd-escape"), reason="there is no systemd (Debian: systemd)")
-def test_guests_wait_for_the_mounts_but_not_without_end(node):
+def test_guests_wait_for_the_mounts_with_a_time_limit(node):
     node.program("findmnt", r"printf '%s\n' /srv/other '/srv/my\x20vm'")
     node.program("systemctl", r"[ -e mounted ] || printf '%s\n' '9 srv-my\x20vm.mount start waiting'")
     assert r"not mounted after 0 s: srv-my\x20vm.mount" in node.run("wait-for-mounts").stderr

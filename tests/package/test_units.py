@@ -1,6 +1,6 @@
 """The order of our units among the real ones of Debian's packages, as systemd computes it for a boot.
 
-A shutdown has the same order backwards. Order holds only between units that have a job, so only those count here.
+Shutdown uses the reverse order. Ordering applies only between units that have a job, so only those count.
 """
 
 import os
@@ -23,7 +23,7 @@ PACKAGES = (
     *("corosync", "corosync-qdevice", "sbd", "pacemaker", "open-iscsi", "multipath-tools", "nvme-cli"),
     *("lvm2", "lvm2-lockd", "libvirt-daemon-system"),
 )
-# Proxmox VE is not in Debian. These have the order of its units, as far as it can touch ours.
+# Proxmox VE is not in Debian. These stand-ins have the ordering of its units, as far as it affects ours.
 PROXMOX = {
     "pve-storage.target": "After=remote-fs.target iscsi.service",
     "pve-cluster.service": "Wants=corosync.service\nBefore=corosync.service",
@@ -52,7 +52,7 @@ def fetch(new):
     download = ("apt-get", *cache.APT, "download", *PACKAGES)
     try:
         cache.run(*download, cwd=new)
-    except cache.Unavailable:  # there are no lists yet, or old ones
+    except cache.Unavailable:  # the package lists are missing or outdated
         cache.run("apt-get", *cache.APT, "update")
         cache.run(*download, cwd=new)
     for package in [*new.glob("*.deb")]:
@@ -61,7 +61,7 @@ def fetch(new):
 
 
 def started_before(*more, fstab=FSTAB):
-    """For each unit that a boot starts, with these in addition, all units whose start it waits for."""
+    """For each unit that a boot starts, including the given ones, all units whose start it waits for."""
     try:
         theirs = cache.entry(f"units-{cache.digest(PACKAGES)}", fetch)
     except cache.Unavailable as why:
@@ -92,7 +92,7 @@ def started_before(*more, fstab=FSTAB):
             check=True,
         )
     assert "ordering cycle" not in done.stderr
-    assert not re.findall(r".*/(?:ocfs2|o2cb)[^/:]*:\d+: .*", done.stderr), "systemd does not understand a line of ours"
+    assert not re.findall(r".*/(?:ocfs2|o2cb)[^/:]*:\d+: .*", done.stderr), "systemd rejects a line in one of our units"
     jobs = set(re.findall(r"Action: (\S+) -> start", done.stdout))
     sections = dict(re.findall(r"-> Unit (\S+):\n(.*?)(?=\n\t-> Unit |\Z)", done.stdout, re.DOTALL))
     after = {unit: jobs & set(re.findall(r"^\s*After: (\S+)", sections[unit], re.MULTILINE)) for unit in jobs}
@@ -107,12 +107,12 @@ def before():
 
 
 @pytest.mark.parametrize("needed", [*VOTES, *DISKS, "o2cb_controld.service", "ocfs2_controld.service"])
-def test_what_an_unmount_needs_outlasts_the_volumes(before, needed):
+def test_services_that_an_unmount_needs_stop_after_the_volumes(before, needed):
     for unit in (UNMOUNT, "srv-vm.mount", "srv-db.mount", "lvmlocks.service"):
         assert needed in before[unit], unit
 
 
-def test_nothing_that_stops_with_corosync_is_gone_before_the_unmount_is_queued(before):
+def test_unmount_is_queued_before_corosync_and_its_dependents_stop(before):
     assert set(VOTES) <= before["ocfs2-leave.service"]
 
 
@@ -139,13 +139,13 @@ def test_guests_wait_only_for_the_unit_that_has_a_time_limit(before, guests):
     assert [unit for unit in before[guests] if unit.startswith(("ocfs2", "o2cb"))] == ["ocfs2-mounts.service"]
 
 
-def test_a_volume_group_that_is_active_outlasts_the_guests():
+def test_active_volume_group_stops_after_the_guests():
     before = started_before("ocfs2-lvm-users@vg.target")
     for guests in GUESTS:
         assert {GROUP, "lvmlocks.service", "lvmlockd.service"} <= before[guests]
 
 
-def test_on_o2cb_each_layer_outlasts_those_above_it():
+def test_on_o2cb_each_layer_stops_after_those_above_it():
     control = f"/dev/sdc /srv/control ocfs2 {','.join(CONTROL_OPTIONS)} 0 0\n"
     before = started_before(*CLASSIC, fstab=FSTAB + control)
     daemons = ("o2cb_controld.service", "ocfs2_controld.service")

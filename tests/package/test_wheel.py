@@ -15,7 +15,7 @@ from tests.support.manual import walk_through
 
 @pytest.mark.apart
 @pytest.mark.parametrize("way", ["wheel", "git"])
-def test_an_ordinary_user_follows_the_sandbox_page_with_what_pip_has_installed(way: str) -> None:
+def test_sandbox_page_works_for_an_ordinary_user_after_pip_install(way: str) -> None:
     with tempfile.TemporaryDirectory() as home:
 
         def run(*command: str | Path) -> str:
