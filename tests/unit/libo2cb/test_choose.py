@@ -1,4 +1,4 @@
-"""What a node runs with, as the configuration names it."""
+"""The components that the configuration selects for a node."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from libo2cb.config import parse
 
 
 def test_a_user_without_a_home_can_run_a_daemon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A user whom /etc/passwd does not name, as in a container, has none."""
+    """A user without an entry in /etc/passwd, as in a container, has no home directory."""
     monkeypatch.setenv("HOME", "~")
     for engine in ('kind = "corosync"', 'kind = "sandbox"\nhub = "/box/hub.sock"\nnode = "n1"'):
         config = parse(f'[engine]\n{engine}\n[kernel]\ndriver = "classic"\n[fencing]\nkind = "manual"')

@@ -48,7 +48,7 @@ TABLE = [
 
 
 @pytest.mark.parametrize(("number", "entry"), list(enumerate(TABLE)))
-def test_the_table_is_com_errs(number: int, entry: tuple[str, str]) -> None:
+def test_table_matches_com_err(number: int, entry: tuple[str, str]) -> None:
     cls = from_code(-1485349888 + number)
     assert (cls.code, cls.name, cls.text) == (-1485349888 + number, f"O2CB_ET_{entry[0]}", entry[1])
     python_name = "".join(w.title() for w in entry[0].split("_"))
@@ -72,11 +72,11 @@ def test_a_code_outside_the_table_is_refused(code: int) -> None:
         (2**31 - 1, "error 2147483647"),
     ],
 )
-def test_the_number_of_an_mresult_has_words(code: int, words: str) -> None:
+def test_mresult_code_is_described_in_words(code: int, words: str) -> None:
     assert describe_code(code) == words
 
 
-def test_a_chain_becomes_one_sentence() -> None:
+def test_exception_chain_becomes_one_sentence() -> None:
     wait = O2cbError("fencing of db3", says="is not done", why="waiting 4.2 s for fencing", do="switch db3 off")
     link = RegionInUse("filesystem A1B2", says="still links it", cause=wait)
     with pytest.raises(O2cbError) as raised:
@@ -95,7 +95,7 @@ def test_an_os_error_in_the_chain_names_errno_and_a_path_that_was_not_named_yet(
     assert str(error) == f"volume /dev/x cannot be read: {names}ENOENT (No such file or directory)"
 
 
-def test_a_circle_of_causes_ends() -> None:
+def test_cyclic_causes_terminate() -> None:
     one, two = O2cbError("one"), O2cbError("two")
     one.__cause__, two.__cause__ = two, one
     assert str(one) == "one: internal logic failure: two: internal logic failure"
@@ -133,7 +133,7 @@ def test_a_sentence_is_one_line_whatever_the_names(subject: str, says: str, why:
         (errno.ERANGE, Kind.ATTRIBUTE, errors.BadValue, errors.InternalFailure),
     ],
 )
-def test_an_errno_is_an_answer(
+def test_errno_selects_the_refusal_class(
     number: int, kind: Kind, named: type[KernelRefusal], stands_for: type[O2cbError]
 ) -> None:
     refusal = KernelRefusal("rmdir", "cluster/c/node/n3", number, kind=kind)
@@ -149,7 +149,7 @@ def test_a_named_refusal_takes_only_its_errno() -> None:
         Pinned("rmdir", "x", errno.ENOENT)
 
 
-def test_refusals_do_not_spoil_their_classes() -> None:
+def test_refusal_instance_does_not_modify_its_class() -> None:
     KernelRefusal("rmdir", "x", errno.EBUSY)
     assert KernelRefusal.code == BASE + 4
     assert Pinned.code == BASE + 4
@@ -161,6 +161,6 @@ def test_a_refusal_survives_pickling() -> None:
     assert (type(copy), str(copy), copy.kind) == (Pinned, str(refusal), Kind.NODE)
 
 
-def test_a_refusal_of_an_os_error() -> None:
+def test_refusal_is_built_from_an_os_error() -> None:
     assert type(KernelRefusal.from_os("rmdir", "x", OSError(errno.EBUSY, "busy"))) is Pinned
     assert KernelRefusal.from_os("rmdir", "x", OSError("odd")).errno == errno.EIO

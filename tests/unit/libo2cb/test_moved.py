@@ -29,7 +29,7 @@ for line in sys.stdin:
 """
 
 
-def test_all_that_could_be_imported_still_can():
+def test_every_released_name_can_be_imported():
     fresh = (sys.executable, "-c", FRESH)
     done = subprocess.run(fresh, input=IMPORTABLE.read_text(), capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("", "")
@@ -47,7 +47,7 @@ def test_an_old_name_is_the_new_module_itself(old):
     assert module.__spec__.name == MOVED[old]
 
 
-def test_an_old_folder_gives_its_modules():
+def test_old_package_gives_its_modules():
     from libo2cb.service import report, signals  # noqa: PLC0415
 
     assert (report.__name__, signals.__name__) == ("libo2cb.status.schema", "libo2cb.daemon.signals")

@@ -1,4 +1,4 @@
-"""The client's side of the mount protocol, against a server on a real socket that says what it is told to say."""
+"""The client side of the mount protocol, against a scripted server on a real socket."""
 
 import errno
 import io
@@ -40,7 +40,7 @@ def record(text: bytes) -> bytes:
 
 
 class Server:
-    """A listening socket, and the connections that it took. It does only what a test tells it to."""
+    """A listening socket and its accepted connections, driven by the test."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -91,7 +91,7 @@ def behind(work: Callable[[], None]) -> threading.Thread:
     return thread
 
 
-def test_a_mount_from_begin_to_end(server: Server) -> None:
+def test_join_complete_and_leave_send_the_expected_records(server: Server) -> None:
     heard: list[bytes] = []
 
     def daemon() -> None:
@@ -120,7 +120,7 @@ def test_a_mount_from_begin_to_end(server: Server) -> None:
     ]
 
 
-def test_already_mounted_is_joined(server: Server) -> None:
+def test_already_mounted_reply_counts_as_joined(server: Server) -> None:
     with ask(server) as join:
         server.take()[0].sendall(record(b"STATUS 114 Already mounted, go ahead"))
         join.wait(timeout=DEADLINE)
@@ -128,7 +128,7 @@ def test_already_mounted_is_joined(server: Server) -> None:
 
 
 @pytest.mark.parametrize("result", [errno.ENODEV, -1485330940, -(2**31)])
-def test_a_failed_mount_is_told_with_its_number(server: Server, result: int) -> None:
+def test_failed_mount_is_reported_with_its_error_code(server: Server, result: int) -> None:
     heard: list[bytes] = []
 
     def daemon() -> None:
@@ -160,7 +160,7 @@ def test_a_refusal_carries_the_daemons_own_sentence(server: Server, code: int, w
     assert join.fileno() == -1
 
 
-def test_complete_and_leave_honour_errors(server: Server) -> None:
+def test_complete_and_leave_raise_the_daemons_errors(server: Server) -> None:
     def daemon() -> None:
         peer, _ = server.take()
         peer.sendall(record(OK))
@@ -178,7 +178,7 @@ def test_complete_and_leave_honour_errors(server: Server) -> None:
     thread.join(DEADLINE)
 
 
-def test_several_joins_at_once_each_with_its_own_answer(server: Server) -> None:
+def test_concurrent_joins_each_get_their_own_reply(server: Server) -> None:
     joins = [ask(server, f"/dev/vd{n}") for n in "abc"]
     peers = [server.take() for _ in joins]
     assert [text.split()[4] for _, text in peers] == [b"/dev/vda", b"/dev/vdb", b"/dev/vdc"]
@@ -190,7 +190,7 @@ def test_several_joins_at_once_each_with_its_own_answer(server: Server) -> None:
         join.close()
 
 
-def test_a_loop_of_its_own_watches_the_descriptor(server: Server) -> None:
+def test_join_can_be_driven_by_the_callers_event_loop(server: Server) -> None:
     with ask(server) as join:
         assert not join.receive()
         assert select.select([join], [], [], 0)[0] == []
@@ -232,7 +232,7 @@ def test_an_interrupt_leaves_no_connection_behind(server: Server) -> None:
     assert peer.recv(1) == b""
 
 
-def test_a_wait_may_end(server: Server) -> None:
+def test_wait_times_out(server: Server) -> None:
     with pytest.raises(IoError, match=r"was not answered within 0\.05 s: see what"):
         begin_group_join(UUID, "demo", "/d", socket_name=server.name, trusted_uids=ME, timeout=0.05)
     with pytest.raises(ValueError, match="more than 0"):
@@ -254,7 +254,9 @@ def test_a_wait_may_end(server: Server) -> None:
         (record(OK) + b"x", IoError, "sent an unexpected message"),
     ],
 )
-def test_whatever_else_comes_is_a_clear_error(server: Server, answer: bytes, kind: type[O2cbError], words: str) -> None:
+def test_unexpected_reply_raises_a_clear_error(
+    server: Server, answer: bytes, kind: type[O2cbError], words: str
+) -> None:
     join = ask(server)
     peer, _ = server.take()
     peer.sendall(answer)
@@ -265,14 +267,14 @@ def test_whatever_else_comes_is_a_clear_error(server: Server, answer: bytes, kin
     assert join.fileno() == -1
 
 
-def test_an_answer_with_rubbish_behind_its_nul_is_an_answer(server: Server) -> None:
+def test_bytes_after_the_nul_of_a_reply_are_ignored(server: Server) -> None:
     with ask(server) as join:
         server.take()[0].sendall((OK + b"\0").ljust(256, b"\xff"))
         join.wait(timeout=DEADLINE)
         assert join.said == "OK"
 
 
-def test_a_daemon_that_dies_or_speaks_before_the_result_is_an_error(server: Server) -> None:
+def test_disconnect_or_stray_message_before_the_result_is_an_error(server: Server) -> None:
     for last, words in ((b"", "closed without a reply"), (record(OK), "sent an unexpected message")):
         join = ask(server)
         peer, _ = server.take()
@@ -285,7 +287,7 @@ def test_a_daemon_that_dies_or_speaks_before_the_result_is_an_error(server: Serv
         assert words in str(raised.value)
 
 
-def test_there_is_nothing_to_complete_before_and_after(server: Server) -> None:
+def test_complete_fails_without_a_join_in_progress(server: Server) -> None:
     join = ask(server)
     with pytest.raises(ServiceUnavailable, match="no join in progress"):
         join.complete(0)
@@ -296,7 +298,7 @@ def test_there_is_nothing_to_complete_before_and_after(server: Server) -> None:
             call()
 
 
-def test_a_stranger_on_the_name_is_not_believed_and_told_nothing(server: Server) -> None:
+def test_untrusted_listener_is_refused_and_sent_nothing(server: Server) -> None:
     stranger = frozenset({os.getuid() + 1})
     with pytest.raises(PermissionDenied) as raised:
         GroupJoin(UUID, "demo", "/d", socket_name=server.name, trusted_uids=stranger)
@@ -329,7 +331,7 @@ def test_a_name_without_a_daemon_is_refused(name: str, kind: type[O2cbError]) ->
 @pytest.mark.parametrize(
     ("uuid", "device"), [("x" * 300, "/d"), ("a b", "/d"), (UUID, "/" + "d" * 255), (UUID, "a\0b"), (UUID, "\ud800")]
 )
-def test_what_cannot_be_sent_is_refused_before_anything_is(server: Server, uuid: str, device: str) -> None:
+def test_unencodable_request_is_refused_before_connecting(server: Server, uuid: str, device: str) -> None:
     with pytest.raises(IoError, match="cannot be sent"):
         GroupJoin(uuid, "demo", device, socket_name=server.name, trusted_uids=ME)
     server.listener.setblocking(False)
@@ -337,12 +339,12 @@ def test_what_cannot_be_sent_is_refused_before_anything_is(server: Server, uuid:
         server.listener.accept()
 
 
-def test_names_keep_their_bytes(server: Server) -> None:
+def test_device_name_keeps_its_bytes(server: Server) -> None:
     with ask(server, os.fsdecode(b"/dev/my \xff disk")):
         assert server.take()[1] == b"MOUNT ocfs2 %s demo /dev/my \xff disk ocfs2" % UUID.encode()
 
 
-def test_a_full_queue_is_waited_for(tmp_path: Path) -> None:
+def test_full_listen_queue_is_waited_for(tmp_path: Path) -> None:
     with Server(str(tmp_path / "s")) as server, ExitStack() as crowd:
         server.listener.listen(0)
         full = 0
@@ -353,7 +355,7 @@ def test_a_full_queue_is_waited_for(tmp_path: Path) -> None:
         assert full == errno.EAGAIN
         said: list[str] = []
         thread = behind(lambda: said.append(group_leave(UUID, socket_name=server.name, trusted_uids=ME)))
-        crowd.close()  # they stay in the queue, and whoever takes one finds its end
+        crowd.close()  # they stay queued, and each reads as closed when accepted
         while not (text := text_from(peer := server.accept())):
             pass
         assert text.startswith(b"UNMOUNT")
@@ -362,7 +364,7 @@ def test_a_full_queue_is_waited_for(tmp_path: Path) -> None:
         assert said == ["your turn"]
 
 
-def test_a_queue_that_stays_full_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listen_queue_that_stays_full_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection_module, "CONNECT_TIMEOUT", 1.0)
     with Server(str(tmp_path / "s")) as server, ExitStack() as crowd:
         server.listener.listen(0)
@@ -379,7 +381,7 @@ def test_a_queue_that_stays_full_is_named(tmp_path: Path, monkeypatch: pytest.Mo
         assert time.monotonic() - start > 0.9  # it did wait
 
 
-def test_everything_that_passes_is_told(server: Server) -> None:
+def test_verbose_mode_logs_all_traffic(server: Server) -> None:
     stream = io.StringIO()
     o2cb_set_verbose(stream)
     try:
@@ -400,7 +402,7 @@ def test_everything_that_passes_is_told(server: Server) -> None:
 
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.binary(max_size=300) | st.sampled_from([OK, record(OK), b"STATUS 114 x"]), max_size=4))
-def test_any_answer_is_joined_or_refused(pieces: list[bytes]) -> None:
+def test_any_reply_either_joins_or_raises_an_o2cb_error(pieces: list[bytes]) -> None:
     with Server(f"@test-join-any-{os.getpid()}") as server:
         join = ask(server)
         peer, _ = server.take()

@@ -39,7 +39,7 @@ def corrected(before, typed):
         ("options.plug = vm#1", {"plug": "vm#1"}),
     ],
 )
-def test_options(typed, meant):
+def test_suggested_correction_of_an_option_keeps_its_meaning(typed, meant):
     assert dict(corrected(DEVICE, typed).device[0].options) == meant
 
 
@@ -55,11 +55,11 @@ def test_other_values_are_corrected_by_the_type_of_their_key():
 
 
 @pytest.mark.parametrize("typed", ["delay = 1,500", "delay = 2 min", "delay = never", 'survivor = n1 kind = "manual"'])
-def test_no_correction_is_offered_where_the_meaning_is_in_doubt(typed):
+def test_no_correction_is_offered_where_the_meaning_is_ambiguous(typed):
     assert not advice(f"{HEAD}{typed}\n")
 
 
-def test_a_number_that_changes_on_its_way_is_found_and_keeps_its_value():
+def test_number_that_toml_would_reformat_is_reported_and_keeps_its_value():
     text = (
         f'{DEVICE}# a = 0x1\noptions = {{ plug = 1.10, key = 0x1A, a = 5, b = 0.5, c = "x = 01", d = true, e = 1_0 }}'
     )

@@ -10,7 +10,7 @@ DEVICE = '[[fencing.device]]\nnode = "n1"\nagent = "fence_apc"\n'
 AGENTS = f'{HEAD}kind = "Agents"\n{DEVICE}{DEVICE}'
 
 
-def test_options_as_a_manual_page_spells_them():
+def test_options_are_accepted_as_a_man_page_spells_them():
     table = parse(AGENTS + 'options = { --SSL-insecure = true, ssh = false, Plug = 0, ip = " a " }').fencing
     assert dict(table.device[1].options) == {"ssl_insecure": "1", "plug": "0", "ip": "a"}
 
@@ -32,14 +32,14 @@ def test_options_as_a_manual_page_spells_them():
         (HEAD + 'kind = "agents"\n[fencing.device]\nnode = "n1"', "two brackets"),
     ],
 )
-def test_a_mistake_is_named(text, said):
+def test_mistake_is_named_without_showing_secrets(text, said):
     with pytest.raises(ConfigError) as caught:
         parse(text)
     assert said in str(caught.value)
     assert "hush" not in str(caught.value)
 
 
-def test_status_finds_the_daemons_while_a_device_has_a_mistake(tmp_path):
+def test_status_can_use_a_configuration_with_an_invalid_device(tmp_path):
     (tmp_path / "file").write_text(AGENTS + "levl = 2")
     with pytest.raises(ConfigError) as caught:
         load(tmp_path / "file")

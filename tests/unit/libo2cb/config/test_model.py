@@ -124,7 +124,7 @@ def test_an_error_names_file_line_key_and_what_to_do(text: str, line: int, key: 
     assert words in str(error)
 
 
-def test_all_errors_are_told_at_once() -> None:
+def test_all_errors_are_reported_at_once() -> None:
     error = refused(REAL + "[cluster]\nport = 0\n[log]\nlevel = 3\n")
     assert [(problem.line, problem.key) for problem in error.problems] == [(7, "cluster.port"), (9, "log.level")]
 
@@ -132,7 +132,7 @@ def test_all_errors_are_told_at_once() -> None:
 @pytest.mark.parametrize(
     ("text", "line"), [("a = 1\nb =\n", 2), ("a = 1\na = 2\n", 2), ("[x\n", 1), ('a = 1\nb = """\nc\n', 2)]
 )
-def test_what_is_no_toml_is_shown_by_line(text: str, line: int) -> None:
+def test_invalid_toml_is_reported_with_its_line(text: str, line: int) -> None:
     assert str(refused(text)).startswith(f"{FILE} line {line}: is not valid TOML: ")
 
 
@@ -144,12 +144,12 @@ def test_a_socket_name_may_fill_sun_path_and_no_more(name: str) -> None:
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
-def test_corosync_goes_with_every_driver(driver: str) -> None:
+def test_corosync_works_with_every_driver(driver: str) -> None:
     config = parse(f'[engine]\nkind = "corosync"\n[kernel]\ndriver = "{driver}"\nroot = "/x/kernel"\n')
     assert (config.engine.kind, config.kernel.driver) == ("corosync", driver)
 
 
-def test_the_option_goes_before_the_environment_and_that_before_the_default(tmp_path: Path) -> None:
+def test_config_option_overrides_the_environment_and_the_default(tmp_path: Path) -> None:
     option, variable = tmp_path / "option.toml", tmp_path / "variable.toml"
     option.write_text(REAL)
     variable.write_text(REAL)
@@ -162,7 +162,7 @@ def test_the_option_goes_before_the_environment_and_that_before_the_default(tmp_
         find_config(None, {"OCFS2_CONTROLD_CONFIG": str(tmp_path / "no.toml")})
 
 
-def test_without_any_file_both_ways_to_go_on_are_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_missing_file_error_names_both_alternatives(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr("libo2cb.config.model.DEFAULT_PATH", tmp_path / "controld.toml")
     with pytest.raises(ConfigError) as caught:
         find_config(None, {})
@@ -191,12 +191,12 @@ def test_the_port_option_overrides_the_file() -> None:
     assert config.cluster.port == 7777
 
 
-def test_a_configuration_is_frozen() -> None:
+def test_configuration_is_immutable() -> None:
     with pytest.raises(ValueError, match="frozen"):
         setattr(parse(REAL), "cluster", None)  # noqa: B010 (a plain assignment would not get past mypy)
 
 
-def test_keys_are_found_however_they_are_spelled() -> None:
+def test_line_of_a_key_is_found_in_any_toml_spelling() -> None:
     text = 'a.b = 1\n"a".c = """\nx = 1\n"""\nx = {y = 1}\n# z = 1\n[t]\n\nz = [\n 1,\n 2 ]\nq = 1\n'
     found = {key: line_of(text, key) for key in [("a", "b"), ("a", "c"), ("x",), ("x", "y"), ("t",), ("t", "z", 1)]}
     assert found == {("a", "b"): 1, ("a", "c"): 2, ("x",): 5, ("x", "y"): 5, ("t",): 7, ("t", "z", 1): 9}

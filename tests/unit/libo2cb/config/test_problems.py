@@ -1,4 +1,4 @@
-"""A configuration file as people type and save it: it is read, or the message says what to type."""
+"""Configuration files as people really type and save them: each loads, or the error says what to write."""
 
 import re
 import time
@@ -28,7 +28,7 @@ SIZE = 1 << 16
 
 
 def saved(tmp_path: Path, content: bytes | str) -> Config | str:
-    """The configuration that a file with this content has, or what is said of it, without the file's name."""
+    """Load a file with this content; return the configuration, or the error text without the file's name."""
     path = tmp_path / "controld.toml"
     path.write_bytes(content if isinstance(content, bytes) else content.encode())
     try:
@@ -70,7 +70,7 @@ def saved(tmp_path: Path, content: bytes | str) -> Config | str:
         "blank-at-end",
     ],
 )
-def test_what_looks_the_same_is_the_same(tmp_path: Path, content: bytes | str) -> None:
+def test_files_that_look_the_same_load_the_same(tmp_path: Path, content: bytes | str) -> None:
     assert saved(tmp_path, content) == EXPECTED
 
 
@@ -83,7 +83,7 @@ def test_what_looks_the_same_is_the_same(tmp_path: Path, content: bytes | str) -
         "# off\u200b and away\nipmitool power off",
     ],
 )
-def test_a_text_keeps_what_belongs_to_it(tmp_path: Path, word: str) -> None:
+def test_string_values_are_preserved(tmp_path: Path, word: str) -> None:
     found = saved(tmp_path, FILE.replace("--off", word.replace("\n", "\\n")))
     assert isinstance(found, Config), found
     assert found.fencing.command[1] == word
@@ -145,7 +145,7 @@ def test_a_text_keeps_what_belongs_to_it(tmp_path: Path, word: str) -> None:
         ('"corosync"', '"corosync."', 6, "engine.kind: "),
     ],
 )
-def test_what_cannot_be_meant_is_named_with_what_to_type(
+def test_typing_mistake_is_named_with_its_correction(
     tmp_path: Path, typed: str, instead: str, line: int, said: str
 ) -> None:
     assert typed in FILE
@@ -169,7 +169,7 @@ def test_what_cannot_be_meant_is_named_with_what_to_type(
     ],
     ids=["keys", "list", "backslashes", "quotes", "lines", "blanks", "brackets"],
 )
-def test_four_times_the_size_takes_no_sixteen_times_the_time(tmp_path: Path, long: Callable[[int], str]) -> None:
+def test_parsing_time_is_not_quadratic(tmp_path: Path, long: Callable[[int], str]) -> None:
     def cost(content: str) -> float:
         begin = time.process_time()
         saved(tmp_path, content)

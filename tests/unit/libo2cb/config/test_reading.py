@@ -67,7 +67,7 @@ def test_128_nodes_with_three_devices_each_are_read(path, encoding):
 
 
 @pytest.mark.parametrize("name", BEYOND)
-def test_what_is_beyond_a_limit_is_refused_quickly_in_one_sentence(path, name, usual):
+def test_input_beyond_a_limit_is_refused_quickly_in_one_sentence(path, name, usual):
     text, said = BEYOND[name]
     path.write_text(HEAD + text)
     with pytest.raises(ConfigError, match=said) as error:
@@ -85,7 +85,7 @@ def test_limits_do_not_count_what_is_in_quotes_or_comments(path):
 
 @pytest.mark.parametrize("command", ["status --config", "check --config", "fence test --config", "convert"])
 @pytest.mark.parametrize("kind", ["endless", "huge", "idle pipe"])
-def test_no_command_reads_without_end(path, capsys, command, kind):
+def test_no_command_reads_an_endless_or_huge_file(path, capsys, command, kind):
     if kind == "endless":
         path = Path("/dev/zero")
     elif kind == "huge":

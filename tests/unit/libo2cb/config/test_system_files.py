@@ -23,7 +23,7 @@ from libo2cb.config.system_files import MAX_BYTES, shell_values, systemd_assignm
         "export B \\\n A=1",
     ],
 )
-def test_a_file_reads_as_the_shell_reads_it(text):
+def test_file_is_parsed_as_the_shell_parses_it(text):
     done = subprocess.run(("sh", "-c", f'{text}\nprintf %s "$A"'), capture_output=True, env={}, check=False)
     assert shell_values(text).get("A", "") == done.stdout.decode()
 
@@ -39,7 +39,7 @@ def test_a_file_reads_as_the_shell_reads_it(text):
         ("A=1\nexport A=2", "1", False),
     ],
 )
-def test_an_environment_file_reads_as_systemd_reads_it(text, value, commented):
+def test_environment_file_is_parsed_as_systemd_parses_it(text, value, commented):
     (found,) = systemd_values(systemd_assignments(text)).values()
     assert (found.name, found.value, found.commented) == ("A", value, commented)
 

@@ -1,4 +1,4 @@
-"""The claim against the lock that dlm_controld takes: F_SETLK, for writing, of the whole pid file."""
+"""Our claim on dlm_controld's pid file, which it locks as a whole for writing, with F_SETLK."""
 
 import fcntl
 import os
@@ -11,7 +11,7 @@ from libo2cb.errors import ServiceUnavailable
 from tests.support.dlm_claim import would_start
 
 
-def test_it_lasts_while_either_daemon_or_a_parked_copy_has_it(tmp_path: Path) -> None:
+def test_claim_lasts_while_either_daemon_or_a_stored_descriptor_holds_it(tmp_path: Path) -> None:
     path = tmp_path / "run" / "dlm_controld.pid"
     first, second = take(path), take(path)
     for descriptor in (first, second, os.dup(second)):
@@ -27,7 +27,7 @@ def test_a_running_dlm_controld_is_named(tmp_path: Path) -> None:
             take(tmp_path / "pid")
 
 
-def test_a_file_that_is_unlinked_meanwhile_is_made_anew(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrently_unlinked_file_is_recreated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def late(descriptor: int, command: int, lock: bytes) -> bytes:
         monkeypatch.undo()
         (tmp_path / "pid").unlink()

@@ -1,4 +1,4 @@
-"""The shell that both daemons share: no timer is passed over."""
+"""The event loop that both daemons share: no timer is missed."""
 
 import asyncio
 import os
@@ -12,7 +12,7 @@ AWHILE = 0.05
 
 
 class Bell(EventLoop[str, None]):
-    """Wants one tick, and ends with it. An event before it takes longer to be had, as a mount table may."""
+    """Asks for one tick and exits on it. An earlier event is slow to produce, as a mount table can be."""
 
     alarm = 0.0
 
@@ -20,7 +20,7 @@ class Bell(EventLoop[str, None]):
         self.post("first")
 
     async def begin(self) -> None:
-        """Nobody else is heard."""
+        """There are no other event sources."""
 
     async def close(self) -> None:
         """Nothing was opened."""
@@ -48,7 +48,7 @@ class Bell(EventLoop[str, None]):
         """There are no actions."""
 
 
-def test_an_alarm_that_expires_while_events_are_taken_rings() -> None:
+def test_timer_that_expires_during_event_handling_still_fires() -> None:
     with open(os.devnull, "w", encoding="ascii") as nowhere:  # noqa: PTH123 (a descriptor, no path)
         logger = Logger(Origin("bell", "run", "boot", ""), descriptor=nowhere.fileno())
         bell = Bell("links", logger, "tick")

@@ -1,4 +1,4 @@
-"""What a daemon's program loads until it is ready."""
+"""What a daemon imports before it is ready."""
 
 import subprocess
 import sys
@@ -37,7 +37,7 @@ print([name for name in sys.modules if name.startswith("libo2cb.sandbox")])
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "[]\n"
 
 
-def test_what_is_hidden_is_back_afterwards(monkeypatch):
+def test_hidden_modules_are_restored_afterwards(monkeypatch):
     monkeypatch.delitem(sys.modules, "this", raising=False)
     with without("this", "subprocess"):
         import subprocess as known  # noqa: PLC0415

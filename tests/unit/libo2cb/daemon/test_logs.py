@@ -1,4 +1,4 @@
-"""The log, its ring, the signals and the command line: what both daemons show to the outside."""
+"""The log, its buffer, signals and the command line, which both daemons share."""
 
 import asyncio
 import json
@@ -90,13 +90,13 @@ def test_nothing_in_a_field_breaks_a_line(value: Any, name: str) -> None:
         assert logger.ring.text().count(b"\n") == 1
 
 
-def test_bytes_of_a_stranger_stay_readable(tmp_path: Path) -> None:
+def test_untrusted_bytes_are_escaped_readably(tmp_path: Path) -> None:
     entry = log(Event.MOUNT_ASKED, device="/dev/\udcff\n")
     assert rb'device="/dev/\udcff\n"' in written(tmp_path, entry)
     assert json.loads(written(tmp_path, entry, form="json"))["device"] == "/dev/\udcff\n"
 
 
-def test_lines_below_the_level_are_only_in_the_ring(tmp_path: Path) -> None:
+def test_lines_below_the_level_go_only_to_the_buffer(tmp_path: Path) -> None:
     ring = LineRing()
     out = written(
         tmp_path, log(Event.VIEW, "debug"), log(Event.READY), log(Event.NOT_READY, "error"), level="info", ring=ring
@@ -149,36 +149,36 @@ def stuck_pipe() -> Iterator[tuple[int, int]]:
 
 
 def read_views(reading: int, count: int) -> list[dict[str, Any]]:
-    """So many lines of the event VIEW; a line that tells of dropped ones may be among them."""
+    """Read this many lines of the event VIEW, skipping reports of dropped lines."""
     lines: list[dict[str, Any]] = []
     half = b""
     poll = select.poll()
     poll.register(reading, select.POLLIN)
     while sum(line["event"] == "view" for line in lines) < count:
-        assert poll.poll(60_000), "the lines that were kept do not come"
+        assert poll.poll(60_000), "the queued lines were not written"
         *whole, half = (half + os.read(reading, 1 << 16)).split(b"\n")
         lines += map(json.loads, whole)
     return [line for line in lines if line["event"] == "view"]
 
 
 @pytest.mark.parametrize("blocking", [True, False])
-def test_a_reader_that_is_stuck_costs_lines_and_never_time(*, blocking: bool) -> None:
+def test_stuck_reader_causes_dropped_lines_but_never_blocks(*, blocking: bool) -> None:
     with stuck_pipe() as (reading, writing):
         os.set_blocking(writing, blocking)
         logger = Logger(ORIGIN, form="json", descriptor=writing, limit=64 << 10)
-        for number in range(5000):  # would never end, if it waited for the reader
+        for number in range(5000):  # this would never end if logging blocked
             logger.write(log(Event.VIEW, number=number))
         lost = logger.dropped
         assert lost > 0
-        assert not logger.close(0.01), "not all was written, and it was not waited for"
+        assert not logger.close(0.01), "close should time out with lines still queued"
 
         lines = read_views(reading, 5000 - lost)
         numbers = [line["number"] for line in lines]
-        assert numbers == sorted(set(numbers)), "in order, and none twice"
+        assert numbers == sorted(set(numbers)), "lines must be in order and unique"
         assert logger.close(60)
 
 
-def test_dropped_lines_are_counted_and_said_as_soon_as_there_is_room() -> None:
+def test_dropped_lines_are_counted_and_reported_once_there_is_room() -> None:
     with stuck_pipe() as (reading, writing):
         logger = Logger(ORIGIN, form="json", descriptor=writing, limit=64 << 10)
         for number in range(5000):
@@ -196,25 +196,27 @@ def test_dropped_lines_are_counted_and_said_as_soon_as_there_is_room() -> None:
             text += os.read(reading, 1 << 16)
         said, ready, exiting = map(json.loads, text.splitlines()[-3:])
         assert (said["event"], said["count"], said["level"]) == ("logs_dropped", lost - told, "warning")
-        assert (ready["event"], exiting["event"]) == ("ready", "exiting"), "it is said once"
+        assert (ready["event"], exiting["event"]) == ("ready", "exiting"), "the loss should be reported once"
         assert logger.close(60)
 
 
-def test_lines_of_a_loop_come_by_themselves_and_together() -> None:
+def test_lines_logged_on_an_event_loop_are_written_in_batches() -> None:
     async def story() -> None:
         reading, writing = os.pipe()
         try:
             logger = Logger(ORIGIN, form="json", descriptor=writing)
             for number in range(20):
                 logger.write(log(Event.VIEW, number=number))
-            assert not select.select([reading], [], [], 0)[0], "the thread is not called in the midst of it"
+            assert not select.select([reading], [], [], 0)[0], (
+                "the writer should not be woken in the middle of a callback"
+            )
             come = asyncio.Event()
             asyncio.get_running_loop().add_reader(reading, come.set)
             await asyncio.wait_for(come.wait(), 60)
             asyncio.get_running_loop().remove_reader(reading)
-            assert os.read(reading, 1 << 16).count(b"\n") == 20, "one write"
+            assert os.read(reading, 1 << 16).count(b"\n") == 20, "the lines should come in one write"
             logger.write(log(Event.READY))
-            assert logger.flush(60), "who flushes does not wait for the loop"
+            assert logger.flush(60), "flush must not depend on the loop"
             assert os.read(reading, 1 << 16).count(b"\n") == 1
             logger.write(log(Event.EXITING))
             assert logger.close(60)
@@ -226,7 +228,7 @@ def test_lines_of_a_loop_come_by_themselves_and_together() -> None:
     asyncio.run(story())
 
 
-def test_a_reader_that_is_gone_hurts_nobody() -> None:
+def test_closed_reader_only_drops_lines() -> None:
     reading, writing = os.pipe()
     os.close(reading)
     try:
@@ -239,7 +241,7 @@ def test_a_reader_that_is_gone_hurts_nobody() -> None:
 
 
 @given(st.lists(st.binary(max_size=60).filter(lambda line: b"\n" not in line)), st.integers(64, 200))
-def test_the_ring_keeps_the_newest_whole_lines(lines: list[bytes], limit: int) -> None:
+def test_buffer_keeps_the_newest_whole_lines(lines: list[bytes], limit: int) -> None:
     ring = LineRing(limit)
     for line in lines:
         ring.append(line)
@@ -253,7 +255,7 @@ def test_the_ring_keeps_the_newest_whole_lines(lines: list[bytes], limit: int) -
         assert not older or ring.size + len(older[-1]) > limit
 
 
-def test_signals_become_events_and_segv_keeps_its_meaning() -> None:
+def test_signals_become_events_but_sigsegv_is_left_alone() -> None:
     async def play() -> list[str]:
         seen: list[str] = []
         before = signal.getsignal(signal.SIGSEGV)
@@ -290,7 +292,7 @@ format = "json"
 """
 
 
-def test_the_command_line_goes_over_the_file(tmp_path: Path) -> None:
+def test_command_line_overrides_the_file(tmp_path: Path) -> None:
     path = tmp_path / "c.toml"
     path.write_text(CONFIG)
     config = cli.configure(cli.parse("d", "It serves.", ["--config", str(path)]))
@@ -307,7 +309,7 @@ def test_a_wrong_port_is_refused(port: str, capsys: pytest.CaptureFixture[str]) 
     assert "expected a number from 1 to 65534" in capsys.readouterr().err
 
 
-def test_version_help_and_failure(capsys: pytest.CaptureFixture[str]) -> None:
+def test_version_help_and_failure_print_the_expected_text(capsys: pytest.CaptureFixture[str]) -> None:
     for option, words in [("-V", "o2cb_controld 0.2.0 (protocol 1.0)"), ("-h", "stays in the foreground")]:
         with pytest.raises(SystemExit) as caught:
             cli.parse("o2cb_controld", "It serves.", [option])

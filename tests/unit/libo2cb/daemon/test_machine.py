@@ -1,4 +1,4 @@
-"""A step never changes the state that it began from: a search goes on from it in another direction."""
+"""A step never modifies its input state, because the search continues from it."""
 
 from contextlib import suppress
 
@@ -13,7 +13,7 @@ from tests.simulation.nemesis import Broken, Run
 
 
 @pytest.mark.parametrize("mind", [nodes, groups], ids=["o2cb_controld", "ocfs2_controld"])
-def test_in_lives_with_all_kinds_of_trouble_no_step_changes_where_it_began(mind, monkeypatch):
+def test_no_step_of_a_simulation_modifies_its_input_state(mind, monkeypatch):
     step, taken = mind.step, 0
 
     def watched(state, now, what):
@@ -25,12 +25,12 @@ def test_in_lives_with_all_kinds_of_trouble_no_step_changes_where_it_began(mind,
 
     monkeypatch.setattr(mind, "step", watched)
     for seed in range(6):
-        with suppress(Broken):  # whether the laws hold in it is judged elsewhere
+        with suppress(Broken):  # other tests check the invariants
             Run(seed, steps=150).go()
     assert taken > 1000
 
 
-def test_a_value_is_copied_once_a_step():
+def test_value_is_copied_only_once_per_step():
     items = FrozenMap({"F": Local(path="/dev/x")})
     step = Step(items["F"], 0.0)
     ours, local = step.owned(items, "F", Local())
@@ -41,7 +41,7 @@ def test_a_value_is_copied_once_a_step():
     assert (items["F"].path, ours["F"].path) == ("/dev/x", "/dev/y")
 
 
-def test_what_is_not_there_begins_as_it_is_told():
+def test_missing_value_starts_as_a_copy_of_the_default():
     first = Local(path="/dev/x")
     items, local = Step(first, 0.0).owned(FrozenMap(), "F", first)
     local.path = ""

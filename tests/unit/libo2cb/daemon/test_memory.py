@@ -1,4 +1,4 @@
-"""What a daemon has freed does not pile up in the interpreter, and its threads share one arena."""
+"""Freed memory does not accumulate in a daemon, and its threads share one malloc arena."""
 
 import subprocess
 import sys
@@ -51,7 +51,7 @@ assert gc.get_freeze_count() == 0 and not gc.callbacks
 
 
 @pytest.mark.parametrize(("call", "level"), [("memory.level(work())", True), ("work()", False)])
-def test_work_brings_full_collections_of_what_is_new_and_rest_brings_none(call: str, level: bool) -> None:
+def test_full_collections_cover_only_new_objects_and_stop_when_idle(call: str, level: bool) -> None:
     program = (sys.executable, "-c", _WORK.format(call=call))
     said = subprocess.run(program, check=True, capture_output=True, text=True).stdout
     worked, at_rest, looked_at = map(int, said.split())
@@ -60,7 +60,7 @@ def test_work_brings_full_collections_of_what_is_new_and_rest_brings_none(call: 
         assert worked >= 15
         assert looked_at < 5000
     else:
-        assert worked <= 7, "without it there is none to speak of; else this test says nothing"
+        assert worked <= 7, "the control run should have few full collections"
         assert looked_at > 20_000
 
 
@@ -85,13 +85,13 @@ print(max(seen) - seen[0])
 
 
 @pytest.mark.parametrize(("call", "level"), [("memory.tune()", True), ("", False)])
-def test_names_that_come_and_go_take_no_memory(call: str, level: bool) -> None:
+def test_transient_interned_names_do_not_grow_memory(call: str, level: bool) -> None:
     program = (sys.executable, "-c", _NAMES.format(call=call))
     grown = int(subprocess.run(program, check=True, capture_output=True, text=True).stdout)
     if level:
         assert grown < 200, f"{grown} KiB"
     elif grown < 200:
-        pytest.skip("this interpreter, or this libc, does not grow by names")
+        pytest.skip("memory does not grow with names in this interpreter and libc")
 
 
 @pytest.mark.parametrize(("call", "arenas"), [("memory.tune()", 1), ("", 5)])
@@ -102,4 +102,4 @@ def test_threads_share_one_arena(call: str, arenas: int) -> None:
         pytest.skip("libc is not glibc")
     assert said.count("Arena ") <= arenas
     if arenas > 1:
-        assert said.count("Arena ") > 1, "without it each has its own; else this test says nothing"
+        assert said.count("Arena ") > 1, "the control run should have several arenas"

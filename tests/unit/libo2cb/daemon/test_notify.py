@@ -1,4 +1,4 @@
-"""What the service manager is told arrives, also where it takes nothing for a while; and nobody waits for it."""
+"""Notifications reach the service manager even if it is busy for a while, and never block the daemon."""
 
 import asyncio
 import contextlib
@@ -28,7 +28,7 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.
 
 
 def fill(path: str) -> None:
-    """Other services say so much that nothing more is taken."""
+    """Fill the socket's queue, as other services might."""
     other = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     with other, contextlib.suppress(BlockingIOError):
         while True:
@@ -36,7 +36,7 @@ def fill(path: str) -> None:
 
 
 def heard(manager: socket.socket) -> list[str]:
-    """What has come since the last time, but for what others say."""
+    """The notifications since the last call, without the filler."""
     said = []
     with contextlib.suppress(BlockingIOError):
         while True:
@@ -52,25 +52,25 @@ async def until(manager: socket.socket, *wanted: str) -> None:
             said += heard(manager)
 
 
-def test_ready_and_the_line_arrive_once_however_busy_the_manager_was(manager: socket.socket) -> None:
+def test_ready_and_status_arrive_once_although_the_manager_was_busy(manager: socket.socket) -> None:
     async def run() -> None:
         ours = ServiceManager(lambda: "OK")
         fill(os.environ["NOTIFY_SOCKET"])
         ours.ready()
         ours.schedule_update()
         await asyncio.sleep(0.05)
-        assert heard(manager) == [], "there was no room"
+        assert heard(manager) == [], "the queue should have been full"
         await until(manager, "READY=1", "STATUS=OK")
         ours.ready()
         ours.schedule_update()
         await asyncio.sleep(0.05)
-        assert heard(manager) == [], "each is said once"
+        assert heard(manager) == [], "each should be sent once"
         ours.close()
 
     asyncio.run(run())
 
 
-def test_a_line_waits_while_more_happens_and_not_for_ever(manager: socket.socket, monkeypatch) -> None:
+def test_status_update_is_delayed_under_load_but_not_forever(manager: socket.socket, monkeypatch) -> None:
     async def run() -> None:
         ours, loop = ServiceManager(iter(("OK", "CHANGING")).__next__), asyncio.get_running_loop()
         ours.schedule_update()
@@ -87,7 +87,7 @@ def test_a_line_waits_while_more_happens_and_not_for_ever(manager: socket.socket
     asyncio.run(run())
 
 
-def test_without_a_descriptor_nothing_fails_and_it_is_said_later(
+def test_notification_is_retried_after_a_descriptor_shortage(
     manager: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def no_socket(*_: object) -> socket.socket:
@@ -104,20 +104,20 @@ def test_without_a_descriptor_nothing_fails_and_it_is_said_later(
     asyncio.run(run())
 
 
-def test_a_process_that_ends_waits_until_its_last_word_is_taken(manager: socket.socket) -> None:
+def test_final_notification_blocks_until_it_is_accepted(manager: socket.socket) -> None:
     fill(os.environ["NOTIFY_SOCKET"])
     saying = threading.Thread(target=notify.notify, args=("READY=1", "STATUS=not needed"), kwargs={"wait": True})
     saying.start()
     saying.join(0.1)
     assert saying.is_alive()
-    said = heard(manager)  # it may come while there is still something to read
+    said = heard(manager)  # it may arrive while the queue is being read
     saying.join(PATIENCE)
     assert said + heard(manager) == ["READY=1", "STATUS=not needed"]
 
 
-def test_without_a_manager_nothing_is_said_and_nothing_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_is_sent_or_awaited_without_a_manager(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
-        ours = ServiceManager(lambda: pytest.fail("nobody reads a line"))
+        ours = ServiceManager(lambda: pytest.fail("no status line should be built"))
         ours.ready()
         ours.schedule_update()
         await asyncio.sleep(0.05)

@@ -1,4 +1,4 @@
-"""A socket that the service manager keeps: nobody can take its name between two runs of a daemon."""
+"""A socket in the service manager's descriptor store: nobody can take its name between two runs."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""The pid file: one daemon at a time, and the second knows the first."""
+"""The pid file: only one daemon runs, and a second one names the first."""
 
 import errno
 import fcntl
@@ -35,7 +35,7 @@ def holder(path: Path) -> "subprocess.Popen[bytes]":
     return child
 
 
-def test_the_file_says_who_holds_it_and_is_empty_afterwards(tmp_path: Path) -> None:
+def test_file_names_its_holder_and_is_emptied_on_release(tmp_path: Path) -> None:
     path = tmp_path / "run" / "d.pid"
     me = Process.current()
     with PidFile.take(path):
@@ -56,7 +56,7 @@ def test_the_second_daemon_names_the_first_and_leaves_its_file_alone(tmp_path: P
         first.communicate(b"")
 
 
-def test_a_killed_daemon_leaves_no_lock_and_its_name_is_not_believed(tmp_path: Path) -> None:
+def test_killed_daemon_leaves_no_lock_and_its_pid_is_ignored(tmp_path: Path) -> None:
     path = tmp_path / "d.pid"
     with holder(path) as first:
         inode = path.stat().st_ino
@@ -69,7 +69,7 @@ def test_a_killed_daemon_leaves_no_lock_and_its_name_is_not_believed(tmp_path: P
         assert path.stat().st_ino == inode, "a new inode would be a second lock"
 
 
-def test_whoever_can_only_read_the_pid_file_cannot_keep_the_daemon_from_starting(tmp_path):
+def test_reader_of_the_pid_file_cannot_block_the_start(tmp_path):
     path = tmp_path / "d.pid"
     PidFile.take(path).release()
     with path.open() as reader:
@@ -96,7 +96,7 @@ def test_a_full_file_system_does_not_stop_the_start(tmp_path, monkeypatch):
         PidFile.take(tmp_path / "d.pid")
 
 
-def test_a_child_that_is_started_does_not_keep_the_lock(tmp_path: Path) -> None:
+def test_child_process_does_not_inherit_the_lock(tmp_path: Path) -> None:
     path = tmp_path / "d.pid"
     with PidFile.take(path), subprocess.Popen(["sleep", "600"], close_fds=False) as child:
         pass_on = PidFile.take
@@ -108,13 +108,13 @@ def test_a_child_that_is_started_does_not_keep_the_lock(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"x\n", b"1\n", b"-1 5\n", b"1 2 3\n", b"\xff\xff 1", b"9" * 1000])
-def test_what_a_pid_file_may_not_say_names_nobody(tmp_path: Path, content: bytes) -> None:
+def test_invalid_pid_file_names_no_process(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "d.pid"
     path.write_bytes(content)
     assert read(path) is None
 
 
-def test_a_link_or_a_directory_is_no_pid_file(tmp_path: Path) -> None:
+def test_symlink_or_directory_is_refused_as_pid_file(tmp_path: Path) -> None:
     precious = tmp_path / "precious"
     precious.write_text("data")
     (tmp_path / "d.pid").symlink_to(precious)

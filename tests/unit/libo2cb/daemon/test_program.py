@@ -1,4 +1,4 @@
-"""Whether a program of the configuration can be run, and what is said when it cannot."""
+"""Whether a configured program can be run, and the message if it cannot."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ from libo2cb.daemon.program import why_not_runnable
 
 @pytest.fixture
 def fence(tmp_path: Path) -> Path:
-    """A program."""
+    """An executable script."""
     path = tmp_path / "fence"
     path.write_text("#!/bin/sh\n")
     path.chmod(0o755)
@@ -20,16 +20,16 @@ def said(*command: str) -> str:
     return why_not_runnable("fencing.command", command)
 
 
-def test_a_program_that_can_be_run_is_no_trouble(fence: Path) -> None:
+def test_runnable_program_is_accepted(fence: Path) -> None:
     assert said(str(fence), "--off") == ""
     assert said("sh") == ""
 
 
-def test_program_and_arguments_in_one_text_are_shown_as_a_list(fence: Path) -> None:
+def test_command_in_one_string_gets_the_list_form_as_advice(fence: Path) -> None:
     assert said(f'{fence} --ip "a b"', "--off").endswith(f'write  command = ["{fence}", "--ip", "a b", "--off"]')
 
 
-def test_what_is_not_there_or_cannot_be_executed_is_named(fence: Path) -> None:
+def test_missing_or_nonexecutable_program_is_named(fence: Path) -> None:
     assert "does not exist" in said("/nowhere/fence x")
     assert "does not exist" in said('it"s')
     fence.chmod(0o644)

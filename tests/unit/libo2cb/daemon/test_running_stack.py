@@ -36,7 +36,7 @@ class Machine:
         return parse(f'{tables}fencing.kind = "manual"\nsockets.run = "{self.root}/run"')
 
     def start(self, config, *, record):
-        """Leave what running daemons have made. An older release leaves no record."""
+        """Create the state that running daemons would have. An older release writes no record."""
         if config.kernel.driver == "dlm":
             self.write("dlm.pid")
             self.write("fs/ocfs2/cluster_stack", "cman" if config.engine.kind == "corosync" else "o2cb")
@@ -93,7 +93,7 @@ def test_another_engine_is_refused_under_a_mount(machine):
 
 @pytest.mark.parametrize("record", [True, False])
 @pytest.mark.parametrize(("runs", "configured"), list(itertools.product(ENGINES, ENGINES)))
-def test_lockspaces_stay_with_the_engine_that_made_them(machine, runs, configured, record):
+def test_lockspaces_require_the_engine_that_created_them(machine, runs, configured, record):
     if runs == "o2cb":
         machine.start(machine.config("classic"), record=False)
         machine.mount("classic")
@@ -116,7 +116,7 @@ def test_a_damaged_or_stale_record_refuses_nothing(machine, record):
 
 
 @pytest.mark.parametrize("record", [True, False])
-def test_a_restart_under_mounts_is_accepted_whatever_else_has_come_since(machine, record):
+def test_restart_under_mounts_is_accepted_despite_later_classic_mounts(machine, record):
     config = machine.config("dlm")
     machine.start(config, record=record)
     machine.mount("dlm")
@@ -134,7 +134,7 @@ def test_a_record_from_before_a_downgrade_does_not_outweigh_the_kernel(machine):
 
 
 @pytest.mark.parametrize("driver", ["classic", "links"])
-def test_the_lockspaces_of_a_dlm_controld_are_no_obstacle(machine, driver):
+def test_lockspaces_of_dlm_controld_do_not_block_another_driver(machine, driver):
     machine.start(machine.config("dlm"), record=True)
     machine.mount("dlm")
     machine.write("dlm.pid", "4711\n")
@@ -143,7 +143,7 @@ def test_the_lockspaces_of_a_dlm_controld_are_no_obstacle(machine, driver):
         running_stack.take_over(machine.config(driver))
     assert (machine.root / "kernel/config/dlm/cluster/comms/1").exists()
     running_stack.follow(machine.config(driver), log(Event.CLUSTER_MADE))
-    assert running_stack.refusal(machine.config(driver)) is None, "it has died"
+    assert running_stack.refusal(machine.config(driver)) is None, "dlm_controld has exited"
 
 
 def test_a_registered_o2cb_is_refused_only_on_the_same_port(machine):

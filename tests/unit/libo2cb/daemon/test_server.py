@@ -1,4 +1,4 @@
-"""The server and the client of records, on real sockets."""
+"""The record server and client, on real sockets."""
 
 import asyncio
 import contextlib
@@ -44,7 +44,7 @@ def test_a_record_is_answered_and_the_peer_is_known(tmp_path: Path) -> None:
     run(tmp_path, scene)
 
 
-def test_ids_are_never_used_again(tmp_path: Path) -> None:
+def test_connection_ids_are_never_reused(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         for count in range(1, 6):
             with client(name) as sock:
@@ -57,7 +57,7 @@ def test_ids_are_never_used_again(tmp_path: Path) -> None:
 
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.binary(max_size=1500), cuts=st.lists(st.integers(0, 1500), max_size=6))
-def test_any_bytes_in_any_pieces_become_the_same_records(tmp_path: Path, data: bytes, cuts: list[int]) -> None:
+def test_records_do_not_depend_on_how_the_stream_is_split(tmp_path: Path, data: bytes, cuts: list[int]) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         handler.answer = lambda _connection, _text: None
         with client(name) as sock:
@@ -76,7 +76,7 @@ def test_any_bytes_in_any_pieces_become_the_same_records(tmp_path: Path, data: b
     run(tmp_path, scene)
 
 
-def test_half_a_record_is_closed_in_time_and_hurts_nobody(tmp_path: Path) -> None:
+def test_incomplete_record_times_out_without_affecting_others(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as half, client(name) as other:
             half.sendall(b"MOUNT")
@@ -89,7 +89,7 @@ def test_half_a_record_is_closed_in_time_and_hurts_nobody(tmp_path: Path) -> Non
     run(tmp_path, scene, limits=Limits(half_record=0.05))
 
 
-def test_a_byte_now_and_then_buys_no_time(tmp_path: Path) -> None:
+def test_trickling_bytes_does_not_extend_the_deadline(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as half, contextlib.suppress(BrokenPipeError):
             for _ in range(RECORD - 1):
@@ -102,10 +102,8 @@ def test_a_byte_now_and_then_buys_no_time(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("dribble", [1.0, 29.0])
-def test_hundreds_who_send_a_byte_now_and_then_have_thirty_seconds_and_delay_nobody(
-    tmp_path: Path, dribble: float
-) -> None:
-    """With a clock that passes only while nothing happens: what takes time here, takes it from somebody."""
+def test_hundreds_of_slow_senders_time_out_after_30_s_and_delay_nobody(tmp_path: Path, dribble: float) -> None:
+    """The clock advances only when idle, so any elapsed time means that somebody had to wait."""
 
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         loop = asyncio.get_running_loop()
@@ -119,7 +117,7 @@ def test_hundreds_who_send_a_byte_now_and_then_have_thirty_seconds_and_delay_nob
             while len(handler.closed_connections) < len(slow):
                 before = loop.time()
                 assert await ask(good, b"y") == b"y"
-                assert loop.time() == before, "an answer waits for no clock"
+                assert loop.time() == before, "a reply must not wait for a timer"
                 assert loop.time() - begin <= 30.0 + 2 * dribble
                 for sock in slow:
                     with contextlib.suppress(BrokenPipeError):
@@ -132,7 +130,7 @@ def test_hundreds_who_send_a_byte_now_and_then_have_thirty_seconds_and_delay_nob
     run(tmp_path, scene, loop_factory=SimulatedLoop)
 
 
-def test_a_steady_sender_that_is_always_in_the_middle_of_a_record_lives(tmp_path: Path) -> None:
+def test_steady_sender_is_not_closed_for_being_mid_record(tmp_path: Path) -> None:
     limit = 0.5
 
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
@@ -151,7 +149,7 @@ def test_a_steady_sender_that_is_always_in_the_middle_of_a_record_lives(tmp_path
     run(tmp_path, scene, limits=Limits(half_record=limit))
 
 
-def test_one_uid_has_so_many_connections_and_the_next_is_told(tmp_path: Path) -> None:
+def test_connection_beyond_the_per_uid_limit_is_refused_with_a_reason(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         with ExitStack() as stack:
             socks = [stack.enter_context(client(name)) for _ in range(4)]
@@ -169,7 +167,7 @@ def test_one_uid_has_so_many_connections_and_the_next_is_told(tmp_path: Path) ->
     run(tmp_path, scene, max_per_uid=3)
 
 
-def test_a_flood_of_refused_connections_is_taken_with_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_flood_of_refused_connections_is_accepted_with_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("libo2cb.daemon.server._REFUSAL_PAUSE", 3600)
 
     async def scene(server: RecordServer, _handler: Echo, name: str) -> None:
@@ -182,7 +180,7 @@ def test_a_flood_of_refused_connections_is_taken_with_pauses(tmp_path: Path, mon
     run(tmp_path, scene, max_per_uid=1)
 
 
-def test_who_is_refused_reads_why_even_if_it_wrote_first(tmp_path: Path) -> None:
+def test_refused_client_reads_the_reason_even_if_it_wrote_first(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
         with client(name) as first, client(name) as second:
             second.sendall(encode(b"MOUNT"))
@@ -194,7 +192,7 @@ def test_who_is_refused_reads_why_even_if_it_wrote_first(tmp_path: Path) -> None
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to connect as somebody else")
-def test_strangers_can_neither_fill_the_place_of_root_nor_connect_to_a_private_path(tmp_path: Path) -> None:
+def test_other_users_can_neither_crowd_out_root_nor_connect_to_a_private_path(tmp_path: Path) -> None:
     source = (
         "import os, socket, sys\n"
         "os.setgid(65534); os.setuid(65534)\n"
@@ -231,7 +229,7 @@ def test_strangers_can_neither_fill_the_place_of_root_nor_connect_to_a_private_p
     run(tmp_path, scene)
 
 
-def test_without_descriptors_left_a_client_is_told_and_the_loop_does_not_spin(tmp_path: Path) -> None:
+def test_descriptor_shortage_is_reported_to_the_client_without_spinning(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         with client(name) as early, client(name) as late:
@@ -261,7 +259,7 @@ def test_without_descriptors_left_a_client_is_told_and_the_loop_does_not_spin(tm
     run(tmp_path, scene)
 
 
-def test_who_does_not_read_is_closed_and_the_handler_knows_what_was_lost(tmp_path: Path) -> None:
+def test_client_that_does_not_read_is_closed_and_lost_records_are_counted(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         sent: list[bool] = []
 
@@ -284,7 +282,7 @@ def test_who_does_not_read_is_closed_and_the_handler_knows_what_was_lost(tmp_pat
     run(tmp_path, scene, limits=Limits(out_bytes=64 * RECORD))
 
 
-def test_who_asks_without_reading_stops_itself_and_then_gets_everything(tmp_path: Path) -> None:
+def test_pipelining_client_is_throttled_and_then_gets_every_reply(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         asked = 3000
         most = 0
@@ -324,12 +322,12 @@ def test_one_fast_client_cannot_starve_another(tmp_path: Path) -> None:
             assert await read(slow) == encode(b"y")
             await eventually(lambda: len(handler.records) == 101)
         before = [text for _, text in handler.records].index(b"y")
-        assert before <= 32, "the other waits for one or two wake-ups of the fast one"
+        assert before <= 32, "the other client should wait for at most two turns of the fast one"
 
     run(tmp_path, scene)
 
 
-def test_the_last_answer_is_flushed_and_then_it_ends(tmp_path: Path) -> None:
+def test_last_reply_is_flushed_before_the_close(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         def last(connection: Connection, text: bytes) -> None:
             for _ in range(2000):
@@ -347,7 +345,7 @@ def test_the_last_answer_is_flushed_and_then_it_ends(tmp_path: Path) -> None:
     run(tmp_path, scene)
 
 
-def test_a_last_answer_that_is_never_read_ends_as_well(tmp_path: Path) -> None:
+def test_unread_last_reply_times_out(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         def last(connection: Connection, text: bytes) -> None:
             for _ in range(2000):
@@ -365,7 +363,7 @@ def test_a_last_answer_that_is_never_read_ends_as_well(tmp_path: Path) -> None:
     run(tmp_path, scene, limits=Limits(flush=0.05))
 
 
-def test_a_mistake_of_ours_costs_one_connection_only(tmp_path: Path) -> None:
+def test_handler_exception_closes_only_its_connection(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         told: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _loop, context: told.append(context))
@@ -387,7 +385,7 @@ def test_a_mistake_of_ours_costs_one_connection_only(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["abstract", "path"])
-def test_a_taken_name_is_refused_with_its_holder(tmp_path: Path, kind: str) -> None:
+def test_name_in_use_is_refused_and_its_holder_named(tmp_path: Path, kind: str) -> None:
     async def scene(_server: RecordServer, _handler: Echo, path: str) -> None:
         name = path if kind == "path" else f"@test taken {os.getpid()}"
         with ExitStack() as stack:
@@ -404,7 +402,7 @@ def test_a_taken_name_is_refused_with_its_holder(tmp_path: Path, kind: str) -> N
     run(tmp_path, scene)
 
 
-def test_a_path_left_over_is_taken_over_and_what_is_no_socket_is_not(tmp_path: Path) -> None:
+def test_stale_socket_is_replaced_but_other_files_are_not(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
@@ -423,7 +421,7 @@ def test_a_path_left_over_is_taken_over_and_what_is_no_socket_is_not(tmp_path: P
     assert not (tmp_path / "s").exists()
 
 
-def test_a_successors_path_is_not_removed(tmp_path: Path) -> None:
+def test_close_does_not_remove_a_successors_socket(tmp_path: Path) -> None:
     async def scene(server: RecordServer, _handler: Echo, name: str) -> None:
         os.rename(name, tmp_path / "ours")  # noqa: PTH104 (quick, on a loop that serves nobody else)
         successor = RecordServer(Echo(), name)
@@ -438,14 +436,14 @@ def test_a_successors_path_is_not_removed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("mode", [0o600, 0o666])
-def test_a_path_has_its_mode(tmp_path: Path, mode: int) -> None:
+def test_socket_file_gets_the_requested_mode(tmp_path: Path, mode: int) -> None:
     async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
         assert os.stat(name).st_mode & 0o777 == mode  # noqa: PTH116 (quick, on a loop that serves nobody else)
 
     run(tmp_path, scene, mode=mode)
 
 
-def test_each_descriptor_comes_with_its_own_record_however_many_wait(tmp_path: Path) -> None:
+def test_queued_descriptors_each_arrive_with_their_own_record(tmp_path: Path) -> None:
     count = 300  # more than a socket holds unread
 
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
@@ -476,7 +474,7 @@ def test_each_descriptor_comes_with_its_own_record_however_many_wait(tmp_path: P
     run(tmp_path, scene, descriptors=True)
 
 
-def test_descriptors_that_nobody_wants_are_not_taken(tmp_path: Path) -> None:
+def test_unwanted_descriptors_are_not_received(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
@@ -489,7 +487,7 @@ def test_descriptors_that_nobody_wants_are_not_taken(tmp_path: Path) -> None:
     run(tmp_path, scene)
 
 
-def test_a_record_with_many_descriptors_brings_one_and_leaks_none(tmp_path: Path) -> None:
+def test_record_with_many_descriptors_delivers_one_and_leaks_none(tmp_path: Path) -> None:
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
@@ -508,7 +506,7 @@ def test_a_record_with_many_descriptors_brings_one_and_leaks_none(tmp_path: Path
     run(tmp_path, scene, descriptors=True)
 
 
-def test_the_client_connects_again_whenever_the_server_comes(tmp_path: Path) -> None:
+def test_client_reconnects_when_the_server_returns(tmp_path: Path) -> None:
     async def play() -> None:
         name = str(tmp_path / "s")
         asking = Asking()
@@ -527,14 +525,16 @@ def test_the_client_connects_again_whenever_the_server_comes(tmp_path: Path) -> 
             server.close()
             await eventually(lambda: len(asking.events) >= 3)
             assert asking.events[:2] == ["connected", "ENDED"]
-            assert len([event for event in asking.events if "No such file" in event]) == 1, "one reason, said once"
+            assert len([event for event in asking.events if "No such file" in event]) == 1, (
+                "each reason should be reported once"
+            )
             asking.events.clear()
         ordering.close()
 
     asyncio.run(play())
 
 
-def test_the_client_believes_no_stranger(tmp_path: Path) -> None:
+def test_client_refuses_an_untrusted_server(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         asking = Asking()
         ordering = RecordClient(asking, name, trusted=frozenset({os.geteuid() + 1}))
@@ -550,7 +550,7 @@ def test_the_client_believes_no_stranger(tmp_path: Path) -> None:
     run(tmp_path, scene)
 
 
-def test_two_that_both_send_much_do_not_wait_for_each_other(tmp_path: Path) -> None:
+def test_heavy_traffic_in_both_directions_does_not_deadlock(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         asking = Asking()
         ordering = RecordClient(asking, name)
@@ -566,7 +566,7 @@ def test_two_that_both_send_much_do_not_wait_for_each_other(tmp_path: Path) -> N
     run(tmp_path, scene)
 
 
-def test_an_answer_of_many_records_is_sent_whole_and_refused_whole(tmp_path: Path) -> None:
+def test_multi_record_reply_is_sent_or_refused_as_a_whole(tmp_path: Path) -> None:
     most = Limits(out_bytes=400 * RECORD)
 
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
@@ -590,7 +590,7 @@ def test_an_answer_of_many_records_is_sent_whole_and_refused_whole(tmp_path: Pat
     run(tmp_path, scene, limits=most)
 
 
-def test_answers_that_wait_go_on_at_the_byte_that_is_due(tmp_path: Path) -> None:
+def test_queued_replies_resume_at_the_right_byte(tmp_path: Path) -> None:
     sizes = (30, 1, 13, 2, 40, 1, 1, 25)
 
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
@@ -612,7 +612,7 @@ def test_answers_that_wait_go_on_at_the_byte_that_is_due(tmp_path: Path) -> None
     run(tmp_path, scene)
 
 
-def test_of_an_answer_that_was_half_sent_only_the_rest_counts_as_lost(tmp_path: Path) -> None:
+def test_only_the_unsent_part_of_a_reply_counts_as_lost(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         def much(connection: Connection, text: bytes) -> None:
             connection._stream._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4608)
@@ -631,7 +631,7 @@ def test_of_an_answer_that_was_half_sent_only_the_rest_counts_as_lost(tmp_path: 
     run(tmp_path, scene, limits=Limits(out_bytes=60 * RECORD))
 
 
-def test_a_record_has_its_length(tmp_path: Path) -> None:
+def test_sending_a_partial_record_is_refused(tmp_path: Path) -> None:
     async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
         def wrong(connection: Connection, text: bytes) -> None:
             for wrong_size in (b"", text, bytes(RECORD + 1)):

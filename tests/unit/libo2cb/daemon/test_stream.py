@@ -1,4 +1,4 @@
-"""The server of records under any order of what clients can do, against a model of what each of them must see."""
+"""The record server under any sequence of client actions, against a model of what each client must see."""
 
 import asyncio
 import socket
@@ -15,19 +15,19 @@ from libo2cb.kernel.locks import Descriptor
 from protocol.framing import MAX_TEXT, RECORD, encode
 
 LIMITS = Limits(out_bytes=80 * RECORD, pause_bytes=6 * RECORD)
-SMALL_BUFFER = 4608  # bytes that a socket takes unread: about as many as the limits are about
+SMALL_BUFFER = 4608  # socket buffer size, close to the limits under test
 MUCH, TOO_MUCH = 30, 100
 ANSWERS = (0, 1, 3, 12, MUCH, TOO_MUCH)
-"""Records that answer a request, by its text."""
+"""The number of reply records, selected by the request's text."""
 
 
 class Client:
-    """One client, what it has sent, and what it must be answered.
+    """One client, what it has sent, and the replies that it must get.
 
     Attributes:
-        sent: its bytes.
+        sent: the bytes that it has sent.
         got: the bytes that it has read.
-        answers: the answers that were made for it, one after the other.
+        answers: the replies that were generated for it, in order.
         over: the server has closed it.
     """
 
@@ -39,17 +39,17 @@ class Client:
         self.over: Connection | None = None
 
     def texts(self) -> list[bytes]:
-        """Of the whole records that were sent."""
+        """The texts of the complete records that were sent."""
         whole = len(self.sent) // RECORD
         return [self.sent[i * RECORD : i * RECORD + MAX_TEXT].partition(b"\0")[0] for i in range(whole)]
 
     def send(self, data: bytes) -> None:
-        """As much as goes without waiting."""
+        """Send as much as fits without blocking."""
         with suppress(BlockingIOError, BrokenPipeError, ConnectionResetError):
             self.sent += data[: self.socket.send(data)]
 
     def read(self, size: int) -> bool:
-        """Up to so many bytes; whether any came."""
+        """Read up to this many bytes; return whether there were any."""
         try:
             data = self.socket.recv(size)
         except (BlockingIOError, ConnectionResetError):
@@ -95,7 +95,7 @@ class ServerMachine(RuleBasedStateMachine):
     # Time passes only here.
 
     def settle(self) -> None:
-        """Let the loop go round until nothing more comes of it."""
+        """Run the loop until nothing more happens."""
 
         async def turns() -> None:
             quiet = 0
@@ -123,7 +123,7 @@ class ServerMachine(RuleBasedStateMachine):
 
     @rule(client=clients, text=st.binary(max_size=MAX_TEXT), tail=st.binary(max_size=8))
     def say(self, client: Client, text: bytes, tail: bytes) -> None:
-        """A record, in step or not, with whatever stands behind its NUL."""
+        """Send a record, aligned or not, with arbitrary bytes after its NUL."""
         record = (text.partition(b"\0")[0] + b"\0" + tail)[:RECORD].ljust(RECORD, b"\0")
         client.send(record)
         self.settle()
@@ -169,7 +169,7 @@ class ServerMachine(RuleBasedStateMachine):
         assert client.over is not None
         assert client.over.cause is not StreamEnd.HANDLER_FAILED
 
-    # What must hold.
+    # Invariants.
 
     @invariant()
     def records_come_as_they_were_sent(self) -> None:
@@ -177,7 +177,7 @@ class ServerMachine(RuleBasedStateMachine):
             texts, connection = client.texts(), self.server.connections.get(key)
             assert self.taken[key] == texts[: len(self.taken[key])]
             if connection is not None and connection.waiting <= LIMITS.pause_bytes and b"END" not in self.taken[key]:
-                assert self.taken[key] == texts, "nothing waits for the client, and so nothing of it waits"
+                assert self.taken[key] == texts, "with no reply pending, all requests should have been read"
 
     @invariant()
     def answers_go_out_whole_and_in_order(self) -> None:
@@ -194,7 +194,9 @@ class ServerMachine(RuleBasedStateMachine):
     def memory_is_bounded(self) -> None:
         used = sum(c.waiting for c in self.server.connections.values())
         most = LIMITS.pause_bytes + MUCH * RECORD
-        assert all(c.waiting <= most for c in self.server.connections.values()), "who has much waiting is read no more"
+        assert all(c.waiting <= most for c in self.server.connections.values()), (
+            "a client with many pending replies must not be read"
+        )
         assert used <= sum(budget.used for budget in self.server._budgets.values())
         assert sum(self.server._per_uid.values()) == len(self.server.connections)
 

@@ -1,4 +1,4 @@
-"""One thread for calls in order: what it answers, what it gives up, and whom it holds up."""
+"""The worker thread: order of calls, errors, cancellation and exit."""
 
 import asyncio
 import subprocess
@@ -44,7 +44,7 @@ def test_calls_are_made_and_answered_in_their_order_by_one_thread() -> None:
     asyncio.run(scene())
 
 
-def test_an_error_is_the_answer_of_its_call_alone() -> None:
+def test_exception_affects_only_its_own_call() -> None:
     async def scene() -> None:
         worker = Worker("w")
         bad, good = worker.do(lambda: 1 // 0), worker.do(lambda: 7)
@@ -56,7 +56,7 @@ def test_an_error_is_the_answer_of_its_call_alone() -> None:
     asyncio.run(scene())
 
 
-def test_a_call_under_way_is_named_and_what_waits_can_be_given_up() -> None:
+def test_running_call_is_named_and_queued_calls_can_be_discarded() -> None:
     async def scene() -> None:
         worker, hold, begun = Worker("w"), threading.Event(), threading.Event()
 
@@ -83,7 +83,7 @@ def test_a_call_under_way_is_named_and_what_waits_can_be_given_up() -> None:
     asyncio.run(scene())
 
 
-def test_without_a_thread_the_answer_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failure_to_start_a_thread_becomes_the_calls_error(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scene() -> None:
         def refuse(_: threading.Thread) -> None:
             raise RuntimeError("can't start new thread")
@@ -96,7 +96,7 @@ def test_without_a_thread_the_answer_says_so(monkeypatch: pytest.MonkeyPatch) ->
     asyncio.run(scene())
 
 
-def test_a_call_that_never_returns_keeps_the_process_from_nothing() -> None:
+def test_hung_call_does_not_keep_the_process_from_exiting() -> None:
     program = (
         "import asyncio, threading\n"
         "from libo2cb.threads import Worker\n"

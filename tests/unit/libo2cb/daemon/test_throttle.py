@@ -1,4 +1,4 @@
-"""Unprivileged users share a small part of the time, fairly, and root is never behind them."""
+"""Unprivileged users share a small part of the time fairly, and never delay root."""
 
 import asyncio
 import socket

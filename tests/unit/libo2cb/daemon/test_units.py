@@ -1,4 +1,4 @@
-"""The systemd units: what stands in them, where they look for the daemons, and that systemd understands them."""
+"""The systemd units: their settings, the paths of the daemons, and that systemd accepts them."""
 
 import re
 import shutil
@@ -17,7 +17,7 @@ ANALYZE = shutil.which("systemd-analyze")
 
 
 def read(unit: str) -> dict[str, dict[str, str]]:
-    """A unit by section and key; of a key that comes twice, the values with a blank between."""
+    """Parse a unit by section and key. Values of a repeated key are joined with a space."""
     found: dict[str, dict[str, str]] = {}
     section: dict[str, str] = {}
     for line in text(unit, Path("/opt/o/bin")).splitlines():
@@ -30,7 +30,7 @@ def read(unit: str) -> dict[str, dict[str, str]]:
 
 
 @pytest.mark.parametrize("unit", UNITS)
-def test_a_unit_starts_its_daemon_where_it_is_for_as_long_as_it_takes(unit: str) -> None:
+def test_unit_starts_its_daemon_from_the_given_path_without_time_limits(unit: str) -> None:
     service = read(unit)["Service"]
     assert service["ExecStart"] == f"/opt/o/bin/{unit.removesuffix('.service')}"
     assert (service["Type"], service["NotifyAccess"], service["TimeoutStartSec"]) == ("notify", "main", "infinity")
@@ -41,19 +41,19 @@ def test_a_unit_starts_its_daemon_where_it_is_for_as_long_as_it_takes(unit: str)
 
 
 @pytest.mark.parametrize("unit", UNITS)
-def test_a_unit_has_a_daemon_started_again_that_a_stop_ended_though_it_is_needed(unit: str) -> None:
+def test_unit_restarts_a_daemon_that_was_stopped_while_in_use(unit: str) -> None:
     service = read(unit)["Service"]
     assert service["KillSignal"] == SIGNAL
     assert {str(EXIT_REPLACED), SIGNAL} <= set(service["SuccessExitStatus"].split())
     again = re.search(r" in (\S+)\) exec systemctl --no-block start %n;", service["ExecStopPost"])
     assert again is not None
-    # Also one that knew the signal not yet, or did not answer.
+    # This includes a daemon too old to handle the signal, and one that did not respond.
     assert again[1].split("|") == [str(EXIT_REPLACED), SIGNAL.removeprefix("SIG"), "KILL"]
 
 
 @pytest.mark.parametrize("unit", UNITS)
-def test_a_unit_has_no_mount_namespace_and_may_make_callbacks(unit: str) -> None:
-    """What would hide the machine's mount table, by systemd.exec(5), or break cffi's callbacks."""
+def test_unit_has_no_mount_namespace_and_allows_cffi_callbacks(unit: str) -> None:
+    """These options would hide the machine's mount table (systemd.exec(5)), or break cffi's callbacks."""
     namespaces = {
         *("PrivateTmp", "PrivateDevices", "PrivateMounts", "ProtectSystem", "ProtectHome", "ProtectKernelTunables"),
         *("ProtectKernelModules", "ProtectKernelLogs", "ProtectControlGroups", "ProtectProc", "ProcSubset"),
@@ -63,7 +63,7 @@ def test_a_unit_has_no_mount_namespace_and_may_make_callbacks(unit: str) -> None
     assert not namespaces & set(read(unit)["Service"])
 
 
-def test_ocfs2_controld_comes_after_o2cb_controld_and_does_not_go_with_it() -> None:
+def test_ocfs2_controld_starts_after_o2cb_controld_but_does_not_stop_with_it() -> None:
     unit = read("ocfs2_controld.service")["Unit"]
     assert "o2cb_controld.service" in unit["After"].split()
     assert "o2cb_controld.service" in unit["Wants"].split()
@@ -78,7 +78,7 @@ def test_units_are_written_with_the_path_of_these_programs(tmp_path: Path, capsy
     programs.mkdir()
     assert main([str(tmp_path), "--programs", str(programs)]) == 1
     assert "o2cb_controld: No such file" in capsys.readouterr().err
-    assert not list(tmp_path.glob("*.service")), "nothing is written that could not be started"
+    assert not list(tmp_path.glob("*.service")), "no unit should be written for a missing program"
     for unit in UNITS:
         (programs / unit.removesuffix(".service")).touch()
     assert main([str(tmp_path), "--programs", str(programs)]) == 0
@@ -89,7 +89,7 @@ def test_units_are_written_with_the_path_of_these_programs(tmp_path: Path, capsy
 
 @pytest.mark.skipif(ANALYZE is None, reason="systemd-analyze is not here (Debian: systemd)")
 @pytest.mark.parametrize("folder", ["bin", "100%n", "my programs"])
-def test_systemd_understands_them(tmp_path: Path, folder: str) -> None:
+def test_systemd_accepts_the_units(tmp_path: Path, folder: str) -> None:
     programs = tmp_path / folder
     programs.mkdir()
     for unit in UNITS:
@@ -101,4 +101,4 @@ def test_systemd_understands_them(tmp_path: Path, folder: str) -> None:
     wrong = tmp_path / UNITS[0]
     wrong.write_text(wrong.read_text().replace("KillSignal", "KillSignals"))
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
-    assert "KillSignals" in done.stderr, "it would not be seen"
+    assert "KillSignals" in done.stderr, "the check would not notice a mistake"

@@ -1,4 +1,4 @@
-"""What an operator hears beforehand: in the log, in status, at every mount."""
+"""Advance warnings about fencing: in the log, in status, and at every mount."""
 
 from dataclasses import replace
 
@@ -35,7 +35,7 @@ THREE = (*TWO, ConfiguredNode(3, "n3", "10.0.0.3"))
         (1, "manual", False, ["will not recover automatically"]),
     ],
 )
-def test_what_can_happen_is_said_of_each_kind(nodes: int, kind: str, two_node: bool, words: list[str]) -> None:
+def test_each_fencing_kind_gets_its_advice(nodes: int, kind: str, two_node: bool, words: list[str]) -> None:
     said = advice(nodes, kind, two_node=two_node)
     assert len(said) == len(words)
     assert all(word in sentence for word, sentence in zip(words, said, strict=True))
@@ -46,7 +46,7 @@ def notes(state: State, event: MembershipEvent) -> tuple[State, list[object]]:
     return state, [dict(a.fields)["cause"] for a in actions if isinstance(a, Log) and a.event is Event.NOTE]
 
 
-def test_notes_are_logged_at_start_and_when_they_change_and_stand_in_the_report() -> None:
+def test_notes_are_logged_at_start_and_on_change_and_appear_in_the_report() -> None:
     state, said = notes(
         State("links", 7777, fencing="manual"), EngineUp("prod", 1, TWO, two_node=True, notes=("n2 is its host's not",))
     )
@@ -75,7 +75,7 @@ def test_status_shows_notes_and_the_classic_driver() -> None:
     ("kind", "warning"),
     [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, f"; {MANUAL_FENCING}"), (FencingKind.NONE, f"; {UNSAFE}")],
 )
-def test_every_mount_hears_that_the_cluster_will_not_recover_alone(kind: FencingKind, warning: str) -> None:
+def test_every_mount_is_warned_that_recovery_is_not_automatic(kind: FencingKind, warning: str) -> None:
     desk = ManualCluster(fencing=kind)
     first, second = desk.call(), desk.call()
     first.mount()

@@ -26,7 +26,7 @@ NEXT_GROUP = slice(0x18, 0x20)
         (512, 4096, 400, "nometaecc", 1),
     ],
 )
-def test_the_last_group_of_a_new_volume(block, cluster, megabytes, features, used, tmp_path):  # noqa: PLR0917
+def test_group_descriptor_matches_the_one_from_mkfs(block, cluster, megabytes, features, used, tmp_path):  # noqa: PLR0917
     path = tmp_path / "image"
     path.touch()
     os.truncate(path, megabytes << 20)

@@ -1,4 +1,4 @@
-"""What a cluster or a node must be like to stand in the kernel's tree, and for the programs of ocfs2-tools."""
+"""The limits that the kernel and ocfs2-tools put on clusters and nodes."""
 
 import os
 import shutil
@@ -39,7 +39,7 @@ GOOD = NodeIdentity(3, "10.0.0.3", 7777, "n3")
         NodeIdentity(9, "10.0.0.9", 7777, os.fsdecode(b"\xff\xfe")),
     ],
 )
-def test_what_the_tree_can_hold_is_accepted(identity: NodeIdentity) -> None:
+def test_valid_identity_is_accepted(identity: NodeIdentity) -> None:
     check_identity(identity)
 
 
@@ -78,9 +78,7 @@ def test_what_the_tree_can_hold_is_accepted(identity: NodeIdentity) -> None:
         (NodeIdentity(3, "10.0.0.3", 7777, "\ud800"), ConfigurationError, "cannot be encoded"),
     ],
 )
-def test_what_the_tree_cannot_hold_is_refused_by_name(
-    identity: NodeIdentity, kind: type[O2cbError], words: str
-) -> None:
+def test_invalid_identity_is_refused_by_name(identity: NodeIdentity, kind: type[O2cbError], words: str) -> None:
     with pytest.raises(kind) as raised:
         check_identity(identity)
     assert words in str(raised.value)
@@ -96,7 +94,7 @@ def test_what_the_tree_cannot_hold_is_refused_by_name(
         (NodeIdentity(4, "10.0.0.3", 7777, "n4"), "both have address 10.0.0.3:7777"),
     ],
 )
-def test_two_nodes_alike_are_refused(other: NodeIdentity, words: str) -> None:
+def test_conflicting_identities_are_refused(other: NodeIdentity, words: str) -> None:
     with pytest.raises(ConfigurationError) as raised:
         check_identities([GOOD, other])
     assert words in str(raised.value)
@@ -108,7 +106,7 @@ def test_one_address_with_two_ports_is_two_nodes() -> None:
 
 
 @given(st.integers(-1, 300), st.from_regex(r"\A[0-9.]{0,12}\Z"), st.integers(-1, 66000), st.text())
-def test_any_identity_is_held_or_refused_as_one_of_ours(number: int, address: str, port: int, name: str) -> None:
+def test_any_identity_is_accepted_or_raises_an_o2cb_error(number: int, address: str, port: int, name: str) -> None:
     with suppress(O2cbError):
         check_identity(NodeIdentity(number, address, port, name))
         assert 1 <= number <= 254
@@ -118,12 +116,12 @@ def test_any_identity_is_held_or_refused_as_one_of_ours(number: int, address: st
 
 
 @pytest.mark.parametrize("name", ["c", "x" * 16, "größe", "a-b_c.d"])
-def test_good_cluster_names(name: str) -> None:
+def test_valid_cluster_name_is_accepted(name: str) -> None:
     check_cluster_name(name)
 
 
 @pytest.mark.parametrize("name", ["", "x" * 17, "ü" * 9, "a b", "a/b", "a\0", "a\n", ".", "..", "\ud800"])
-def test_bad_cluster_names(name: str) -> None:
+def test_invalid_cluster_name_is_refused(name: str) -> None:
     with pytest.raises(InvalidClusterName) as raised:
         check_cluster_name(name)
     assert "cannot be used" in str(raised.value)
@@ -137,13 +135,13 @@ def test_bad_cluster_names(name: str) -> None:
         (NodeIdentity(3, "10.0.0.3", 7777, "x" * 65), "name in its node section of corosync.conf"),
     ],
 )
-def test_with_corosync_the_key_to_mend_is_named(identity: NodeIdentity, key: str) -> None:
+def test_error_names_the_corosync_key_to_fix(identity: NodeIdentity, key: str) -> None:
     with pytest.raises(O2cbError) as raised:
         check_identity(identity, REMEDIES["corosync"])
     assert key in str(raised.value)
 
 
-def test_each_engine_has_its_own_place_for_the_cluster_name() -> None:
+def test_cluster_name_advice_depends_on_the_engine() -> None:
     for engine, place in (("corosync", "cluster_name in the totem section of corosync.conf"), ("sandbox", "--cluster")):
         with pytest.raises(InvalidClusterName, match=place):
             check_cluster_name("storage-cluster-1", REMEDIES[engine])
@@ -154,7 +152,9 @@ def test_each_engine_has_its_own_place_for_the_cluster_name() -> None:
 @pytest.mark.parametrize(
     "name", ["shop", "Shop1", "x" * 16, "san_cluster", "san-cluster", "a.b", "gr\u00f6\u00dfe", "a,b"]
 )
-def test_a_name_that_the_programs_refuse_is_told(tmp_path: Path, driver: str, stack: str, flag: str, name: str) -> None:
+def test_name_that_ocfs2_tools_refuse_gets_a_warning(
+    tmp_path: Path, driver: str, stack: str, flag: str, name: str
+) -> None:
     check_cluster_name(name)
     volume = tmp_path / "volume"
     volume.write_bytes(b"")
@@ -174,7 +174,7 @@ def test_a_name_that_the_programs_refuse_is_told(tmp_path: Path, driver: str, st
     assert ([*name_warnings(name, driver, ["n1"])] == []) == (made and relabelled)
 
 
-def test_a_name_with_something_in_it_that_nobody_sees_is_told() -> None:
+def test_name_with_an_invisible_character_gets_a_warning() -> None:
     assert [*name_warnings("shop", "links", ["n1", "Knoten 2"])] == []
     (cluster, node) = name_warnings("shop\u00a0", "links", ["n1", "n2\u200b"])
     assert "cluster shop\\xa0" in cluster
@@ -200,7 +200,7 @@ def test_a_name_with_something_in_it_that_nobody_sees_is_told() -> None:
         (3, "224.0.0.1", "", "not a unicast address"),
     ],
 )
-def test_the_limits_of_the_dlm(number: int, address: str, local: str, why: str) -> None:
+def test_dlm_driver_has_its_own_node_limits(number: int, address: str, local: str, why: str) -> None:
     refused = pytest.raises((InvalidNodeNum, ConfigurationError), match=why) if why else nullcontext()
     with refused:
         check_identity(NodeIdentity(number, address, 7777, "n3"), limits=node_limits("dlm", local))

@@ -1,4 +1,4 @@
-"""Locks that travel as descriptors; each trap that ORDERING names has its test here."""
+"""Locks that are passed as descriptors. Tests named `trap` show the pitfalls that the design avoids."""
 
 import errno
 import fcntl
@@ -62,7 +62,7 @@ def grant(locks: LockDirectory, number: int) -> Descriptor:
 
 
 def process(run: Callable[[], None]) -> int:
-    """A child that runs this and then waits to be killed; returns once it has run."""
+    """Fork a child that runs this and then waits to be killed; return once it has run."""
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:
@@ -83,7 +83,7 @@ def kill(child: int) -> None:
     os.waitpid(child, 0)
 
 
-def test_a_grant_keeps_the_changer_out_and_the_changer_the_grants(locks: LockDirectory) -> None:
+def test_shared_and_exclusive_locks_exclude_each_other(locks: LockDirectory) -> None:
     with grant(locks, 1), grant(locks, 1):
         assert locks.exclusive(1) is None
         assert is_free(locks, 2), "each number has its own lock"
@@ -95,7 +95,7 @@ def test_a_grant_keeps_the_changer_out_and_the_changer_the_grants(locks: LockDir
     assert is_free(locks, 1)
 
 
-def test_the_files_are_made_once_for_root_alone_and_never_replaced(tmp_path: Path) -> None:
+def test_lock_files_are_created_once_for_root_only_and_never_replaced(tmp_path: Path) -> None:
     run = tmp_path / "run"
     locks = LockDirectory(run)
     with grant(locks, 7) as lock:
@@ -114,7 +114,7 @@ def test_trap_a_new_inode_would_split_the_lock(locks: LockDirectory, tmp_path: P
 
 
 @pytest.mark.parametrize("number", [0, -1, 2**31])
-def test_numbers_that_no_node_has(locks: LockDirectory, number: int) -> None:
+def test_node_number_out_of_range_is_refused(locks: LockDirectory, number: int) -> None:
     with pytest.raises(ValueError, match="outside 1 to 2147483647"):
         locks.shared(number)
     with pytest.raises(ValueError, match="outside 1 to 2147483647"):
@@ -128,7 +128,7 @@ def test_a_link_in_place_of_a_lock_file_is_refused(locks: LockDirectory, tmp_pat
     assert not (tmp_path / "elsewhere").exists()
 
 
-def test_service_lock(locks: LockDirectory) -> None:
+def test_service_lock_can_be_claimed_only_when_nobody_holds_it(locks: LockDirectory) -> None:
     held = locks.hold_service()
     again = locks.hold_service()
     assert held is not None
@@ -142,7 +142,7 @@ def test_service_lock(locks: LockDirectory) -> None:
     claimed.close()
 
 
-def test_closing_again_does_nothing_to_the_next_owner_of_the_number(locks: LockDirectory) -> None:
+def test_second_close_does_not_affect_a_reused_descriptor_number(locks: LockDirectory) -> None:
     lock = grant(locks, 1)
     number = lock.fileno()
     lock.close()
@@ -156,7 +156,7 @@ def test_closing_again_does_nothing_to_the_next_owner_of_the_number(locks: LockD
         lock.fileno()
 
 
-def test_a_lost_descriptor_is_complained_of_and_closed(locks: LockDirectory) -> None:
+def test_leaked_descriptor_is_closed_with_a_warning(locks: LockDirectory) -> None:
     def lose() -> None:
         grant(locks, 1)
         gc.collect()
@@ -190,14 +190,14 @@ def test_locks_never_calls_unlock() -> None:
 
     source = Path(module.__file__).read_text(encoding="utf-8")
     assert "fcntl.LOCK_UN" not in source
-    assert "unlink" not in source.split('"""', 2)[2], "outside of its docstring"
+    assert "unlink" not in source.split('"""', 2)[2], "only its docstring may mention unlink"
 
 
 def test_a_grant_arrives_and_holds_after_the_granter_closed_its_copy(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     with grant(locks, 3) as lock:
         assert send_with_descriptor(left, record("LOCKED 1"), lock.fileno()) == RECORD
-    assert not is_free(locks, 3), "it is on its way"
+    assert not is_free(locks, 3), "the descriptor is in flight"
     got = RecordReceiver(right).next()
     assert got is not None
     assert got.record == record("LOCKED 1")
@@ -214,7 +214,7 @@ def test_trap_a_plain_recv_drops_the_descriptor(locks: LockDirectory, pair: Pair
         send_with_descriptor(left, record("LOCKED 1"), lock.fileno())
     assert not is_free(locks, 3)
     assert right.recv(RECORD) == record("LOCKED 1")
-    assert is_free(locks, 3), "the record came, the lock is gone"
+    assert is_free(locks, 3), "the record arrived, so the lock should be gone"
 
 
 def test_trap_locked_without_descriptor_is_no_grant(pair: Pair) -> None:
@@ -223,7 +223,7 @@ def test_trap_locked_without_descriptor_is_no_grant(pair: Pair) -> None:
     assert RecordReceiver(right).next() == Received(record("LOCKED 1"), None)
 
 
-def test_trap_descriptors_are_lost_when_there_are_no_numbers(locks: LockDirectory, pair: Pair) -> None:
+def test_trap_descriptors_are_lost_at_the_open_file_limit(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     with grant(locks, 3) as lock:
         send_with_descriptor(left, record("LOCKED 1"), lock.fileno())
@@ -249,8 +249,8 @@ def test_trap_unread_grants_fill_the_socket_and_are_sent_later(locks: LockDirect
         lock = mine.enter_context(grant(locks, 1))
         while send_with_descriptor(left, record(f"LOCKED {sent}"), lock.fileno()):
             sent += 1
-            assert sent < 100_000, "a socket without an end"
-        assert sent > 20, "room for a burst of grants"
+            assert sent < 100_000, "the socket never fills up"
+        assert sent > 20, "the socket should hold a burst of grants"
         kept = record(f"LOCKED {sent}")
         receiver = RecordReceiver(right)
         number = 0
@@ -259,7 +259,7 @@ def test_trap_unread_grants_fill_the_socket_and_are_sent_later(locks: LockDirect
             assert got.descriptor is not None
             got.descriptor.close()
             number += 1
-        assert number == sent, "the one that did not go left nothing of itself"
+        assert number == sent, "the unsent grant should leave no partial record"
         assert send_with_descriptor(left, kept, lock.fileno()) == RECORD
         last = receiver.next()
     assert last is not None
@@ -270,7 +270,7 @@ def test_trap_unread_grants_fill_the_socket_and_are_sent_later(locks: LockDirect
     assert is_free(locks, 1)
 
 
-def test_too_many_descriptors_on_their_way_is_for_later_too(locks: LockDirectory, pair: Pair) -> None:
+def test_too_many_descriptors_in_flight_means_try_later(locks: LockDirectory, pair: Pair) -> None:
     left, _ = pair
     with grant(locks, 1) as lock:
         child = os.fork()
@@ -278,7 +278,7 @@ def test_too_many_descriptors_on_their_way_is_for_later_too(locks: LockDirectory
             code = 255
             try:
                 if os.geteuid() == 0:
-                    os.setuid(65534)  # the limit is not for root
+                    os.setuid(65534)  # root is exempt from the limit
                 resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
                 sent = 0
                 while sent < 100 and send_with_descriptor(left, record("LOCKED 1"), lock.fileno()):
@@ -287,7 +287,7 @@ def test_too_many_descriptors_on_their_way_is_for_later_too(locks: LockDirectory
             finally:
                 os._exit(code)
         sent = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    assert 15 < sent < 25, "the limit of descriptors, not that of the socket"
+    assert 15 < sent < 25, "the descriptor limit should apply before the socket fills"
 
 
 def test_each_grant_in_a_burst_comes_with_its_own_descriptor(locks: LockDirectory, pair: Pair) -> None:
@@ -337,7 +337,7 @@ def test_a_grant_cut_by_a_short_write_is_one_record(locks: LockDirectory, pair: 
     with grant(locks, 3) as lock:
         assert send_with_descriptor(left, text[:1], lock.fileno()) == 1
     assert receiver.next() == Received(record("UNLOCKED 9"))
-    assert receiver.next() is None, "a descriptor, and one byte of its record"
+    assert receiver.next() is None, "only the descriptor and one byte have arrived"
     assert not is_free(locks, 3)
     left.send(text[1:] + record("WAITING 2"))
     got = receiver.next()
@@ -348,7 +348,7 @@ def test_a_grant_cut_by_a_short_write_is_one_record(locks: LockDirectory, pair: 
     assert receiver.next() == Received(record("WAITING 2"))
 
 
-def test_the_bytes_of_one_receive_end_with_the_descriptors_message(locks: LockDirectory, pair: Pair) -> None:
+def test_receive_stops_after_the_message_that_carries_a_descriptor(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     left.send(record("A"))
     with grant(locks, 3) as lock:
@@ -375,10 +375,10 @@ def test_two_descriptors_for_one_record_are_a_violation(locks: LockDirectory, pa
             send_with_descriptor(left, record("LOCKED 1")[1:], lock.fileno())
     with pytest.raises(StrayDescriptorError, match="2 descriptors"):
         RecordReceiver(right).next()
-    assert is_free(locks, 3), "all of them are closed"
+    assert is_free(locks, 3), "all of them should be closed"
 
 
-def test_the_end_of_the_connection_and_half_a_record(locks: LockDirectory, pair: Pair) -> None:
+def test_descriptor_of_an_incomplete_last_record_is_closed_with_the_receiver(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     receiver = RecordReceiver(right)
     assert (receiver.next(), receiver.ended) == (None, False)
@@ -419,7 +419,7 @@ def test_a_lock_outlives_its_granter(locks: LockDirectory, pair: Pair) -> None:
     assert is_free(locks, 3)
 
 
-def test_a_lock_goes_with_its_holder(locks: LockDirectory, pair: Pair) -> None:
+def test_lock_is_released_when_its_holder_dies(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     with grant(locks, 3) as lock:
         send_with_descriptor(left, record("LOCKED 1"), lock.fileno())
@@ -436,7 +436,7 @@ def test_a_lock_goes_with_its_holder(locks: LockDirectory, pair: Pair) -> None:
     assert is_free(locks, 3)
 
 
-def test_a_lock_in_flight_goes_with_the_reader_that_never_read_it(locks: LockDirectory, pair: Pair) -> None:
+def test_lock_in_flight_is_released_when_the_reader_dies(locks: LockDirectory, pair: Pair) -> None:
     left, right = pair
     child = process(lambda: None)
     right.close()

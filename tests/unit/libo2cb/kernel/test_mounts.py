@@ -1,4 +1,4 @@
-"""The mount table: the kernel's with real mounts in a namespace of their own."""
+"""The kernel's mount table, with real mounts in a separate namespace."""
 
 import asyncio
 import errno
@@ -50,7 +50,7 @@ def test_a_name_may_hold_any_bytes() -> None:
 
 
 @given(st.binary(max_size=300) | st.lists(st.sampled_from([*LINE.split(b" "), b"", b"-", b"1:99999999999999999999"])))
-def test_any_table_is_read(data: bytes | list[bytes]) -> None:
+def test_any_bytes_can_be_parsed_as_a_table(data: bytes | list[bytes]) -> None:
     text = data if isinstance(data, bytes) else b" ".join(data)
     for mount in parse_mountinfo(text):
         assert mount.fstype == "ocfs2"
@@ -84,7 +84,7 @@ def test_a_file_and_its_links_are_one_device(tmp_path: Path) -> None:
         ("a\0", errno.EINVAL),
     ],
 )
-def test_what_is_no_device_is_refused(path: str, number: int) -> None:
+def test_path_that_is_no_device_is_refused(path: str, number: int) -> None:
     with pytest.raises(NoDevice) as raised:
         identify(path)
     assert raised.value.errno == number
@@ -92,13 +92,13 @@ def test_what_is_no_device_is_refused(path: str, number: int) -> None:
     assert KernelMounts().busy(path) is Busy.UNKNOWN
 
 
-def test_a_plain_file_cannot_tell(tmp_path: Path) -> None:
+def test_busy_state_of_a_plain_file_is_unknown(tmp_path: Path) -> None:
     image = tmp_path / "image"
     image.write_bytes(b"")
     assert KernelMounts().busy(str(image)) is Busy.UNKNOWN
 
 
-# Runs in a mount namespace of its own; says on its standard output what went wrong, or nothing.
+# Runs in its own mount namespace, and prints only what went wrong.
 WATCH = """
 import asyncio, os, subprocess, sys
 from libo2cb.kernel.mounts import MOUNTINFO, KernelMounts, _changed
@@ -216,7 +216,7 @@ def loop_device(tmp_path: Path) -> Iterator[tuple[str, str]]:
 
 @needs_namespace
 @pytest.mark.skipif(not (shutil.which("losetup") and shutil.which("mkfs.ext4")), reason="needs losetup and mkfs.ext4")
-def test_a_device_that_no_table_shows_may_still_be_in_use(loop_device: tuple[str, str], tmp_path: Path) -> None:
+def test_lazily_unmounted_device_is_still_busy(loop_device: tuple[str, str], tmp_path: Path) -> None:
     point = tmp_path / "point"
     point.mkdir()
     apart(LAZY, *loop_device, str(point))

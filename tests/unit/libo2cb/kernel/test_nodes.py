@@ -1,4 +1,4 @@
-"""The doors to the node tree, on the sandbox's kernel."""
+"""Adding and removing clusters and nodes, on the sandbox's kernel."""
 
 import errno
 from pathlib import Path
@@ -67,14 +67,18 @@ def test_a_node_is_made_in_the_kernels_order(kernel: TreeKernel, tmp_path: Path)
         (NodeIdentity(9, "10.0.0.9", 7777, "n1"), AlreadyThere),
     ],
 )
-def test_number_address_or_name_of_another(kernel: TreeKernel, taken: NodeIdentity, refusal: type[Exception]) -> None:
+def test_duplicate_number_address_or_name_is_refused(
+    kernel: TreeKernel, taken: NodeIdentity, refusal: type[Exception]
+) -> None:
     o2cb_add_node(kernel, "c", N1)
     with pytest.raises(refusal):
         o2cb_add_node(kernel, "c", taken)
-    assert [s.identity for s in kernel.nodes("c")] == [N1], "what was begun is taken back, what stood still stands"
+    assert [s.identity for s in kernel.nodes("c")] == [N1], (
+        "the new node should be rolled back, and the existing one kept"
+    )
 
 
-def test_a_second_local_node_is_taken_back(kernel: TreeKernel) -> None:
+def test_second_local_node_is_rolled_back(kernel: TreeKernel) -> None:
     o2cb_add_node(kernel, "c", N1, local=True)
     with pytest.raises(Pinned):
         o2cb_add_node(kernel, "c", N2, local=True)
@@ -82,7 +86,7 @@ def test_a_second_local_node_is_taken_back(kernel: TreeKernel) -> None:
 
 
 @pytest.mark.parametrize("attribute", ["ipv4_port", "ipv4_address", "num", "local"])
-def test_a_node_is_complete_or_not_there(kernel: TreeKernel, tmp_path: Path, attribute: str) -> None:
+def test_failed_write_rolls_the_node_back(kernel: TreeKernel, tmp_path: Path, attribute: str) -> None:
     set_fault(tmp_path, "write", f"c/node/n1/{attribute}", errno.ENOMEM)
     with pytest.raises(KernelRefusal) as refusal:
         o2cb_add_node(kernel, "c", N1)
@@ -90,7 +94,7 @@ def test_a_node_is_complete_or_not_there(kernel: TreeKernel, tmp_path: Path, att
     assert kernel.nodes("c") == []
 
 
-def test_what_cannot_be_taken_back_is_said_and_made_again_later(kernel: TreeKernel, tmp_path: Path) -> None:
+def test_failed_rollback_is_reported_and_the_node_recreated_later(kernel: TreeKernel, tmp_path: Path) -> None:
     set_fault(tmp_path, "write", "c/node/n1/num", errno.EIO)
     set_fault(tmp_path, "rmdir", "c/node/n1", errno.EBUSY)
     with pytest.raises(KernelRefusal) as refusal:
@@ -107,7 +111,7 @@ def test_what_cannot_be_taken_back_is_said_and_made_again_later(kernel: TreeKern
     assert [s.identity for s in kernel.nodes("c")] == [N1]
 
 
-def test_a_node_that_reads_otherwise_is_taken_back(tmp_path: Path) -> None:
+def test_node_that_reads_back_differently_is_rolled_back(tmp_path: Path) -> None:
     class Deaf(SandboxFs):
         """A tree in which somebody else sets the port first."""
 
@@ -125,7 +129,7 @@ def test_a_node_that_reads_otherwise_is_taken_back(tmp_path: Path) -> None:
     assert kernel.nodes("c") == []
 
 
-def test_a_local_node_whose_maker_was_killed_before_local_is_made_again(kernel: TreeKernel) -> None:
+def test_local_node_without_its_local_flag_is_recreated(kernel: TreeKernel) -> None:
     o2cb_add_node(kernel, "c", N1)
     standing = kernel.nodes("c")[0]
     assert is_incomplete(standing, local=True)
@@ -145,7 +149,7 @@ def test_a_local_node_whose_maker_was_killed_before_local_is_made_again(kernel: 
         (NodeIdentity(1, "10.0.0.1", 7777, "a/b"), ConfigurationError),
     ],
 )
-def test_an_identity_is_checked_before_the_kernel_hears_of_it(
+def test_identity_is_validated_before_any_kernel_call(
     kernel: TreeKernel, tmp_path: Path, identity: NodeIdentity, refusal: type[Exception]
 ) -> None:
     with pytest.raises(refusal):
@@ -153,7 +157,7 @@ def test_an_identity_is_checked_before_the_kernel_hears_of_it(
     assert calls(tmp_path) == []
 
 
-def test_a_linked_node_is_not_even_asked_for(kernel: TreeKernel, tmp_path: Path) -> None:
+def test_rmdir_is_not_attempted_for_a_linked_node(kernel: TreeKernel, tmp_path: Path) -> None:
     o2cb_add_node(kernel, "c", N1)
     kernel.create_region("c", "F1")
     kernel.create_region("c", "F2")
@@ -167,15 +171,13 @@ def test_a_linked_node_is_not_even_asked_for(kernel: TreeKernel, tmp_path: Path)
     with pytest.raises(Pinned, match="n1") as pinned:
         o2cb_remove_node(kernel, "c", "n1")
     assert "filesystem F2 still links it" in pinned.value.sentence()
-    assert calls(tmp_path) == [*asked, ("unlink", "c/heartbeat/F1/n1", 0)], "the kernel heard of no rmdir"
+    assert calls(tmp_path) == [*asked, ("unlink", "c/heartbeat/F1/n1", 0)], "no rmdir should reach the kernel"
     kernel.unlink("c", "F2", "n1")
     o2cb_remove_node(kernel, "c", "n1")
     assert kernel.nodes("c") == []
 
 
-def test_who_has_looked_for_links_is_taken_at_his_word_and_the_kernel_is_not(
-    kernel: TreeKernel, tmp_path: Path
-) -> None:
+def test_unlinked_flag_skips_the_link_check_but_the_kernel_still_refuses(kernel: TreeKernel, tmp_path: Path) -> None:
     o2cb_add_node(kernel, "c", N1)
     kernel.create_region("c", "F1")
     kernel.link("c", "F1", "n1")
@@ -188,7 +190,7 @@ def test_who_has_looked_for_links_is_taken_at_his_word_and_the_kernel_is_not(
     assert kernel.nodes("c") == []
 
 
-def test_something_else_pins_the_node(kernel: TreeKernel, tmp_path: Path) -> None:
+def test_ebusy_without_a_link_raises_pinned(kernel: TreeKernel, tmp_path: Path) -> None:
     o2cb_add_node(kernel, "c", N1)
     set_fault(tmp_path, "rmdir", "c/node/n1", errno.EBUSY)
     with pytest.raises(Pinned):
@@ -197,7 +199,7 @@ def test_something_else_pins_the_node(kernel: TreeKernel, tmp_path: Path) -> Non
     o2cb_remove_node(kernel, "c", "n1")
 
 
-def test_what_is_not_there_is_removed_already(kernel: TreeKernel) -> None:
+def test_removing_what_does_not_exist_succeeds(kernel: TreeKernel) -> None:
     o2cb_remove_node(kernel, "c", "nobody")
     o2cb_remove_cluster(kernel, "c")
     o2cb_remove_cluster(kernel, "c")
@@ -206,7 +208,7 @@ def test_what_is_not_there_is_removed_already(kernel: TreeKernel) -> None:
         o2cb_add_node(kernel, "c", N1)
 
 
-def test_clusters(kernel: TreeKernel) -> None:
+def test_cluster_errors_have_their_own_types(kernel: TreeKernel) -> None:
     with pytest.raises(AlreadyThere):
         o2cb_create_cluster(kernel, "c")
     with pytest.raises(NoRoom):
@@ -218,7 +220,7 @@ def test_clusters(kernel: TreeKernel) -> None:
         o2cb_remove_cluster(kernel, "c")
 
 
-def test_an_attribute_that_cannot_be_understood_is_no_missing_one(kernel: TreeKernel, tmp_path: Path) -> None:
+def test_unparsable_attribute_is_an_error(kernel: TreeKernel, tmp_path: Path) -> None:
     o2cb_add_node(kernel, "c", N1)
     (tmp_path / "kernel" / "tree" / "c" / "node" / "n1" / "num").write_text("many\n")
     with pytest.raises(KernelRefusal) as refusal:
@@ -226,6 +228,6 @@ def test_an_attribute_that_cannot_be_understood_is_no_missing_one(kernel: TreeKe
     assert (refusal.value.call, refusal.value.errno) == ("read", errno.EIO)
 
 
-def test_a_name_that_leaves_the_tree(kernel: TreeKernel) -> None:
+def test_name_that_escapes_the_tree_is_refused(kernel: TreeKernel) -> None:
     with pytest.raises(BadValue):
         o2cb_remove_node(kernel, "c", "../heartbeat")

@@ -36,7 +36,7 @@ def found(pid: int) -> Process:
     return process
 
 
-def test_a_process_is_found_killed_and_then_dead(child: "subprocess.Popen[bytes]") -> None:
+def test_process_can_be_found_and_killed(child: "subprocess.Popen[bytes]") -> None:
     process = found(child.pid)
     assert process.alive()
     assert process.kill(signal.SIGTERM)
@@ -48,13 +48,13 @@ def test_a_process_is_found_killed_and_then_dead(child: "subprocess.Popen[bytes]
 def test_a_zombie_is_dead(child: "subprocess.Popen[bytes]") -> None:
     process = found(child.pid)
     child.kill()
-    os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)  # it has ended, and nobody has waited for it yet
+    os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)  # it has exited, but is not reaped yet
     assert Path(f"/proc/{child.pid}/stat").exists()
     assert not process.alive()
     assert Process.of(child.pid) is None
 
 
-def test_a_first_thread_that_ended_is_no_zombie() -> None:
+def test_process_whose_main_thread_exited_is_alive() -> None:
     source = (
         "import ctypes, threading, time\n"
         "threading.Thread(target=time.sleep, args=(600,)).start()\n"
@@ -86,7 +86,7 @@ def test_a_successor_with_the_same_pid_is_never_killed(child: "subprocess.Popen[
 
 
 @pytest.mark.parametrize("pid", [0, -1, 2**30])
-def test_a_pid_that_nobody_has_is_nobody(pid: int) -> None:
+def test_unused_pid_gives_no_process(pid: int) -> None:
     assert Process.of(pid) is None
     assert not Process(pid, 1).alive()
     assert not Process(pid, 1).kill()
@@ -106,7 +106,7 @@ def test_a_name_with_parentheses_and_blanks_does_not_confuse_the_start_time() ->
 
 
 @pytest.mark.parametrize("program", ["sleep", "a) R 1 (b", "back\\slash", "\udcff"])
-def test_one_look_tells_process_and_program(program: str) -> None:
+def test_named_returns_process_and_program_together(program: str) -> None:
     before = program_name(os.getpid())
     set_program_name(program)
     try:
@@ -141,7 +141,7 @@ def test_a_holder_that_does_not_listen_is_found_by_its_open_files(tmp_path: Path
         assert holder_of(name) == Process.current()
 
 
-def test_a_listener_that_passed_its_socket_on_is_not_named_for_the_heir(tmp_path: Path) -> None:
+def test_inherited_socket_is_attributed_to_the_heir(tmp_path: Path) -> None:
     name = str(tmp_path / "s")
     source = (
         "import os, socket, sys\n"
@@ -160,7 +160,7 @@ def test_a_listener_that_passed_its_socket_on_is_not_named_for_the_heir(tmp_path
         assert holder.pid == heir
 
 
-def test_the_other_end_of_a_socket_has_credentials() -> None:
+def test_peer_credentials_are_read() -> None:
     left, right = socket.socketpair()
     with left, right:
         assert peer_credentials(left) == (os.getpid(), os.getuid(), os.getgid())

@@ -11,7 +11,7 @@ MEGABYTE_CLUSTERS = Geometry(4096, 1 << 20, generation=1, bitmap_inode=11, backu
 
 
 @pytest.mark.parametrize(("now", "wanted"), [(TIB, 16 * TIB - 1), (16 * TIB, 20 * TIB)])
-def test_sizes_within_the_limits(now, wanted):
+def test_size_within_the_limits_is_accepted(now, wanted):
     check_limits(MEGABYTE_CLUSTERS, now, wanted)
 
 
@@ -19,7 +19,7 @@ def test_sizes_within_the_limits(now, wanted):
     ("now", "wanted", "message"),
     [(16 * TIB - 1, 16 * TIB, "cannot pass 16 TiB .* -J block64"), (20 * TIB, 1 << 32, "cannot exceed 4294967295 MiB")],
 )
-def test_sizes_that_the_kernel_would_get_wrong(now, wanted, message):
+def test_size_that_the_kernel_would_get_wrong_is_refused(now, wanted, message):
     with pytest.raises(CannotGrow, match=message):
         check_limits(MEGABYTE_CLUSTERS, now, wanted)
 
@@ -29,7 +29,7 @@ def disk_with_backups(*gigabytes):
 
 
 @pytest.mark.parametrize(("now", "backups"), [(GIB - 1, ()), (GIB + 1, (1,)), (TIB, (1, 4))])
-def test_all_backup_superblocks_within_the_filesystem_are_there(now, backups):
+def test_complete_set_of_backup_superblocks_is_accepted(now, backups):
     check_backups(MEGABYTE_CLUSTERS, now, disk_with_backups(*backups))
 
 

@@ -74,7 +74,7 @@ def make(path: Path, *options: str, journal: int = 4) -> Path:
 
 
 def stats(path: Path) -> dict[str, str]:
-    """What debugfs.ocfs2 says of the image. It cannot open a path with a blank."""
+    """What debugfs.ocfs2 reports for the image. It cannot open a path with a space."""
     said = subprocess.run(["debugfs.ocfs2", "-R", "stats", str(path)], check=True, capture_output=True).stdout
     text = os.fsdecode(said)
 
@@ -145,7 +145,7 @@ def test_a_local_volume_names_no_stack(tmp_path: Path) -> None:
 
 @needs_mkfs
 @pytest.mark.skipif(not shutil.which("o2cluster"), reason="ocfs2-tools are not installed")
-def test_the_offline_line_relabels_a_volume(tmp_path: Path) -> None:
+def test_offline_command_changes_the_cluster_stack(tmp_path: Path) -> None:
     image = make(tmp_path / "a b.img", "-b", "4096")
     line = relabel_offline_command(str(image), "cman", "demo")
     program, *arguments = shlex.split(line)
@@ -153,7 +153,7 @@ def test_the_offline_line_relabels_a_volume(tmp_path: Path) -> None:
     assert (read_superblock(image).stack, read_superblock(image).cluster) == ("cman", "demo")
 
 
-def test_the_line_that_relabels_quotes_its_device() -> None:
+def test_relabel_command_quotes_its_device() -> None:
     assert relabel_command("/dev/a b") == "tunefs.ocfs2 --update-cluster-stack '/dev/a b'"
 
 
@@ -182,7 +182,7 @@ def test_the_line_that_relabels_quotes_its_device() -> None:
         (patched(0x160, "ümn".encode()), Corrupt, "not four letters or digits"),
     ],
 )
-def test_anything_else_is_refused_with_its_reason(image: bytes, kind: type[SuperblockError], words: str) -> None:
+def test_invalid_image_is_refused_with_its_reason(image: bytes, kind: type[SuperblockError], words: str) -> None:
     with pytest.raises(kind) as raised:
         parse_superblock(image, "img")
     assert words in str(raised.value)
@@ -193,18 +193,18 @@ def test_anything_else_is_refused_with_its_reason(image: bytes, kind: type[Super
 def test_an_old_superblock_of_another_block_size_does_not_hide_the_true_one() -> None:
     stale = IMAGE[AT : AT + 512]
     assert parse_superblock(IMAGE[:1024] + stale + IMAGE[1536:]) == EXPECTED
-    # Where nothing better follows, it is the answer.
+    # If no valid superblock follows, the stale one's error is reported.
     with pytest.raises(Corrupt):
         parse_superblock(IMAGE[:1024] + stale + b"\0" * READ_BYTES)
 
 
-def test_names_end_at_their_nul_whatever_lies_behind() -> None:
+def test_bytes_after_the_nul_of_a_name_are_ignored() -> None:
     assert parse_superblock(patched(0x168, b"abc\0\5rubbish")).cluster == "abc"
     assert parse_superblock(patched(0x110, b"\xff\xfe\0x")).label == os.fsdecode(b"\xff\xfe")
 
 
 @pytest.mark.parametrize("kind", ["missing", "directory", "fifo", "null", "char", "loop"])
-def test_what_is_no_volume_is_refused_and_never_waited_for(tmp_path: Path, kind: str) -> None:
+def test_unreadable_path_is_refused_without_blocking(tmp_path: Path, kind: str) -> None:
     path = tmp_path / "x"
     if kind == "directory":
         path.mkdir()
@@ -234,7 +234,7 @@ def test_a_device_without_a_driver_is_refused(tmp_path: Path) -> None:
     assert raised.value.__cause__.errno in {errno.ENXIO, errno.EPERM, errno.EACCES}
 
 
-def test_reading_is_told() -> None:
+def test_verbose_mode_logs_the_read() -> None:
     stream = io.StringIO()
     ocfs2_set_verbose(stream)
     try:
@@ -267,6 +267,6 @@ def test_a_mutated_superblock_is_read_or_refused(changes: list[tuple[int, bytes]
 
 
 @given(st.binary(max_size=4096), st.sampled_from(BLOCK_SIZES))
-def test_rubbish_behind_a_signature_is_refused(rubbish: bytes, size: int) -> None:
+def test_garbage_after_a_valid_signature_is_refused(rubbish: bytes, size: int) -> None:
     with pytest.raises(SuperblockError):
         parse_superblock(b"\0" * 2 * size + b"OCFSV2\0\0" + rubbish)

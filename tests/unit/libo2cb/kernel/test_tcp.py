@@ -28,7 +28,7 @@ route add 2001:db8::/64 dev lost
 
 def in_a_namespace(test):
     def run():
-        if ctypes.CDLL(None).unshare(CLONE_NEWNET):  # of this thread alone
+        if ctypes.CDLL(None).unshare(CLONE_NEWNET):  # affects only this thread
             pytest.skip("needs root, for a network namespace")
         done = subprocess.run(("ip", "-batch", "-"), input=NETWORK, text=True, capture_output=True, check=False)
         if done.returncode:

@@ -1,4 +1,4 @@
-"""The verbose channel: silent unless asked, one line for each call and message, and never in the way."""
+"""Verbose tracing: off by default, one line for each call and message, and never a cause of errors."""
 
 import errno
 import io
@@ -37,13 +37,13 @@ def _quiet() -> Iterator[None]:
 
 
 class Tripwire:
-    """An argument that must not be looked at."""
+    """An argument that must not be formatted."""
 
     def __str__(self) -> str:
-        raise AssertionError("formatted although nobody listens")
+        raise AssertionError("formatted although tracing is off")
 
 
-def test_says_nothing_and_formats_nothing_while_off(capfd: pytest.CaptureFixture[str]) -> None:
+def test_nothing_is_written_or_formatted_while_off(capfd: pytest.CaptureFixture[str]) -> None:
     verbosef(Scope.O2CB, "mkdir", Tripwire())
     assert capfd.readouterr() == ("", "")
 
@@ -72,14 +72,14 @@ def test_each_scope_has_its_own_stream(scope: Scope) -> None:
         (KeyboardInterrupt(), "KeyboardInterrupt"),
     ],
 )
-def test_a_call_is_told_with_its_result(result: verbose.Result, words: str) -> None:
+def test_call_is_traced_with_its_result(result: verbose.Result, words: str) -> None:
     stream = io.StringIO()
     o2cb_set_verbose(stream)
     verbosef(Scope.O2CB, "rmdir", "cluster/c/node/n3", 7, b"abc", result=result)
     assert stream.getvalue() == f'o2cb: rmdir("cluster/c/node/n3", 7, <3 bytes>) = {words}\n'
 
 
-def test_messages_are_told_with_direction_size_and_words() -> None:
+def test_messages_are_traced_with_direction_size_and_text() -> None:
     stream = io.StringIO()
     o2cb_set_verbose(stream)
     sent(Scope.O2CB, "socket", 256, "MOUNT ocfs2 U c /dev/x ocfs2")
@@ -90,7 +90,7 @@ def test_messages_are_told_with_direction_size_and_words() -> None:
     ]
 
 
-def test_told_tells_of_success_and_of_failure_and_lets_the_error_go_on() -> None:
+def test_traced_call_logs_success_and_failure_and_reraises() -> None:
     stream = io.StringIO()
     ocfs2_set_verbose(stream)
     with traced_call(Scope.OCFS2, "mkdir", "a"):
@@ -103,7 +103,7 @@ def test_told_tells_of_success_and_of_failure_and_lets_the_error_go_on() -> None
     ]
 
 
-def test_a_broken_stream_hurts_nobody() -> None:
+def test_broken_stream_is_ignored() -> None:
     stream = io.StringIO()
     o2cb_set_verbose(stream)
     stream.close()
@@ -114,7 +114,7 @@ def test_a_broken_stream_hurts_nobody() -> None:
 
 
 @given(st.text(), st.text())
-def test_whatever_the_names_hold_it_is_one_line(name: str, text: str) -> None:
+def test_each_trace_is_one_line_for_any_names(name: str, text: str) -> None:
     stream = io.StringIO()
     o2cb_set_verbose(stream)
     verbosef(Scope.O2CB, "mkdir", name, result=text)

@@ -80,7 +80,7 @@ def box() -> Iterator[Box]:
         shutil.rmtree(root)
 
 
-def test_a_daemon_that_has_ended_is_started_again_in_the_same_life(box: Box) -> None:
+def test_exited_daemon_is_restarted_within_the_same_boot(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     wait(lambda: len(box.living("n1")) == 2)
     boot = box.status()["n1"]["boot"]
@@ -92,7 +92,7 @@ def test_a_daemon_that_has_ended_is_started_again_in_the_same_life(box: Box) -> 
     assert "n1 is already on" in box.refused("start", "n1", "--daemon", DAEMON)
 
 
-def test_the_life_of_a_sandbox(box: Box) -> None:
+def test_sandbox_goes_through_up_kill_start_and_down(box: Box) -> None:
     assert "up: n1, n2" in box.ok("up", "--nodes", "2", "--daemon", DAEMON)
     home = box.sandbox.node("n2")
     wait(lambda: len(box.living("n1")) == len(box.living("n2")) == 2)
@@ -113,9 +113,9 @@ def test_the_life_of_a_sandbox(box: Box) -> None:
     victims, first_life = [*box.living("n2"), left_to_init], status["n2"]["boot"]
     SandboxRefs(box.sandbox.node("n2").root).keep("F", 2)
     assert box.ok("kill", "n2") == "n2 is off: verified, none of its processes is running\n"
-    assert SandboxRefs(box.sandbox.node("n2").root).count("F") == 0, "what the kernel counted is gone with it"
+    assert SandboxRefs(box.sandbox.node("n2").root).count("F") == 0, "the kernel's reference counts should be reset"
     assert not any(p.alive() for p in victims)
-    assert len(box.living("n1")) == 2, "only that node"
+    assert len(box.living("n1")) == 2, "the other node should be unaffected"
     assert not (home.root / "kernel" / "tree").exists()
     assert SandboxMounts(home.mounts).entries() == []
     assert box.ok("kill", "n2") == "n2 is off already: verified, none of its processes is running\n"
@@ -136,7 +136,7 @@ def test_the_life_of_a_sandbox(box: Box) -> None:
     assert told == [(op, life) for life in (first_life, second_life) for op in ("boot", "power_off", "dead")]
 
 
-def test_a_power_off_is_a_crash_for_the_engine_and_verified_without_a_hub(box: Box) -> None:
+def test_power_off_is_verified_even_without_a_hub(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     hub = json.loads(box.sandbox.hub_record.read_bytes())["pid"]
     os.kill(hub, signal.SIGKILL)
@@ -175,7 +175,7 @@ def test_records_of_clients_that_have_ended_do_not_pile_up(box: Box) -> None:
         client.kill()
 
 
-def test_a_pid_that_is_somebody_elses_by_now_is_left_alone(box: Box) -> None:
+def test_reused_pid_is_left_alone(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     with subprocess.Popen(["sleep", "600"]) as innocent:
         now = Process.of(innocent.pid)
@@ -187,7 +187,7 @@ def test_a_pid_that_is_somebody_elses_by_now_is_left_alone(box: Box) -> None:
         innocent.kill()
 
 
-def test_a_record_that_nobody_understands_is_no_proof_of_death(box: Box) -> None:
+def test_unreadable_process_record_prevents_a_verified_power_off(box: Box) -> None:
     box.ok("up", "--nodes", "1", "--daemon", DAEMON)
     record = box.sandbox.node("n1").processes / "mount-1.json"
     record.write_text("{")
@@ -206,7 +206,7 @@ def test_a_node_may_switch_itself_off(box: Box) -> None:
     assert box.living("n2")
 
 
-def test_a_paused_node_is_stopped_and_lost_and_comes_back(box: Box) -> None:
+def test_paused_node_leaves_the_ring_and_returns_on_resume(box: Box) -> None:
     box.ok("up", "--nodes", "3", "--daemon", DAEMON)
     wait(lambda: len(box.living("n3")) == 2)
     box.ok("pause", "n3")
@@ -233,14 +233,14 @@ def test_a_paused_node_is_stopped_and_lost_and_comes_back(box: Box) -> None:
         (("order", "n1", "o2cb_controld,ocfs2"), '"ocfs2" is not a daemon'),
     ],
 )
-def test_a_stream_that_is_none_is_wrong_usage(box: Box, words: tuple[str, ...], says: str) -> None:
-    """It would be held, and whoever waits for what follows would wait for ever."""
+def test_unknown_stream_is_a_usage_error(box: Box, words: tuple[str, ...], says: str) -> None:
+    """Otherwise the hold would succeed, and a caller that waits for its effect would wait forever."""
     done = box.run(*words)
     assert done.returncode == 2
     assert says in done.stderr
 
 
-def test_words_for_the_engine(box: Box) -> None:
+def test_engine_commands_partition_heal_and_report_errors(box: Box) -> None:
     box.ok("up", "--nodes", "3", "--daemon", DAEMON)
     box.ok("cut", "n1,n2|n3")
     status = box.status()
@@ -265,14 +265,14 @@ def test_words_for_the_engine(box: Box) -> None:
     ):
         box.ok("engine", "n3", do)
         assert box.status()["n3"]["engine"] == state
-    assert "allowed" in box.ok("ask-shutdown", "n2"), "nobody was there to say no"
+    assert "allowed" in box.ok("ask-shutdown", "n2"), "there is no listener to veto it"
     assert "is down" in box.refused("ask-shutdown", "n2")
     assert "empty side" in box.refused("cut", "n1|")
     assert "the nodes are n1, n2, n3" in box.refused("cut", "n7")
     assert "its nodes are n1, n2, n3" in box.refused("kill", "n7")
 
 
-def test_the_configuration_is_what_the_daemons_read(box: Box) -> None:
+def test_daemons_can_load_the_generated_configuration(box: Box) -> None:
     write_config(box.sandbox, "n1", NodeSettings(mount=7.0, grace=5.0, join_delay=0.0, port=7001))
     home = box.sandbox.node("n1")
     read = config.load(home.config)
@@ -290,7 +290,7 @@ def test_the_configuration_is_what_the_daemons_read(box: Box) -> None:
     assert config.load(home.config).fencing.kind == "none"
 
 
-def test_fencing_is_a_kill_with_the_nodes_name_behind_it(box: Box) -> None:
+def test_fence_command_kills_the_named_node(box: Box) -> None:
     box.ok("up", "--nodes", "2", "--daemon", DAEMON)
     command = config.load(box.sandbox.node("n1").config).fencing.command
     victims = box.living("n2")
@@ -330,7 +330,7 @@ def test_up_takes_over_what_an_earlier_sandbox_left(box: Box) -> None:
     assert not any(p.alive() for p in left)
 
 
-def test_a_number_behind_up_is_no_directory_unless_one_stands_there(box: Box, tmp_path: Path) -> None:
+def test_number_after_up_is_refused_unless_such_a_directory_exists(box: Box, tmp_path: Path) -> None:
     command = [sys.executable, "-m", "libo2cb.sandbox.cli", "--home", "A", "up", "3"]
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[4])}
     done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=tmp_path, env=environment)
@@ -355,24 +355,24 @@ def test_a_number_behind_up_is_no_directory_unless_one_stands_there(box: Box, tm
         (("up", "--cluster", ""), "empty"),
     ],
 )
-def test_an_argument_that_cannot_be_meant_is_wrong_usage(box: Box, words: tuple[str, ...], says: str) -> None:
+def test_invalid_argument_is_a_usage_error(box: Box, words: tuple[str, ...], says: str) -> None:
     done = box.run(*words)
     assert done.returncode == 2
     assert says in done.stderr
     assert not box.sandbox.plan.exists()
 
 
-def test_what_the_daemons_would_not_read_is_refused_with_its_option(box: Box) -> None:
+def test_invalid_setting_is_refused_with_its_option(box: Box) -> None:
     assert "--port: " in box.refused("up", "--port", "99999")
     assert "--grace: " in box.refused("up", "--grace", "0")
     assert not box.sandbox.hub.exists()
 
 
-def test_blanks_between_names_are_none_of_the_names() -> None:
+def test_spaces_around_names_are_stripped() -> None:
     assert arguments.names("n1, n2 ,") == ("n1", "n2")
     assert arguments.address(" 10.0.0.5 ") == "10.0.0.5"
     assert arguments.address("fd00::2") == "fd00::2"
 
 
-def test_down_says_where_no_sandbox_is(tmp_path: Path) -> None:
+def test_down_reports_a_missing_sandbox(tmp_path: Path) -> None:
     assert Box(tmp_path / "nowhere").ok("down") == f"nothing is up: {tmp_path / 'nowhere'} contains no sandbox\n"

@@ -1,4 +1,4 @@
-"""The outside of the commands: what they are given, where they write, and what is said when that cannot be meant."""
+"""What all commands share: argument errors, output streams, and error messages."""
 
 import argparse
 import os
@@ -60,17 +60,17 @@ def shell(node: Node, redirections: str, tool: str, *arguments: str) -> "subproc
         ("umount", ("/srv/vm", "--config", ""), "the FILE of --config is empty"),
     ],
 )
-def test_what_cannot_be_meant_is_refused_before_anybody_is_asked(
+def test_invalid_arguments_are_refused_before_any_request(
     tool: str, arguments: tuple[str, ...], says: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An empty name is a variable of a script that was never set; it is neither everything nor the directory here."""
+    """An empty name usually comes from an unset shell variable. It must not mean all, or the current directory."""
     assert MAINS[tool](arguments) == 1
     said = capsys.readouterr().err
     assert says in said
     assert "usage: " in said
 
 
-def test_nobody_is_sure_by_half_a_word(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_confirmation_flag_cannot_be_abbreviated(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.tells(samples.dead()).start()
     assert hb_ctl.main(["--fenced", "n3", "--yes-i-am", "--config", str(node.config)]) == 1
     assert "--yes-i-am" in capsys.readouterr().err
@@ -78,15 +78,15 @@ def test_nobody_is_sure_by_half_a_word(node: Node, capsys: pytest.CaptureFixture
 
 
 @pytest.mark.parametrize("tool", MAINS)
-def test_usage_is_an_answer(tool: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_goes_to_stdout_with_exit_code_0(tool: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert MAINS[tool](["--help"]) == 0
     told = capsys.readouterr()
     assert told.out.startswith("usage: ")
     assert told.err == ""
 
 
-def test_who_has_no_streams_is_served_all_the_same(node: Node) -> None:
-    """As from inside the kernel: what is opened must not become the stderr of whoever says a sentence."""
+def test_commands_work_with_closed_standard_streams(node: Node) -> None:
+    """The kernel calls helpers this way. A file that they open must not become stderr."""
     node.tells(samples.dead()).start()
     closed = "<&- >&- 2>&-"
     assert shell(node, closed, "hb_ctl", "-I").returncode == 2
@@ -101,7 +101,7 @@ def test_who_has_no_streams_is_served_all_the_same(node: Node) -> None:
     ("tool", "arguments"),
     [("hb_ctl", "-I"), ("hb_ctl", "-I --json"), ("hb_ctl", "-I --count"), ("hb_ctl", "--replace"), ("mount", "-h")],
 )
-def test_an_answer_that_cannot_be_written_is_said(node: Node, tool: str, arguments: str) -> None:
+def test_write_error_on_stdout_is_reported(node: Node, tool: str, arguments: str) -> None:
     node.tells(samples.healthy()).start()
     ran = shell(node, ">/dev/full", tool, *arguments.split())
     assert ran.returncode == (32 if tool == "mount" else 1)
@@ -119,15 +119,17 @@ def test_an_answer_that_cannot_be_written_is_said(node: Node, tool: str, argumen
         ("umount", ("/srv/demo",), 32),
     ],
 )
-def test_a_home_that_is_not_ours_is_a_sentence(node: Node, tool: str, arguments: tuple[str, ...], code: int) -> None:
-    (node.home / "power.lock").mkdir()  # for root, too, nothing to be written
+def test_inaccessible_node_directory_gives_a_one_line_error(
+    node: Node, tool: str, arguments: tuple[str, ...], code: int
+) -> None:
+    (node.home / "power.lock").mkdir()  # not even root can write to that
     ran = shell(node, "", tool, *arguments)
     assert ran.returncode == code
     assert f"cannot enter the sandbox {node.home}: EISDIR (Is a directory)" in ran.stderr
     assert len(ran.stderr.splitlines()) == 1
 
 
-def test_what_nobody_has_thought_of_is_a_sentence_as_well(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unexpected_os_error_gives_a_one_line_error(capsys: pytest.CaptureFixture[str]) -> None:
     def run(_options: argparse.Namespace) -> int:
         os.open("/proc/self/mem/nothing", os.O_RDONLY)
         return 0
@@ -137,7 +139,9 @@ def test_what_nobody_has_thought_of_is_a_sentence_as_well(capsys: pytest.Capture
     assert capsys.readouterr().err == "it: /proc/self/mem/nothing: ENOTDIR (Not a directory)\n"
 
 
-def test_of_a_node_that_is_off_no_system_call_is_told(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_powered_off_node_is_reported_without_system_call_details(
+    node: Node, capsys: pytest.CaptureFixture[str]
+) -> None:
     (node.home / "kernel" / "tree").rmdir()
     view = common.kernel_view(common.configuration(str(node.config)))
     assert view.trouble == ("there is no kernel tree: node n1 is off",)
@@ -149,12 +153,12 @@ def test_of_a_node_that_is_off_no_system_call_is_told(node: Node, capsys: pytest
     assert hb_ctl.main(["-I", "-u", UUID, "--config", config]) == 3
     told = capsys.readouterr().out
     assert "not readable: there is no kernel tree" in told
-    assert "no region" not in told, "nobody can say so"
+    assert "no region" not in told, "the regions cannot be known"
     assert hb_ctl.main(["-I", "--count", "--config", config]) == 3
     assert capsys.readouterr().out == ""
 
 
-def test_a_label_cannot_write_on_the_terminal(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_label_cannot_inject_terminal_escapes(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     facts = samples.dead()
     assert facts.ocfs2 is not None
     groups = [g.model_copy(update={"label": "\x1b[2Jvm"}) for g in facts.ocfs2.groups]
@@ -167,8 +171,8 @@ def test_a_label_cannot_write_on_the_terminal(node: Node, capsys: pytest.Capture
     assert "\x1b" not in told
 
 
-def test_a_lost_node_is_neither_up_nor_down_for_a_manager(node: Node) -> None:
-    """Its link stands until the START after its fence, and says nothing of whether it lives."""
+def test_manager_can_take_a_failed_node_neither_up_nor_down(node: Node) -> None:
+    """Its link stays until the START after its fence, so the link does not show whether it is alive."""
     config = common.configuration(str(node.config))
     facts = samples.dead()
     assert facts.ocfs2 is not None
@@ -193,8 +197,8 @@ def test_a_lost_node_is_neither_up_nor_down_for_a_manager(node: Node) -> None:
     assert node_down(config, samples.VM, "n3") == f"n3 is not up in {samples.VM}"
 
 
-def test_who_holds_as_a_mount_without_one_is_shown() -> None:
-    """Held by hand under the mounts' own name, the filesystem would else be in use by nobody."""
+def test_manual_holder_with_the_mount_service_name_is_shown() -> None:
+    """Otherwise a filesystem that is held by hand under that name would appear unused."""
     facts = samples.healthy()
     assert facts.ocfs2 is not None
     by_hand = Holder(service="ocfs2", pid=4801, program="ocfs2_hb_ctl")
@@ -203,8 +207,8 @@ def test_who_holds_as_a_mount_without_one_is_shown() -> None:
     assert sum(line.endswith("  ocfs2 (pid 4801 ocfs2_hb_ctl)") for line in lines) == len(groups)
 
 
-def test_a_name_goes_before_a_number(node: Node) -> None:
-    """Node 3 is called "2". Who puts "2" down means it, and not node 2."""
+def test_node_name_takes_precedence_over_a_number(node: Node) -> None:
+    """Node 3 is named "2". Taking "2" down means that node, and not node 2."""
     facts = samples.dead()
     assert facts.ocfs2 is not None
     called = {1: "n1", 2: "n2", 3: "2"}

@@ -46,7 +46,7 @@ def mounting(node: Node, *arguments: str, **environment: str) -> "subprocess.Pop
     )
 
 
-def test_a_mount_stands_in_the_table_and_the_daemon_knows(node: Node) -> None:
+def test_mount_enters_the_table_and_reports_to_the_daemon(node: Node) -> None:
     node.start()
     assert ended(mounting(node, image(node), "/srv/demo", "-o", "rw,_netdev")) == (0, "")
     assert [(m.source, m.mount_point) for m in node.mounts.mounts()] == [(image(node), "/srv/demo")]
@@ -57,9 +57,7 @@ def test_a_mount_stands_in_the_table_and_the_daemon_knows(node: Node) -> None:
     assert node.mounts.entries()[0].uuid == UUID
 
 
-def test_with_v_both_tell_what_passes_and_what_the_kernel_answers(
-    node: Node, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_verbose_mount_traces_messages_and_kernel_calls(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.start()
     code, heard = ended(mounting(node, image(node), "/srv/demo", "-v"))
     lines = heard.splitlines()
@@ -72,10 +70,10 @@ def test_with_v_both_tell_what_passes_and_what_the_kernel_answers(
     assert 'ocfs2: umount("/srv/demo") = 0' in lines
     assert f"o2cb: <- {node.home}/c 256 bytes: STATUS 0 OK" in lines
     assert unmount(node, "/srv/demo") == 32
-    assert len(capsys.readouterr().err.splitlines()) == 1, "the next command of this process is not told of"
+    assert len(capsys.readouterr().err.splitlines()) == 1, "tracing should end with the command"
 
 
-def test_a_group_that_is_there_already_is_no_error(node: Node) -> None:
+def test_already_joined_group_is_not_an_error(node: Node) -> None:
     node.script.mount = (errno.EALREADY, "Already mounted, go ahead")
     node.start()
     assert ended(mounting(node, image(node), "/srv/demo")) == (0, "")
@@ -94,7 +92,7 @@ def test_the_daemons_refusal_reaches_the_user(node: Node) -> None:
     assert node.words() == ["MOUNT"]
 
 
-def test_what_the_kernel_refuses_is_told_to_the_daemon(node: Node) -> None:
+def test_kernel_error_is_reported_to_the_daemon(node: Node) -> None:
     other = node.home / "other.img"
     other.write_bytes(IMAGE.read_bytes())
     node.mounts.enter(str(other), "/srv/demo", UUID)
@@ -105,7 +103,7 @@ def test_what_the_kernel_refuses_is_told_to_the_daemon(node: Node) -> None:
     assert node.seen[-1] == client.MountResult("ocfs2", UUID, errno.EBUSY, "ocfs2")
 
 
-def test_the_same_mount_twice_asks_nobody(node: Node) -> None:
+def test_duplicate_mount_fails_without_a_request(node: Node) -> None:
     node.start()
     node.mounts.enter(image(node), "/srv/demo", UUID)
     code, said = ended(mounting(node, image(node), "/srv/demo"))
@@ -114,7 +112,7 @@ def test_the_same_mount_twice_asks_nobody(node: Node) -> None:
     assert node.seen == []
 
 
-def test_a_mount_is_a_process_of_its_node_and_impossible_while_that_is_off(node: Node) -> None:
+def test_mount_process_belongs_to_its_node_and_fails_while_that_is_off(node: Node) -> None:
     process = paused(node)
     records = [json.loads(path.read_bytes()) for path in NodeHome(node.home).processes.iterdir()]
     assert [record["pid"] for record in records] == [process.pid]
@@ -127,14 +125,14 @@ def test_a_mount_is_a_process_of_its_node_and_impossible_while_that_is_off(node:
     assert unmount(node, "/srv/demo") == 32
 
 
-def test_a_remount_asks_nobody(node: Node) -> None:
+def test_remount_sends_no_request(node: Node) -> None:
     node.start()
     assert ended(mounting(node, image(node), "/srv/demo", "-o", "remount,ro")) == (0, "")
     assert node.seen == []
 
 
 @pytest.mark.skipif(shutil.which("o2cluster") is None, reason="there is no o2cluster")
-def test_a_volume_of_another_stack_can_be_mounted_after_the_line_that_is_said(node: Node) -> None:
+def test_volume_of_another_stack_mounts_after_the_advised_command(node: Node) -> None:
     os.truncate(image(node), 0)
     os.truncate(image(node), 32 << 20)
     sizes = ("-b", "4096", "-C", "4096", "-N", "2", "-J", "size=4M")
@@ -151,7 +149,7 @@ def test_a_volume_of_another_stack_can_be_mounted_after_the_line_that_is_said(no
     assert ended(mounting(node, image(node), "/srv/demo"))[0] == 0
 
 
-def test_a_volume_of_another_cluster_is_refused_with_the_line_that_relabels_it(node: Node) -> None:
+def test_volume_of_another_cluster_is_refused_with_the_relabel_command(node: Node) -> None:
     node.kernel.create_cluster("shop")
     node.script.region = False
     node.script.mount = (errno.EINVAL, "Invalid cluster name: the volume belongs to cluster demo, this node to shop")
@@ -161,7 +159,7 @@ def test_a_volume_of_another_cluster_is_refused_with_the_line_that_relabels_it(n
     assert f"relabel it with `o2cluster --update=cman,shop,none {image(node)}`" in said
 
 
-def test_on_a_real_kernel_the_line_for_the_running_cluster_is_named_first(node: Node) -> None:
+def test_on_a_real_kernel_the_online_command_is_advised_first(node: Node) -> None:
     volume = replace(read_superblock(image(node)), stack="pcmk", cluster="old")
     text = node.config.read_text().replace('driver = "sandbox"', 'driver = "links"') + '[cluster]\nname = "shop"\n'
     with pytest.raises(Failure) as refused:
@@ -173,7 +171,7 @@ def test_on_a_real_kernel_the_line_for_the_running_cluster_is_named_first(node: 
 
 
 @pytest.mark.parametrize("arguments", [[], ["/dev/x"], ["/dev/x", "/srv", "more"], ["-Q", "/dev/x", "/srv"]])
-def test_wrong_usage_of_mount(node: Node, arguments: list[str]) -> None:
+def test_wrong_arguments_print_the_usage(node: Node, arguments: list[str]) -> None:
     code, said = ended(mounting(node, *arguments))
     assert code == 1
     assert "usage: mount.ocfs2 DEVICE DIRECTORY" in said
@@ -187,7 +185,7 @@ def test_wrong_usage_of_mount(node: Node, arguments: list[str]) -> None:
         ("umount", ("-N", "/proc/1/ns/mnt"), "other mount namespaces"),
     ],
 )
-def test_what_is_not_served_is_refused_by_name_and_nobody_is_asked(
+def test_unsupported_option_is_refused_by_name_without_a_request(
     node: Node, tool: str, arguments: tuple[str, ...], words: str
 ) -> None:
     node.start()
@@ -204,7 +202,7 @@ def test_what_is_not_served_is_refused_by_name_and_nobody_is_asked(
 
 
 @pytest.mark.parametrize("tool", ["mount", "hb_ctl"])
-def test_with_the_classic_driver_the_program_that_serves_is_named_and_nothing_relabelled(node: Node, tool: str) -> None:
+def test_with_the_classic_driver_the_stock_helper_is_advised(node: Node, tool: str) -> None:
     Path(image(node)).write_bytes(IMAGE.read_bytes().replace(b"cman", b"o2cb"))
     node.config.write_text(node.config.read_text().replace('driver = "sandbox"', 'driver = "classic"'))
     program, words = {
@@ -218,7 +216,7 @@ def test_with_the_classic_driver_the_program_that_serves_is_named_and_nothing_re
     assert "relabel" not in done.stderr
 
 
-def test_an_option_that_ocfs2_does_not_have_is_named_when_the_kernel_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_mount_option_is_named_when_the_kernel_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
     class Libc:
         def mount(self, *_: object) -> int:
             return -1
@@ -231,7 +229,7 @@ def test_an_option_that_ocfs2_does_not_have_is_named_when_the_kernel_refuses(mon
         kernel_mount("/dev/x", "/srv", MountOptions(0, ("acl", "errors=panic", "cluster_stack=cman")))
 
 
-def test_a_daemon_that_ends_under_a_mount_is_named(node: Node) -> None:
+def test_daemon_exit_during_a_mount_is_reported(node: Node) -> None:
     node.script.mount = None
     node.start()
     process = mounting(node, image(node), "/srv/demo")
@@ -253,7 +251,7 @@ def test_without_a_daemon_a_mount_says_what_to_start(node: Node) -> None:
     assert re.search("start ocfs2_controld, which exited at .* UTC: its name is empty", said)
 
 
-def test_a_waiting_mount_tells_what_for_and_then_how_it_ended(node: Node) -> None:
+def test_waiting_mount_shows_its_reason_and_then_the_outcome(node: Node) -> None:
     group = samples.joining().groups[0].model_copy(update={"fs": UUID, "label": "demo"})
     node.tells(Facts(samples.o2cb(), samples.ocfs2(groups=(group,))))
     node.script.mount = None
@@ -293,7 +291,7 @@ def paused(node: Node) -> "subprocess.Popen[str]":
     return process
 
 
-def test_a_scene_can_kill_it_between_the_answer_and_the_mount(node: Node) -> None:
+def test_kill_between_reply_and_mount_leaves_nothing_mounted(node: Node) -> None:
     process = paused(node)
     process.kill()
     assert ended(process)[0] == -signal.SIGKILL
@@ -302,7 +300,7 @@ def test_a_scene_can_kill_it_between_the_answer_and_the_mount(node: Node) -> Non
     assert node.mounts.mounts() == []
 
 
-def test_a_signal_between_the_answer_and_the_mount_is_told_to_the_daemon(node: Node) -> None:
+def test_signal_between_reply_and_mount_is_reported_to_the_daemon(node: Node) -> None:
     process = paused(node)
     process.send_signal(signal.SIGTERM)
     process.send_signal(signal.SIGCONT)
@@ -328,17 +326,17 @@ def test_a_signal_after_the_mount_comes_too_late_and_the_user_is_told(node: Node
     assert len(node.mounts.mounts()) == 1
 
 
-def test_the_pause_is_for_the_sandbox_alone(node: Node) -> None:
+def test_pause_variable_works_only_in_the_sandbox(node: Node) -> None:
     text = node.config.read_text("utf-8").replace('driver = "sandbox"', 'driver = "links"')
     node.config.write_text(text, "utf-8")
     node.start()
     process = mounting(node, image(node), str(node.home), OCFS2_MOUNT_PAUSE="after-status")
-    code, said = ended(process)  # mount(2) is refused: an image file is no device, or there is no ocfs2, or no right
+    code, said = ended(process)  # mount(2) fails: an image is no device, or ocfs2 or root is missing
     assert (code, said[:18]) == (32, "mount.ocfs2: mount")
     assert [message.word for message in node.seen] == ["MOUNT", "MRESULT"]
 
 
-def test_a_daemon_that_does_not_take_the_result_changes_nothing_about_the_mount(node: Node) -> None:
+def test_mount_stays_although_the_daemon_refuses_the_result(node: Node) -> None:
     node.script.others["MRESULT"] = (errno.EINVAL, "Client is not attached")
     node.start()
     code, said = ended(mounting(node, image(node), "/srv/demo"))
@@ -347,7 +345,7 @@ def test_a_daemon_that_does_not_take_the_result_changes_nothing_about_the_mount(
     assert len(node.mounts.mounts()) == 1
 
 
-def test_a_region_that_went_after_the_answer_fails_the_mount_as_on_a_real_kernel(node: Node) -> None:
+def test_region_removed_after_the_reply_fails_the_mount_as_on_a_real_kernel(node: Node) -> None:
     """The daemon answers 0 and dies; its successor finds a region that nobody uses, and leaves; then mount(2) comes."""
     node.script.region = False
     node.start()
@@ -360,8 +358,8 @@ def test_a_region_that_went_after_the_answer_fails_the_mount_as_on_a_real_kernel
 
 @pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
 @pytest.mark.parametrize(("data", "argument"), [((), "NULL"), (("acl", "data=ordered"), '"acl,data=ordered"')])
-def test_mount2_without_options_gets_none_and_not_an_empty_text(data: tuple[str, ...], argument: str) -> None:
-    """On a real kernel an empty text is EINVAL: it is options that name no heartbeat mode."""
+def test_mount2_without_options_passes_null(data: tuple[str, ...], argument: str) -> None:
+    """A real kernel answers an empty string with EINVAL, because it names no heartbeat mode."""
     script = (
         "from libo2cb.errors import KernelRefusal\n"
         "from libo2cb.tools.mount import MountOptions, kernel_mount\n"
@@ -375,7 +373,7 @@ def test_mount2_without_options_gets_none_and_not_an_empty_text(data: tuple[str,
     assert f'mount("/nowhere", "/nowhere either", "ocfs2", 0, {argument})' in done.stderr
 
 
-def test_the_kernel_is_told_the_stack_and_of_a_local_volume_that_nothing_beats(node: Node) -> None:
+def test_options_get_the_cluster_stack_or_heartbeat_none(node: Node) -> None:
     clustered = read_superblock(image(node))
     local = replace(clustered, stack="", cluster="")
     how = MountOptions(1, ("acl",))
@@ -401,7 +399,7 @@ def test_mount2_reports_the_kernels_errno() -> None:
         (["bogus"], 0, ("bogus",)),
     ],
 )
-def test_options(texts: list[str], flags: int, data: tuple[str, ...]) -> None:
+def test_options_are_split_into_flags_and_data(texts: list[str], flags: int, data: tuple[str, ...]) -> None:
     assert mount_options.parse(texts) == MountOptions(flags, data)
 
 
@@ -426,7 +424,7 @@ def waiting(stream: io.StringIO, *, redraw: bool) -> WaitDisplay:
     )
 
 
-def test_without_a_terminal_there_is_a_line_each_ten_seconds() -> None:
+def test_without_a_terminal_a_line_is_printed_every_ten_seconds() -> None:
     stream = io.StringIO()
     display = waiting(stream, redraw=False)
     for second in range(1, 26):
@@ -438,7 +436,7 @@ def test_without_a_terminal_there_is_a_line_each_ten_seconds() -> None:
     assert "\x1b" not in stream.getvalue()
 
 
-def test_on_a_terminal_the_block_is_redrawn_in_its_place_and_gone_at_the_end() -> None:
+def test_on_a_terminal_the_display_is_redrawn_in_place_and_erased() -> None:
     stream = io.StringIO()
     display = waiting(stream, redraw=True)
     display.tick(1.0)
@@ -451,7 +449,7 @@ def test_on_a_terminal_the_block_is_redrawn_in_its_place_and_gone_at_the_end() -
 
 
 @pytest.mark.parametrize("verbose", [False, True])
-def test_with_v_nothing_is_erased_on_a_terminal(monkeypatch: pytest.MonkeyPatch, verbose: bool) -> None:
+def test_verbose_mode_erases_nothing_on_a_terminal(monkeypatch: pytest.MonkeyPatch, verbose: bool) -> None:
     monkeypatch.setenv("TERM", "xterm")
     terminal = io.StringIO()
     monkeypatch.setattr(terminal, "isatty", lambda: True)
@@ -469,7 +467,7 @@ def unmount(node: Node, place: str) -> int:
     return umount.main([place, "--config", str(node.config)])
 
 
-def test_an_unmount_holds_the_device_while_the_daemon_is_told(node: Node) -> None:
+def test_unmount_holds_the_device_while_it_notifies_the_daemon(node: Node) -> None:
     node.mounts.enter(image(node), "/srv/demo", UUID)
     found: list[tuple[int, Busy]] = []
     node.script.on["UNMOUNT"] = lambda: found.append((len(node.mounts.mounts()), node.mounts.busy(image(node))))
@@ -480,7 +478,7 @@ def test_an_unmount_holds_the_device_while_the_daemon_is_told(node: Node) -> Non
     assert node.mounts.busy(image(node)) is Busy.FREE
 
 
-def test_a_hold_of_somebody_else_stays(node: Node) -> None:
+def test_unmount_keeps_another_holders_hold(node: Node) -> None:
     node.mounts.enter(image(node), "/srv/demo", UUID)
     node.mounts.hold(image(node))
     node.start()
@@ -488,7 +486,7 @@ def test_a_hold_of_somebody_else_stays(node: Node) -> None:
     assert node.mounts.busy(image(node)) is Busy.BUSY
 
 
-def test_while_another_mount_is_left_the_daemon_is_not_told(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_daemon_is_notified_only_of_the_last_unmount(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     node.mounts.enter(image(node), "/srv/a", UUID)
     node.mounts.enter(image(node), "/srv/b", UUID)
     node.start()
@@ -507,7 +505,9 @@ def test_an_unmount_works_without_the_daemon(node: Node, capsys: pytest.CaptureF
     assert node.mounts.mounts() == []
 
 
-def test_what_the_daemon_has_heard_from_the_kernel_is_no_error(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unmount_that_the_daemon_already_noticed_is_not_an_error(
+    node: Node, capsys: pytest.CaptureFixture[str]
+) -> None:
     node.mounts.enter(image(node), "/srv/demo", UUID)
     node.script.others["UNMOUNT"] = (errno.ENOENT, "not mounted")
     node.start()
@@ -515,7 +515,7 @@ def test_what_the_daemon_has_heard_from_the_kernel_is_no_error(node: Node, capsy
     assert capsys.readouterr().err == ""
 
 
-def test_what_is_not_mounted_is_said_so(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unmount_of_an_unmounted_path_fails(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     assert unmount(node, "/srv/demo") == 32
     assert "/srv/demo is not an OCFS2 mount on this node" in capsys.readouterr().err
     assert umount.main([]) == 1

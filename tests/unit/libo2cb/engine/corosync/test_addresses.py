@@ -1,4 +1,4 @@
-"""At which address a node stands: one that the others reach, or it is said why they do not."""
+"""The choice of a node's address: one that others can reach, or else a reason why they cannot."""
 
 from collections.abc import Mapping, Sequence
 
@@ -17,30 +17,30 @@ def own(
     has: Sequence[str] = (REAL, LOOP, "127.0.0.1"),
     peers: Sequence[Entry] = (PEER,),
 ) -> NodeAddress:
-    """Where this node stands."""
+    """The address that is chosen for this node."""
     entries = (Entry(0, OWN, "a", addresses), *peers)
     return choose_addresses(entries, OWN, {OWN: used}, resolved or {}, has.__contains__)[OWN]
 
 
-def test_the_own_name_at_127_0_1_1_gives_way_to_the_address_that_others_reach() -> None:
+def test_reachable_address_is_preferred_to_127_0_1_1() -> None:
     both = {"db1": (LOOP, REAL)}
     assert own("db1", used=("fd00::1",), resolved=both) == NodeAddress(REAL)
-    # corosync speaks from there itself, and meets nobody: /etc/hosts is to be mended, and corosync to be restarted.
+    # corosync itself uses the loopback address, so /etc/hosts must be fixed and corosync restarted.
     place = own("db1", used=(LOOP,), resolved=both)
     assert place.address == REAL
     assert "corosync itself uses 127.0.1.1" in place.why
     assert place.do == "remove db1 from the line 127.0.1.1 in /etc/hosts, and restart corosync"
 
 
-def test_where_there_is_no_other_address_the_cause_is_named() -> None:
+def test_loopback_as_the_only_address_is_reported_with_its_cause() -> None:
     place = own("db1", used=("fd00::1",), resolved={"db1": (LOOP,)})
-    assert place.address == LOOP, "who mounts alone goes on doing so"
+    assert place.address == LOOP, "a node that mounts alone must keep working"
     assert place.why == "127.0.1.1 is a loopback address, and /etc/hosts assigns it to db1"
     assert place.do == "put the node's address on the cluster network into /etc/hosts"
     assert "into corosync.conf" in own("127.0.0.1").do
 
 
-def test_an_address_that_this_machine_does_not_have_is_named_unless_there_is_one_that_it_has() -> None:
+def test_nonlocal_address_is_reported_unless_a_local_one_exists() -> None:
     both = {"db1": ("10.0.0.9", REAL)}
     assert own("db1", resolved=both) == NodeAddress(REAL)
     assert own("db1", resolved=both, has=()).why == "no interface of this node has 10.0.0.9"
@@ -50,25 +50,25 @@ def test_an_address_that_this_machine_does_not_have_is_named_unless_there_is_one
     assert "into corosync.conf" in place.do
 
 
-def test_corosyncs_own_address_goes_before_what_the_resolver_says_now() -> None:
-    # Two nodes may be answered differently; at this address they have met.
+def test_corosyncs_address_is_preferred_to_the_resolvers() -> None:
+    # The resolver may give two nodes different answers, but they have reached each other at this address.
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)))
     found = choose_addresses(entries, OWN, {2: ("10.0.0.2",)}, {"db2": "10.7.7.7"}, lambda _: True)
     assert found[2] == NodeAddress("10.0.0.2")
 
 
 @pytest.mark.parametrize("useless", ["127.0.0.1", "0.0.0.0", "224.0.0.5", "255.255.255.255", "240.0.0.1"])  # noqa: S104
-def test_another_node_never_stands_at_an_address_that_is_not_its_own(useless: str) -> None:
+def test_peer_never_gets_a_loopback_or_unspecified_address(useless: str) -> None:
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)))
     assert choose_addresses(entries, OWN, {}, {"db2": (useless, "10.0.0.2")}, lambda _: True)[2] == NodeAddress(
         "10.0.0.2"
     )
     assert choose_addresses(entries, OWN, {}, {"db2": (useless,)}, lambda _: True)[2] == NodeAddress("db2"), (
-        "it is named as unfit"
+        "it should be reported as invalid"
     )
 
 
-def test_who_is_at_the_address_of_another_is_named() -> None:
+def test_duplicate_address_is_reported() -> None:
     entries = (Entry(0, OWN, "a", (REAL,)), Entry(1, 2, "b", ("db2",)), Entry(2, 3, "c", ("10.0.0.3",)))
     found = choose_addresses(entries, OWN, {}, {"db2": REAL}, lambda _: True)
     assert found[OWN] == NodeAddress(REAL)
@@ -76,13 +76,13 @@ def test_who_is_at_the_address_of_another_is_named() -> None:
     assert found[3] == NodeAddress("10.0.0.3")
 
 
-def test_a_healthy_cluster_is_no_cause_for_alarm() -> None:
-    # One node alone, as it was named by the installer; all nodes on one machine; a cable between two.
+def test_valid_setups_are_not_reported() -> None:
+    # A single node as the installer named it; all nodes on one machine; a direct cable between two.
     assert own("db1", resolved={"db1": (LOOP, REAL)}, peers=()) == NodeAddress(LOOP)
     assert own("127.0.0.1", peers=(Entry(1, 2, "b", ("127.0.0.2",)),)) == NodeAddress("127.0.0.1")
     assert own("169.254.1.1", has=("169.254.1.1",), peers=(Entry(1, 2, "b", ("169.254.1.2",)),)) == NodeAddress(
         "169.254.1.1"
     )
-    # The other node's name is not known yet: nothing says that it is on this machine.
+    # The other node's name is not resolved yet, so it must not be assumed to be on this machine.
     assert own("db1", resolved={"db1": (LOOP, REAL)}, peers=(Entry(1, 2, "b", ("db2",)),)) == NodeAddress(REAL)
-    assert own("fd00::1") == NodeAddress("fd00::1"), "which the kernel's tree does not hold, and that is said elsewhere"
+    assert own("fd00::1") == NodeAddress("fd00::1"), "that configfs cannot store IPv6 is reported elsewhere"

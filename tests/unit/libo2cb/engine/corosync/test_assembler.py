@@ -1,4 +1,4 @@
-"""One Members event from the two callbacks of corosync's quorum service, in whatever order they come."""
+"""Joining the two callbacks of corosync's quorum service into one Members event, in either order."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -19,13 +19,13 @@ def quorate(ring: Ring) -> Quorate:
     return Quorate(ring, quorate=True)
 
 
-def test_the_first_ring_is_told_whole_once_both_are_here() -> None:
+def test_first_ring_is_reported_once_both_callbacks_have_arrived() -> None:
     assembler = QuorumTracker()
     assert assembler.handle(NodeList(ONE, (3, 1, 2), (), ())) is None, "its quorum is not known"
     assert assembler.handle(quorate(ONE)) == Members(ONE, True, (1, 2, 3), (1, 2, 3), ())
 
 
-def test_the_order_of_the_two_makes_no_difference() -> None:
+def test_order_of_the_two_callbacks_does_not_matter() -> None:
     said = (NodeList(TWO, (1, 2), (), (3,)), Quorate(TWO, quorate=False))
     for order in (said, said[::-1]):
         assembler = QuorumTracker()
@@ -40,41 +40,41 @@ def test_a_restart_faster_than_the_token_has_the_node_in_both_lists() -> None:
     assert told == [Members(TWO, True, (1, 2, 3), (3,), (3,))]
 
 
-def test_a_ring_that_is_overtaken_is_not_forgotten() -> None:
+def test_changes_of_a_superseded_ring_are_kept() -> None:
     assembler = QuorumTracker()
     all_of(assembler, NodeList(ONE, (1, 2, 3), (), ()), quorate(ONE))
     overtaken = NodeList(TWO, (1, 2), (), (3,)), NodeList(THREE, (1, 2, 3), (3,), ()), quorate(THREE)
     assert all_of(assembler, *overtaken) == [Members(THREE, True, (1, 2, 3), (3,), (3,))]
 
 
-def test_who_came_and_went_unseen_is_in_no_list() -> None:
+def test_node_that_joined_and_left_unreported_is_in_no_list() -> None:
     assembler = QuorumTracker()
     all_of(assembler, NodeList(ONE, (1, 2), (), ()), quorate(ONE))
     passing = NodeList(TWO, (1, 2, 3), (3,), ()), NodeList(THREE, (1, 2), (), (3,)), quorate(THREE)
     assert all_of(assembler, *passing) == [Members(THREE, True, (1, 2), (), ())]
 
 
-def test_quorum_alone_is_told_when_it_changes_and_not_when_it_is_counted_again() -> None:
+def test_quorum_callback_alone_is_reported_only_on_a_change() -> None:
     assembler = QuorumTracker()
     all_of(assembler, NodeList(ONE, (1, 2), (), ()), quorate(ONE))
     again = quorate(ONE), Quorate(ONE, quorate=False), Quorate(ONE, quorate=False)
     assert all_of(assembler, *again) == [Members(ONE, False, (1, 2), (), ())]
 
 
-def test_a_word_on_another_ring_waits_for_its_members() -> None:
+def test_quorum_for_another_ring_waits_for_its_member_list() -> None:
     assembler = QuorumTracker()
     all_of(assembler, NodeList(ONE, (1,), (), ()))
     assert all_of(assembler, quorate(TWO)) == []
     assert all_of(assembler, NodeList(TWO, (1, 2), (2,), ())) == [Members(TWO, True, (1, 2), (1, 2), ())]
 
 
-def test_an_engine_without_a_ring_says_nothing() -> None:
+def test_empty_ring_is_not_reported() -> None:
     assert all_of(QuorumTracker(), NodeList(Ring(0, 0), (), (), ()), quorate(Ring(0, 0))) == []
 
 
 @st.composite
 def lives(draw: st.DrawFn) -> list[tuple[dict[int, int], bool]]:
-    """Rings, one after the other: which life of each node is in it, and whether its quorum is heard in time."""
+    """A sequence of rings: the boot of each member, and whether the quorum callback arrives in time."""
     rings = []
     life = dict.fromkeys(range(1, 5), 0)
     for _ in range(draw(st.integers(1, 8))):
@@ -86,7 +86,9 @@ def lives(draw: st.DrawFn) -> list[tuple[dict[int, int], bool]]:
 
 
 @given(lives())
-def test_the_lists_always_lead_from_what_was_told_to_what_is(rings: list[tuple[dict[int, int], bool]]) -> None:
+def test_joined_and_left_always_lead_from_the_last_event_to_the_current_ring(
+    rings: list[tuple[dict[int, int], bool]],
+) -> None:
     assembler = QuorumTracker()
     before: dict[int, int] = {}
     told: dict[int, int] | None = None
@@ -101,7 +103,7 @@ def test_the_lists_always_lead_from_what_was_told_to_what_is(rings: list[tuple[d
             if told is None:
                 assert (event.joined, event.left) == (event.members, ())
             else:
-                # Every life that was told of and is over is in left, and every life that is new in joined.
+                # Every reported boot that has ended is in left, and every new boot in joined.
                 assert {n for n in told if here.get(n) != told[n]} <= set(event.left) <= set(told)
                 assert {n for n in here if told.get(n) != here[n]} <= set(event.joined)
                 assert set(told) - set(event.left) | set(event.joined) == set(here)

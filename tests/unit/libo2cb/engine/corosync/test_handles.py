@@ -1,4 +1,4 @@
-"""What surrounds corosync's libraries: declarations, errors, callbacks, worker, host names, the choice of engine."""
+"""The code around corosync's libraries: declarations, errors, callbacks, worker, host names, choice of engine."""
 
 import asyncio
 import resource
@@ -36,7 +36,7 @@ from protocol.identity import Ring
 PATIENCE = 20.0
 
 
-def test_the_declarations_are_those_of_the_build_module() -> None:
+def test_generated_declarations_are_up_to_date() -> None:
     said = "run python -m libo2cb.engine.corosync.build"
     assert build.generate() == build.TARGET.read_text(encoding="utf-8"), said
 
@@ -71,7 +71,7 @@ def test_an_error_names_call_code_and_meaning_and_what_to_do(code: int, words: s
 
 @contextmanager
 def loaded_from(monkeypatch: pytest.MonkeyPatch, name: str, file: str, package: str) -> Iterator[None]:
-    """Have the libraries loaded anew, one of them from another file."""
+    """Reload the libraries, one of them from another file."""
     monkeypatch.setitem(libraries._FILES, name, (file, package))
     libraries.libraries.cache_clear()
     try:
@@ -89,7 +89,7 @@ def test_a_library_that_is_missing_is_named_with_its_package(monkeypatch: pytest
 
 
 def test_a_library_of_an_older_corosync_is_named_before_anything_is_called(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Libcmap stands for a libquorum of 3.0: it has the file name, and not the functions."""
+    """The library libcmap stands in for libquorum 3.0: it loads, but lacks the functions."""
     elder = loaded_from(monkeypatch, "quorum", "libcmap.so.4", "libquorum5")
     with elder, pytest.raises(errors.LibraryTooOld) as caught:
         CorosyncMembership("o2cb")
@@ -97,7 +97,7 @@ def test_a_library_of_an_older_corosync_is_named_before_anything_is_called(monke
     assert "install corosync 3.1 or later" in caught.value.sentence()
 
 
-def test_a_call_that_says_try_again_is_made_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_call_is_retried_on_try_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(libraries, "RETRY_TIME", 0.1)
 
     class Library:
@@ -183,7 +183,9 @@ def test_each_callback_becomes_a_value() -> None:
         step(handles._quorum, 7, 1, ring, 0, nodes),
     )
     with opened(Quorum, 7, *both) as quorum:
-        assert list(quorum.take(1)) == [NodeList(Ring(9, 1), (1, 3), (1,), ())], "no more than was asked for"
+        assert list(quorum.take(1)) == [NodeList(Ring(9, 1), (1, 3), (1,), ())], (
+            "take should return no more than requested"
+        )
         (said,) = quorum.take(1)
         assert (said.ring, said.quorate) == (Ring(9, 1), True)
     key, nothing = FFI.new("char[]", b"nodelist.\xff"), FFI.new("struct cmap_notify_value *", (0, 0, FFI.NULL))[0]
@@ -193,13 +195,13 @@ def test_each_callback_becomes_a_value() -> None:
 
 def test_an_exception_in_a_callback_is_raised_where_it_was_dispatched() -> None:
     with opened(Cpg, 7, step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)) as cpg:
-        cpg.emit = None  # whatever can go wrong there
+        cpg.emit = None  # any error in the callback would do
         with pytest.raises(TypeError, match="not callable"):
             list(cpg.take(1))
-        assert list(cpg.take(1)) == [], "it is raised once"
+        assert list(cpg.take(1)) == [], "it should be raised only once"
 
 
-def test_a_lost_connection_is_an_error_and_a_closed_one_says_nothing_more() -> None:
+def test_lost_connection_raises_and_a_closed_one_yields_nothing_more() -> None:
     message = step(handles._deliver, 7, FFI.NULL, 1, 11, FFI.NULL, 0)
     with opened(Cpg, 7, message, lambda: errors.LIBRARY) as cpg:
         heard = cpg.take(100)
@@ -228,14 +230,14 @@ def test_a_lost_connection_is_an_error_and_a_closed_one_says_nothing_more() -> N
         (12, b"raw", b"raw"),
     ],
 )
-def test_values_of_cmap(kind: int, raw: bytes, value: object) -> None:
+def test_cmap_values_are_decoded_by_type(kind: int, raw: bytes, value: object) -> None:
     assert handles._value(kind, raw) == value
 
 
 # the worker
 
 
-def test_the_worker_makes_one_call_after_the_other_on_one_thread_and_ends() -> None:
+def test_worker_runs_calls_in_order_on_one_thread_and_exits() -> None:
     async def run() -> None:
         seen: list[str] = []
         worker = Worker("w", lambda: seen.append("entered"))
@@ -247,7 +249,7 @@ def test_the_worker_makes_one_call_after_the_other_on_one_thread_and_ends() -> N
         stuck = worker.call(lambda: go.wait(PATIENCE))
         stuck.cancel()
         behind = worker.call(lambda: seen.append("after the stuck one"))
-        assert seen == ["entered"], "while a call hangs, the loop goes on and the next call waits"
+        assert seen == ["entered"], "the next call should wait behind the hung one"
         worker.end()
         go.set()
         await behind
@@ -257,7 +259,7 @@ def test_the_worker_makes_one_call_after_the_other_on_one_thread_and_ends() -> N
     asyncio.run(run())
 
 
-def test_without_a_thread_a_call_is_not_made_and_the_next_one_tries_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_call_fails_if_no_thread_starts_and_the_next_one_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         worker = Worker("w")
         with monkeypatch.context() as patch:
@@ -275,7 +277,7 @@ def _no_thread(_thread: threading.Thread) -> None:
     raise RuntimeError("can't start new thread")
 
 
-def test_a_call_that_comes_back_after_the_loop_hurts_nobody() -> None:
+def test_call_returning_after_the_loop_has_closed_is_harmless() -> None:
     go, worker = threading.Event(), Worker("w")
 
     async def run() -> threading.Thread:
@@ -331,8 +333,8 @@ class CmapLibrary:
         (errors.OK, errors.LIBRARY, "cmap_iter_next"),
     ],
 )
-def test_half_a_list_of_keys_is_none(get: int, end: int, call: str | None) -> None:
-    """Corosync dies while it is asked: what was read until then must not be taken for the whole configuration."""
+def test_error_during_key_iteration_gives_no_partial_result(get: int, end: int, call: str | None) -> None:
+    """If corosync dies during the read, the keys so far must not be taken for the whole configuration."""
     cmap: Any = Cmap.__new__(Cmap)
     cmap._number, cmap._library = 7, CmapLibrary(get, end)
     if call is None:
@@ -347,7 +349,7 @@ def test_half_a_list_of_keys_is_none(get: int, end: int, call: str | None) -> No
 
 
 class Refusing:
-    """Makes a connection, and keeps it although corosync refuses what it is asked over it (libquorum 3.1)."""
+    """Opens a connection, and keeps it although corosync refuses the request (as libquorum 3.1 does)."""
 
     def __init__(self, *answers: int) -> None:
         self.answers = list(answers)
@@ -363,7 +365,7 @@ class Refusing:
         return errors.OK
 
 
-def test_a_connection_that_is_refused_is_not_kept() -> None:
+def test_refused_connection_is_closed() -> None:
     library, number = Refusing(errors.TRY_AGAIN, errors.INVALID_PARAM), FFI.new("quorum_handle_t *")
     with pytest.raises(errors.NotConnected, match="CS_ERR_INVALID_PARAM"):
         libraries.connect(library, "quorum_model_initialize", number)
@@ -387,14 +389,14 @@ def test_a_connection_that_is_refused_is_not_kept() -> None:
         (15, ENOSPC, "make /dev/shm larger", False),
     ],
 )
-def test_why_there_is_no_connection(code: int, errno: int, words: str, away: bool) -> None:
+def test_connection_error_gives_the_reason(code: int, errno: int, words: str, away: bool) -> None:
     error = errors.NotConnected("cmap_initialize", code, errno)
     assert words in error.sentence()
     assert error.away is away
 
 
 class Refused(Connection):
-    """Opens nothing: it fails with one error after the other, and then says so."""
+    """Fails to open, with one error after the other, and signals when it has run out of them."""
 
     def __init__(self, *refusals: O2cbError) -> None:
         self.refusals = list(refusals)
@@ -422,7 +424,7 @@ class Refused(Connection):
 
 
 @pytest.mark.parametrize("code", sorted(errors.EXITED))
-def test_a_corosync_that_ends_while_it_is_connected_to_is_away_and_no_news(code: int) -> None:
+def test_corosync_exiting_during_connect_is_reported_once_as_not_running(code: int) -> None:
     async def run() -> None:
         away = errors.NotConnected("cmap_initialize", errors.LIBRARY, ECONNREFUSED)
         link = Refused(away, errors.CorosyncError("cmap_track_add", code), away)
@@ -436,11 +438,11 @@ def test_a_corosync_that_ends_while_it_is_connected_to_is_away_and_no_news(code:
     asyncio.run(run())
 
 
-# a reload in the midst of a reading
+# a reload during a read
 
 
 class Keys:
-    """A cmap that says what a test says, and counts who reads."""
+    """A cmap with scripted keys that counts its reads."""
 
     def __init__(self) -> None:
         self.lists = [("n1",), ("half", "of"), ("n1", "n2")]
@@ -459,7 +461,7 @@ class Keys:
         yield from [KeyChanged("nodelist.local_node_pos")] * notices
 
 
-def test_what_was_read_while_it_changed_is_never_told() -> None:
+def test_configuration_that_changed_during_the_read_is_never_reported() -> None:
     async def run() -> None:
         heard: list[MembershipEvent] = []
         came = asyncio.Event()
@@ -485,7 +487,7 @@ def test_what_was_read_while_it_changed_is_never_told() -> None:
 # host names
 
 
-def test_host_names_are_resolved_and_a_silent_resolver_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_host_names_are_resolved_without_waiting_for_a_hung_resolver(monkeypatch: pytest.MonkeyPatch) -> None:
     go = threading.Event()
     asked: list[str] = []
 
@@ -502,13 +504,15 @@ def test_host_names_are_resolved_and_a_silent_resolver_is_not_waited_for(monkeyp
     resolver = Resolver()
     assert resolver.resolve([]) == {}
     assert resolver.resolve(["db1", "unknown"], PATIENCE) == {"db1": "10.0.0.1"}
-    assert resolver.resolve(["db1", "silent"], 0.05) == {"db1": "10.0.0.1"}, "what was found before stays"
+    assert resolver.resolve(["db1", "silent"], 0.05) == {"db1": "10.0.0.1"}, "earlier results should be kept"
     assert resolver.resolve(["db3"], 0.05) == {}
-    assert "db3" not in asked, "there is one thread at most"
+    assert "db3" not in asked, "there should be at most one thread"
     go.set()
     assert resolver.resolve(["db1"], PATIENCE) == {"db1": "10.0.0.1"}
     assert resolver.resolve(["silent", "db3"], PATIENCE).keys() == {"silent", "db3"}
-    assert resolver.addresses(["db3"], PATIENCE) == {"db3": ("10.0.0.1",)}, "said for each kind of socket, it is one"
+    assert resolver.addresses(["db3"], PATIENCE) == {"db3": ("10.0.0.1",)}, (
+        "results for several socket types should be merged"
+    )
 
 
 def test_a_name_without_ipv4_gives_ipv6_but_a_known_ipv4_address_stays(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -528,22 +532,22 @@ def test_a_name_without_ipv4_gives_ipv6_but_a_known_ipv4_address_stays(monkeypat
     assert resolver.resolve(hosts, PATIENCE) == {"both": "10.0.0.4"}
 
 
-def test_the_systems_resolver_knows_this_machine() -> None:
+def test_system_resolver_and_address_check_work_on_this_machine() -> None:
     assert Resolver().resolve(["localhost"]) == {"localhost": "127.0.0.1"}
     assert has_address("127.0.0.1")
-    assert not has_address("192.0.2.1"), "an address of the documentation's network, which nobody has"
+    assert not has_address("192.0.2.1"), "no machine has an address of the documentation network"
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
-        assert has_address("192.0.2.1"), "without a descriptor it cannot be told, and corosync is not given up for that"
+        assert has_address("192.0.2.1"), "a descriptor shortage must not count as a missing address"
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
-# the choice
+# the choice of engine
 
 
-def test_the_engine_is_the_one_that_is_named() -> None:
+def test_only_the_configured_engine_is_loaded() -> None:
     engine = '[engine]\nkind = "sandbox"\nhub = "/x/hub.sock"\nnode = "n1"\n'
     sandbox = parse(engine + '[kernel]\ndriver = "sandbox"\nroot = "/x/kernel"\n[fencing]\nkind = "none"\n')
     assert isinstance(choose.membership(sandbox, "a"), SandboxMembership)
@@ -562,11 +566,11 @@ def test_the_engine_is_the_one_that_is_named() -> None:
     """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     said = done.stdout.splitlines()
-    assert said[0] == said[-1] == "False", "nobody imports what he was not asked for"
+    assert said[0] == said[-1] == "False", "an engine that is not configured should not be imported"
     assert said[1:-1] in ([], ["LibraryMissing"])
 
 
-def test_a_group_has_128_bytes_and_a_message_64_kib() -> None:
+def test_group_name_and_ring_size_are_limited() -> None:
     with pytest.raises(ValueError, match="at most 128 bytes"):
         CorosyncChannel("ö" * 65)
     assert nodelist.MAX_RING_MEMBERS == 128

@@ -41,7 +41,7 @@ def test_a_plain_cluster_has_nothing_to_note() -> None:
     assert (found.two_node, found.notes) == (False, ())
 
 
-def test_the_position_is_not_the_number_and_nodes_come_by_number() -> None:
+def test_nodes_are_sorted_by_nodeid_not_by_position() -> None:
     nodes, notes = read(cluster(entry(7, 3, "c", "10.0.0.3"), entry(10, 1, "n1", "10.0.0.1")))
     assert [(n.number, n.name) for n in nodes] == [(1, "n1"), (3, "c")]
     assert notes == ""
@@ -64,7 +64,7 @@ def test_the_position_is_not_the_number_and_nodes_come_by_number() -> None:
         (("10.0.0.300",), "10.0.0.300", {"10.0.0.300"}),
     ],
 )
-def test_the_address_of_a_node(rings: tuple[str, ...], address: str, asked: set[str]) -> None:
+def test_node_address_is_chosen_from_its_links(rings: tuple[str, ...], address: str, asked: set[str]) -> None:
     keys = cluster(entry(0, 1, "n1", *rings))
     assert nodelist.host_names(keys) == asked
     nodes, _ = read(keys, db1="10.9.9.1")
@@ -79,24 +79,24 @@ def test_the_tenth_link_comes_after_the_second() -> None:
     assert read(keys)[0] == (ConfiguredNode(1, "n1", "10.2.0.1"),)
 
 
-def test_what_is_worth_asking_for_again_is_what_stands_in_the_way() -> None:
+def test_only_host_names_that_block_a_node_are_retried() -> None:
     keys = cluster(entry(0, 1, "n1", "lost", "db1"), entry(1, 2, "n2", "gone"), entry(2, 3, "n3", "fd00::1"))
     assert nodelist.read(keys, 1, "n1", {"db1": "10.9.9.1"}).unresolved == {"gone"}
 
 
-def test_another_link_and_a_host_name_nobody_knows_are_noted_with_the_node() -> None:
+def test_fallback_link_and_unresolved_name_are_noted_with_the_node() -> None:
     _, notes = read(cluster(entry(0, 1, "n1", "fd00::1", "10.1.0.1"), entry(1, 2, "n2", "lost")))
     assert "node n1: ring0_addr is fd00::1, so OCFS2 uses its other link, 10.1.0.1" in notes
     assert "node n2: no IPv4 address was found for lost" in notes
 
 
-def test_a_node_without_a_name_is_called_by_its_host_name_or_its_address_and_never_by_a_made_up_one() -> None:
+def test_unnamed_node_is_called_by_its_host_name_or_address() -> None:
     # The host names do not follow the nodeids: node3 is another machine than the one with nodeid 3.
     hosts = ("node1", "node3", "node22")
     keys = cluster(*(entry(i, i + 1, "", host) for i, host in enumerate(hosts)))
     found = nodelist.read(keys, 1, "node1", {host: f"10.0.0.{i}" for i, host in enumerate(hosts, 1)})
     assert [n.name for n in found.nodes] == ["node1", "node3", "node22"]
-    assert found.notes == (), "all nodes call them so"
+    assert found.notes == (), "all nodes derive the same names"
     nodes, notes = read(cluster(entry(0, 1, "", "10.0.0.1"), entry(1, 2, "", "10.0.0.2")), host="db1")
     assert [n.name for n in nodes] == ["10.0.0.1", "10.0.0.2"]
     assert (
@@ -105,7 +105,7 @@ def test_a_node_without_a_name_is_called_by_its_host_name_or_its_address_and_nev
     _, notes = read(cluster(entry(0, 1, "", "ring_a"), N2), host="db1", ring_a="10.0.0.1")
     assert "is called ring_a, not db1: set name:" in notes
     nodes, _ = read(cluster(N1, entry(1, 2)))
-    assert nodes[1].name == "nodeid 2", "which is the name of no machine"
+    assert nodes[1].name == "nodeid 2", "the fallback must not look like a host name"
 
 
 @pytest.mark.parametrize("addresses", [("n1.shop.test", "n2.shop.test"), ("ring1", "N2"), ("10.0.0.1", "10.0.0.2")])
@@ -115,7 +115,7 @@ def test_a_node_has_the_same_name_on_every_machine(addresses: tuple[str, str]) -
         assert tuple(n.name for n in nodelist.read(keys, local, f"n{local}", {}).nodes) == addresses
 
 
-def test_no_two_nodes_are_called_alike() -> None:
+def test_node_names_are_made_unique() -> None:
     def named(*entries: dict[str, Value]) -> list[str]:
         nodes, notes = read(cluster(*entries), host="a", Db2="10.0.0.2")
         assert "2 nodes are called " in notes
@@ -136,19 +136,19 @@ def test_no_two_nodes_are_called_alike() -> None:
         ("db1", "", False),
     ],
 )
-def test_a_name_that_is_not_the_hosts_is_noted(name: str, host: str, said: bool) -> None:
+def test_name_that_differs_from_the_host_name_is_noted(name: str, host: str, said: bool) -> None:
     _, notes = read(cluster(entry(0, 1, name, "10.0.0.1"), N2), host=host)
     assert ("its host name is" in notes) is said
 
 
-def test_of_two_nodes_with_one_number_the_first_stays_and_both_are_named() -> None:
+def test_duplicate_nodeid_keeps_the_first_node_and_names_both() -> None:
     nodes, notes = read(cluster(N1, entry(1, 1, "twin", "10.0.0.9"), entry(2, 3, "n1", "10.0.0.3")))
     assert [n.number for n in nodes] == [1, 3]
     assert "nodeid 1, n1 and twin" in notes
     assert "2 nodes are called n1" in notes
 
 
-def test_a_node_without_a_number_has_one_that_nobody_can_hold() -> None:
+def test_node_without_a_nodeid_gets_the_invalid_number_0() -> None:
     nodes, _ = read(cluster(N1, {"nodelist.node.1.name": "n2", "nodelist.node.1.ring0_addr": "10.0.0.2"}))
     assert nodes[0] == ConfiguredNode(0, "n2", "10.0.0.2")
 
@@ -163,12 +163,12 @@ def test_a_node_without_a_number_has_one_that_nobody_can_hold() -> None:
         (2, {}, False),
     ],
 )
-def test_either_of_two(nodes: int, keys: dict[str, Value], two: bool) -> None:
+def test_two_node_mode_is_detected(nodes: int, keys: dict[str, Value], two: bool) -> None:
     entries = (entry(i, i + 1, f"n{i + 1}", f"10.0.0.{i + 1}") for i in range(nodes))
     assert nodelist.read(cluster(*entries, **keys), 1, "n1", {}).two_node is two
 
 
-def test_no_nodelist_and_a_node_that_is_not_in_it_are_noted() -> None:
+def test_missing_nodelist_or_missing_local_node_is_noted() -> None:
     assert "no nodelist" in read(cluster())[1]
     keys = cluster(N1, N2)
     del keys["nodelist.local_node_pos"]
@@ -184,12 +184,12 @@ def test_a_cluster_without_a_name_is_noted() -> None:
 def test_a_ring_of_more_than_128_nodes_is_too_large_for_the_group() -> None:
     keys = cluster(*(entry(i, i + 1, f"n{i + 1}", f"10.0.0.{i + 1}") for i in range(129)))
     nodes, notes = read(keys)
-    assert len(nodes) == 129, "they are configured all the same"
-    assert not notes, "without links nobody needs the group; with them ocfs2_controld says so"
-    assert not any(nodelist.can_join_cpg(keys, n) for n in (1, 128, 129)), "each of them would hear of the whole ring"
+    assert len(nodes) == 129, "all should still be configured"
+    assert not notes, "only ocfs2_controld needs the group, and reports this itself"
+    assert not any(nodelist.can_join_cpg(keys, n) for n in (1, 128, 129)), "each node would receive the whole ring"
     some = cluster(*(entry(i, i + 1, f"n{i + 1}", f"10.0.0.{i + 1}") for i in range(128)))
     assert nodelist.can_join_cpg(some, 1)
-    assert not nodelist.can_join_cpg(some, 500), "a node that is not in the list is one more"
+    assert not nodelist.can_join_cpg(some, 500), "a node outside the list adds one member"
     assert nodelist.can_join_cpg({}, 500)
 
 
@@ -205,7 +205,7 @@ VALUES = st.one_of(st.integers(0, 300), st.text(max_size=8), st.binary(max_size=
 
 
 @given(st.dictionaries(KEYS, VALUES), st.integers(0, 300), st.text(max_size=5))
-def test_whatever_the_keys_are_each_entry_is_a_node_or_is_named(keys: dict[str, Value], local: int, host: str) -> None:
+def test_every_entry_becomes_a_node_or_a_note_for_any_keys(keys: dict[str, Value], local: int, host: str) -> None:
     found = nodelist.read(keys, local, host, {})
     positions = {key.split(".")[2] for key in keys if nodelist._KEY.fullmatch(key)}
     ignored = sum("is ignored" in note or "second is" in note for note in found.notes)

@@ -23,7 +23,7 @@ def test_only_a_device_that_is_alive_and_votes_counts(flags, nodes):
     assert parse(TABLE.format(flags)) == nodes
 
 
-def test_no_device_has_registered_or_corosync_does_not_answer():
+def test_missing_device_and_missing_answer_are_told_apart():
     assert (
         parse("Membership information\n    Nodeid      Votes Name\n         1          1 10.99.0.1 (local)\n") == set()
     )
@@ -38,6 +38,6 @@ def test_no_device_has_registered_or_corosync_does_not_answer():
         ({"quorum.device.model": "net", "quorum.device.sync_timeout": 4000}, 70),
     ],
 )
-def test_the_time_to_remove_a_failed_node(more, seconds):
+def test_detection_time_is_computed_from_corosyncs_timeouts(more, seconds):
     keys = {"runtime.config.totem.token": 30_000, "runtime.config.totem.consensus": 36_000, **more}
     assert nodelist.read(keys, 1, "n1", {}).detection == seconds

@@ -1,4 +1,4 @@
-"""Votes and numbers from corosync's keys. Who of two nodes has quorum alone was measured on corosync 3.1.7."""
+"""Votes and nodeids from corosync's keys. Which of two nodes has quorum alone was measured on corosync 3.1.7."""
 
 import pytest
 
@@ -36,13 +36,15 @@ QDEVICE: dict[str, Value] = {"quorum.device.model": "net", "quorum.device.votes"
         ({"quorum.two_node": 1, "quorum.wait_for_all": 0}, Votes(), []),
     ],
 )
-def test_votes_and_who_of_two_has_quorum_alone(keys: dict[str, Value], found: Votes, alone: list[int]) -> None:
+def test_votes_determine_which_of_two_nodes_has_quorum_alone(
+    keys: dict[str, Value], found: Votes, alone: list[int]
+) -> None:
     read = votes(TWO | keys)
     assert read == found
     assert [node for node in (1, 2) if read.has_quorum((node,), (1, 2))] == alone
 
 
-def test_a_running_corosync_keeps_its_number_and_a_node_that_was_taken_out_has_no_place() -> None:
+def test_changed_nodeid_is_detected_but_a_removed_node_is_not_renumbered() -> None:
     assert renumbered(TWO, 1) == 0
     assert renumbered(TWO, 174260225) == 1
     gone = {key: value for key, value in TWO.items() if key != "nodelist.local_node_pos"}

@@ -23,7 +23,7 @@ def host(kernels):
     machine.close()
 
 
-def test_nodes_are_numbered_from_one(host):
+def test_setup_is_read_with_nodes_numbered_from_one(host):
     setup = host.setup()
     assert (setup.cluster, setup.local, setup.dead_seconds, setup.idle_seconds) == ("demo", 2, 62, 30)
     assert setup.nodes == (ConfiguredNode(1, "n1", "10.99.0.1"), ConfiguredNode(2, "n2", "10.99.0.2"))
@@ -50,7 +50,7 @@ def test_with_global_heartbeat_all_regions_count_and_otherwise_that_of_the_volum
 
 
 @pytest.mark.parametrize("option", ["errors=remount-ro", "heartbeat=none"])
-def test_no_log_is_made_on_a_volume_that_is_not_shared(kernels, host, option):
+def test_unshared_volume_is_refused_as_control_volume(kernels, host, option):
     kernels.mount(2, option)
     with pytest.raises(Unusable, match="mount the control volume"):
         host.open()

@@ -54,7 +54,7 @@ def test_the_format_is_stable_and_unknown_keys_are_ignored():
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", "[" * 100_000, FORMAT_1.replace("true", "false")], ids=range(5))
-def test_what_is_not_a_record_is_refused(text):
+def test_invalid_record_is_refused(text):
     with pytest.raises(ValueError, match=r"."):
         decode(text)
 
@@ -81,7 +81,7 @@ def test_racing_writers_read_one_order(connect, tmp_path):
     assert len(list(tmp_path.glob("controld/*.*"))) == 45, "the loser of a race removes its file"
 
 
-def test_the_log_is_bounded_and_a_reader_that_falls_behind_is_told(connect, tmp_path, monkeypatch):
+def test_log_is_bounded_and_a_reader_that_falls_behind_gets_an_error(connect, tmp_path, monkeypatch):
     monkeypatch.setattr(logs, "KEPT_RECORDS", 20)
     sleeper, writer = connect(), connect()
     (tmp_path / "controld" / "README").touch()

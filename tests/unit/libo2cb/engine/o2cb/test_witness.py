@@ -1,4 +1,4 @@
-"""The proof by silence with several regions. tests/o2hb tries it on one, against a model of the kernel."""
+"""The proof that a node was reset, from its silence in several regions. tests/o2hb covers a single region."""
 
 import pytest
 
@@ -9,7 +9,7 @@ ARMED = (("A", 7), ("B", 7))
 
 
 def watched(last_beat=10, until=100, generation=7):
-    """Node 1 reads a region each second. Node 2 beats up to some time, at which it may write another generation."""
+    """Node 1 reads a region each second. Node 2 heartbeats until some time, and may then write another generation."""
     witness = Witness()
     for now in range(until):
         other = Slot(min(now, last_beat) // 2, generation if now >= last_beat else 7, DEAD)
@@ -37,13 +37,13 @@ def test_silence_counts_only_while_a_region_can_be_read():
         ({"A": watched(), "B": watched(last_beat=4)}, "did not see it beat"),
     ],
 )
-def test_one_region_without_a_proof_spoils_it(regions, why):
+def test_one_unprovable_region_prevents_the_proof(regions, why):
     assert why in why_unprovable(regions, 2, ARMED)
     assert not is_reset(regions, 2, ARMED)
 
 
 @pytest.mark.parametrize(("gap", "provable"), [(DEAD // 2, True), (DEAD, False)])
-def test_a_node_that_beats_while_we_are_missing_for_long_must_be_witnessed_again(gap, provable):
+def test_node_must_be_witnessed_again_after_a_long_gap_in_our_reads(gap, provable):
     slots = {1: Slot(99, 5, DEAD), 2: Slot(99, 7, DEAD)}
     witness = observe(watched(until=10), 1, slots, 9 + gap, 9 + gap)
     assert (why_unprovable({"A": witness}, 2, ARMED[:1]) == "") is provable

@@ -1,4 +1,4 @@
-"""The fence command: its arguments, its answer, its end."""
+"""The fence command: its arguments, its result and its timeout."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ def script(text: str) -> tuple[str, ...]:
     return (sys.executable, "-c", text)
 
 
-def test_the_command_is_told_whom_to_fence() -> None:
+def test_command_gets_the_target_in_arguments_and_environment() -> None:
     names = "('NODE', 'NUMBER', 'ADDRESS', 'LIFE')"
     say = f"import os, sys; print(sys.argv[1:], [os.environ['OCFS2_FENCE_' + n] for n in {names}])"
     outcome = run((*script(say), "--off"), DB3, LONG)
@@ -35,12 +35,12 @@ def test_the_command_is_told_whom_to_fence() -> None:
     assert outcome.text == f"['--off', 'db 3'] ['db 3', '3', '10.0.0.13', '{DB3.boot}']"
 
 
-def test_an_unknown_life_is_empty_in_the_environment() -> None:
+def test_unknown_boot_id_is_empty_in_the_environment() -> None:
     fence = Target("db3", 3, "10.0.0.13")
     assert run(("/bin/sh", "-c", 'echo "<$OCFS2_FENCE_LIFE>"'), fence, LONG).text == "<>"
 
 
-def test_the_output_stays_out_of_what_every_user_can_read() -> None:
+def test_output_is_kept_out_of_the_public_summary() -> None:
     for code in (0, 1):
         outcome = run(("/bin/sh", "-c", f"echo password=hush; exit {code}"), DB3, LONG)
         assert "hush" in outcome.output
@@ -56,7 +56,7 @@ def test_nothing_in_a_name_is_run_by_a_shell(tmp_path: Path) -> None:
     assert not made.exists()
 
 
-def test_any_other_exit_code_is_no_fence_and_says_what_the_command_said() -> None:
+def test_nonzero_exit_code_fails_with_the_commands_output() -> None:
     outcome = run(("/bin/sh", "-c", "echo first; echo 'connection  timed out' >&2; exit 3"), DB3, LONG)
     assert not outcome.ok
     assert outcome.code == 3
@@ -64,19 +64,19 @@ def test_any_other_exit_code_is_no_fence_and_says_what_the_command_said() -> Non
     assert outcome.text == "connection timed out (exit code 3)"
 
 
-def test_a_command_that_is_killed_has_fenced_nobody() -> None:
+def test_command_killed_by_a_signal_fails() -> None:
     outcome = run(("/bin/sh", "-c", "kill -9 $$"), DB3, LONG)
     assert not outcome.ok
     assert outcome.text == "killed by signal 9"
 
 
-def test_a_command_that_is_not_there_is_named() -> None:
+def test_missing_command_is_named() -> None:
     outcome = run(("/nonexistent/fence",), DB3, LONG)
     assert not outcome.ok
     assert "/nonexistent/fence" in outcome.text
 
 
-def test_a_node_name_that_no_command_can_be_told_is_a_failure() -> None:
+def test_node_name_with_a_nul_fails() -> None:
     outcome = run(("true",), Target("a\0b"), LONG)
     assert not outcome.ok
     assert "cannot be run" in outcome.text
@@ -96,7 +96,7 @@ def test_at_the_timeout_the_command_and_its_children_are_killed(tmp_path: Path) 
             time.sleep(0.01)
 
 
-def test_a_child_that_is_left_behind_with_the_output_is_not_waited_for(tmp_path: Path) -> None:
+def test_background_child_holding_the_output_is_not_waited_for(tmp_path: Path) -> None:
     pid = tmp_path / "pid"
     outcome = run(("/bin/sh", "-c", f"sleep 1000 & echo $! > {pid}; echo off"), DB3, LONG)
     os.kill(int(pid.read_text()), signal.SIGKILL)
@@ -105,14 +105,14 @@ def test_a_child_that_is_left_behind_with_the_output_is_not_waited_for(tmp_path:
     assert outcome.seconds < LONG / 2
 
 
-def test_of_much_output_the_end_is_kept() -> None:
+def test_only_the_end_of_long_output_is_kept() -> None:
     outcome = run(script("print('x' * 10_000_000); print('the end')"), DB3, LONG)
     assert outcome.ok
     assert len(outcome.output) == MAX_OUTPUT_BYTES
     assert outcome.text == "the end"
 
 
-def test_without_a_word_success_still_says_something() -> None:
+def test_silent_success_gets_a_default_text() -> None:
     assert run(("true",), DB3, LONG).text == "the fence command reports that it is off"
 
 

@@ -28,7 +28,7 @@ def fence(world, monkeypatch):
     return by_n1
 
 
-def test_it_waits_for_the_proof_even_beyond_a_short_timeout(world, fence):
+def test_fence_waits_for_the_proof_beyond_a_short_timeout(world, fence):
     world.power_off(2)
     world.wait(DEAD + 3)
     result = fence(2)

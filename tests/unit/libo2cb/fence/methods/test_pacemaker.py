@@ -25,7 +25,7 @@ def history(text):
         (["", "", "a", "a"], "a", False),  # a fence that the node has survived
     ],
 )
-def test_only_a_fence_after_the_last_sign_of_life_counts(while_alive, afterwards, counts):
+def test_only_a_fence_after_the_node_was_last_seen_alive_counts(while_alive, afterwards, counts):
     baseline = None
     for reading in while_alive:
         baseline = seen_alive(baseline, "boot", history(reading))

@@ -14,7 +14,7 @@ HELD = """  PR generation=0x2, Reservation follows:
 KEYS = "  PR generation=0x2, 3 registered reservation keys follow:\n    0xa1\n    0xa1\n    0xb2\n"
 
 
-def test_answers():
+def test_sg_persist_output_is_parsed():
     assert parse("d", HELD, KEYS) == Reading("d", frozenset({0xA1, 0xB2}), reserved=True)
     assert parse("d", HELD.replace("0xa1", "0x0").replace("registrants only", "all registrants"), KEYS).reserved
     assert parse("d", FREE, "  PR generation=0x0, there are NO registered reservation keys\n") == Reading("d")
@@ -45,7 +45,7 @@ def test_a_doubtful_answer_is_never_taken_for_a_missing_key(reservation, keys, e
         ("-o -P", False),
     ],
 )
-def test_the_guard_passes_on_only_what_it_was_told_to(arguments, passes):
+def test_guard_passes_on_only_the_allowed_arguments(arguments, passes):
     command = [*shlex.split(guard("env -i /bin/echo '$HOME; x'", ["-A"])), *arguments.split()]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == ((0, f"$HOME; x {arguments}\n") if passes else (1, ""))

@@ -42,18 +42,18 @@ def test_a_fence_is_proved_by_reserved_disks_with_keys_of_survivors_alone():
     assert fence(disks({1, 3}), view) == Done()
 
 
-def test_the_victim_is_no_survivor_although_it_is_a_member():
+def test_victims_key_is_preempted_although_it_is_still_a_member():
     assert fence(disks({1, 2, 3}), cluster()) == Preempt("a", 2)
 
 
-def test_unknown_keys_go_after_that_of_the_victim_and_those_of_absent_nodes_stay():
+def test_unknown_keys_are_preempted_after_the_victims_and_absent_nodes_keep_theirs():
     view = cluster(n2={**LOST, "key": 8}, n3={"member": False})
     assert fence(disks({1, 3, 7, 8}), view) == Preempt("a", 8)
     assert fence(disks({1, 3, 7}), view) == Preempt("a", 7)
     assert fence(disks({1, 3}), view) == Done()
 
 
-def test_the_key_of_an_absent_node_goes_if_the_victim_may_have_it():
+def test_absent_nodes_key_is_preempted_if_the_victim_may_have_it():
     assert fence(disks({1, 3}), cluster(n2={**LOST, "key": 3}, n3={"member": False})) == Preempt("a", 3)
     unannounced = {**LOST, "announced": False}
     assert fence(disks({1, 3}), cluster(n2=unannounced, n3={"member": False}, shifted=True)) == Preempt("a", 3)
@@ -66,7 +66,7 @@ def test_no_key_is_removed_without_quorum():
     assert fence(disks({1, 3}), view) == Done()
 
 
-def test_a_machine_whose_node_id_was_given_away_needs_the_operator():
+def test_machine_whose_node_id_was_reassigned_needs_the_operator():
     assert "fence ack old" in fence_step(0, OWN, disks({1, 2, 3}), cluster(replaced="old")).do
 
 
@@ -110,7 +110,7 @@ def test_a_derived_key_is_trusted_while_every_key_has_its_owner():
     assert fence(disks({1, 3}), cluster(n2=LOST, n3={"announced": False, "mounted": True})) == Done()
 
 
-def test_only_a_reserved_disk_without_our_key_of_this_boot_says_that_we_are_fenced():
+def test_node_is_fenced_only_if_a_reserved_disk_lacks_its_key_of_this_boot():
     assert observe(OWN, disks({1, 2}, {2})).fenced == "b"
     assert not observe(NEW, disks({2})).fenced
     assert not observe(OWN, disks({2}, reserved=False)).fenced
@@ -140,7 +140,7 @@ def test_a_new_cluster_registers_and_then_reserves():
         (cluster(shifted=True), "nodelist has changed"),
     ],
 )
-def test_reasons_not_to_register_that_an_operator_cannot_override(view, why):
+def test_operator_cannot_override_some_refusals_to_register(view, why):
     step = unfence(NEW, disks({1, 2}), view, operator=True)
     assert why in step.why
     assert not step.may_fence
@@ -182,7 +182,7 @@ def test_no_reservation_without_quorum():
     assert isinstance(unfence(OWN, disks({1}, reserved=False), cluster(quorate=False)), Blocked)
 
 
-def test_an_unreadable_disk_does_not_keep_a_registered_node_from_other_devices():
+def test_unreadable_disk_does_not_keep_a_registered_node_from_fencing():
     dead = [Reading("a", error="no answer")]
     assert unfence(OWN, dead, cluster()).may_fence
     assert not unfence(NEW, dead, cluster()).may_fence

@@ -1,4 +1,4 @@
-"""What fs/dlm says twice, in events and in its log, is understood once, in whatever order it is read."""
+"""fs/dlm reports each event twice, by uevent and in its log. It is recognized once, in any order of reading."""
 
 import random
 import re
@@ -14,7 +14,7 @@ Said = tuple[str, str]
 
 
 def life(name: str, refused: bool = False) -> list[Said]:
-    """A lockspace from its first event to its last: ("event", action) and ("log", text), as the kernel says them."""
+    """A lockspace's reports from join to leave, as ("event", action) and ("log", text)."""
     join = [("event", f"online {name}"), ("log", f"dlm: {name}: joining the lockspace group...")]
     if refused:
         return [*join, ("log", f"dlm: {name}: group event done -13")]
@@ -32,7 +32,7 @@ def life(name: str, refused: bool = False) -> list[Said]:
 
 
 def truth(said: list[Said], events: int, log: int) -> tuple[str, Waits] | None:
-    """Which event waits for who has read the events up to here, and the log up to there."""
+    """The pending event for a reader that is at these positions in the uevents and the log."""
     waits = None
     for at, (kind, text) in enumerate(said[:log]):
         if found := re.search("(online|joining|offline|leaving)", text):
@@ -45,7 +45,7 @@ def truth(said: list[Said], events: int, log: int) -> tuple[str, Waits] | None:
 
 
 def read(told: LockspaceTracker, events: list[str], log: list[str]) -> list[str]:
-    """One look of a listener: all events, then all of the log. Returns what was new."""
+    """Feed the tracker the uevents and then the log lines; return what was new."""
     new = [told.note_uevent(*text.split()) for text in events]
     told.end_uevents()
     new += [told.logged(text) for text in log]
@@ -53,12 +53,12 @@ def read(told: LockspaceTracker, events: list[str], log: list[str]) -> list[str]
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_the_event_that_waits_is_known_whenever_one_looks(seed: int) -> None:
+def test_pending_event_is_right_after_every_read(seed: int) -> None:
     chance = random.Random(seed)  # noqa: S311 (a seed that can be told again)
     said = [line for _ in range(6) for line in life(chance.choice("FG"), refused=chance.random() < 0.5)]
     told, events, log, new = LockspaceTracker(), 0, 0, []
     while events < len(said) or log < len(said):
-        # Each read gets all that was said so far, and between the two the kernel goes on.
+        # Each read gets everything so far, and the kernel continues between the two reads.
         upto = chance.randint(max(events, log), len(said))
         heard = [text for kind, text in said[events:upto] if kind == "event"]
         events, upto = upto, chance.randint(upto, len(said))
@@ -66,19 +66,19 @@ def test_the_event_that_waits_is_known_whenever_one_looks(seed: int) -> None:
         log = upto
         new += read(told, heard, logged)
         assert told.waits == truth(said, events, log)
-    assert new == [text.split()[1] for kind, text in said if kind == "event"], "each event is new once"
+    assert new == [text.split()[1] for kind, text in said if kind == "event"], "each event should be new exactly once"
     assert told.waits is None
 
 
-def test_who_comes_late_learns_from_the_log_what_waits() -> None:
+def test_late_starter_learns_the_pending_event_from_the_log() -> None:
     told = LockspaceTracker()
     said = [*life("F"), *life("G")[:2]]
     assert read(told, [], [text for kind, text in said if kind == "log"])[-1] == "G"
     assert told.waits == ("G", Waits.JOIN)
-    assert not told.ending("F"), "the kernel lets nobody join before F is gone"
+    assert not told.ending("F"), "the kernel allows no join until F is gone"
 
 
-def test_where_the_log_was_overwritten_the_event_tells() -> None:
+def test_uevent_suffices_when_the_log_was_overwritten() -> None:
     told = LockspaceTracker()
     assert read(told, ["online F"], []) == ["F"]
     told.lost({"F"})
@@ -89,7 +89,7 @@ def test_where_the_log_was_overwritten_the_event_tells() -> None:
     assert told.waits == ("F", Waits.LEAVE)
 
 
-def test_an_answer_counts_before_the_log_tells_of_it() -> None:
+def test_answer_counts_before_the_log_confirms_it() -> None:
     told = LockspaceTracker()
     read(told, ["online F"], ["dlm: F: joining the lockspace group..."])
     told.answered(-13)
@@ -113,19 +113,19 @@ def test_an_answer_counts_before_the_log_tells_of_it() -> None:
         ("dlm_recover_members 2 nodes", True),
     ],
 )
-def test_a_recovery_has_a_beginning_and_an_end(end: str, recovering: bool) -> None:
+def test_recovery_is_tracked_from_start_to_end(end: str, recovering: bool) -> None:
     told = LockspaceTracker()
     read(told, [], ["dlm: F: dlm_recover 3", f"dlm: F: {end}"])
     assert (told.taken("F"), told.recovering("F")) == (1, recovering)
 
 
-def test_a_start_that_was_never_taken_up_is_counted() -> None:
+def test_unused_recovery_is_counted() -> None:
     told = LockspaceTracker()
     read(told, [], ["dlm: F: unused recovery 1a 2"])
     assert (told.unused("F"), told.taken("F")) == (1, 0)
 
 
-def test_only_the_kernel_is_believed() -> None:
+def test_only_log_lines_from_the_kernel_are_trusted() -> None:
     assert real._text(b"6,1,5,-;dlm: F: joining the lockspace group...\n SUBSYSTEM=x") == (
         "dlm: F: joining the lockspace group..."
     )
@@ -133,7 +133,7 @@ def test_only_the_kernel_is_believed() -> None:
     assert real._text(rb"6,1,5,-;dlm: a\x5cb\xff: dlm_recover 1") == "dlm: a\\b\udcff: dlm_recover 1"
 
 
-def test_events_of_others_are_none() -> None:
+def test_unrelated_uevents_are_ignored() -> None:
     assert real._event(b"online@/kernel/dlm/lvm_global\0ACTION=online\0LOCKSPACE=lvm_global\0") == (
         "online",
         "lvm_global",
@@ -141,7 +141,7 @@ def test_events_of_others_are_none() -> None:
     assert real._event(b"add@/module/dlm\0ACTION=add\0") is None
 
 
-def test_the_id_is_dlm_controlds() -> None:
+def test_lockspace_id_matches_that_of_dlm_controld() -> None:
     assert lockspace_id("lvm_global") == 0x12AABD2D
 
 

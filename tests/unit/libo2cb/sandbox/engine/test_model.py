@@ -1,4 +1,4 @@
-"""The model does what was measured of corosync: the same events, the same orders, the same traps."""
+"""The model reproduces the measured behaviour of corosync: its events, their order, and its pitfalls."""
 
 from itertools import pairwise
 
@@ -74,7 +74,7 @@ def ring(model: Cluster, node: int) -> Ring:
     return found
 
 
-def test_a_fresh_engine_is_alone_and_without_quorum_and_then_meets_the_others() -> None:
+def test_fresh_engine_is_alone_and_inquorate_before_it_merges() -> None:
     model = cluster()
     model.crash(3)
     membership(model, 3)
@@ -87,7 +87,7 @@ def test_a_fresh_engine_is_alone_and_without_quorum_and_then_meets_the_others() 
     assert membership(model, 1)[-1] == Members(ring(model, 1), True, ALL, (3,), ())
 
 
-def test_a_channel_joined_in_the_singleton_is_node_up_for_the_others() -> None:
+def test_member_that_joined_before_the_merge_appears_as_nodeup() -> None:
     model = cluster()
     model.power_off(3)
     drain_all(model)
@@ -117,10 +117,10 @@ def test_the_first_ring_comes_before_or_after_the_own_join(ring_first: bool) -> 
     seated = ChannelRing(ring(model, 1), ALL)
     events = drain(model, 1, "tool", Stream.CHANNEL)
     assert events == ([seated, mine] if ring_first else [mine, seated])
-    assert channel(model, 2) == [], "another name is another channel"
+    assert channel(model, 2) == [], "groups with different names are independent"
 
 
-def test_a_join_is_told_to_all_without_a_ring() -> None:
+def test_join_is_delivered_to_all_without_a_ring_event() -> None:
     model = cluster()
     model.process_died(2, OCFS2)
     drain_all(model)
@@ -129,7 +129,7 @@ def test_a_join_is_told_to_all_without_a_ring() -> None:
     assert channel(model, 1) == [ChannelMembers(view, ((member(2, 999), Reason.JOIN),), ())]
 
 
-def test_a_crash_is_node_down_then_the_ring() -> None:
+def test_crash_gives_nodedown_and_then_the_ring() -> None:
     model = cluster()
     old = ring(model, 1)
     model.crash(3)
@@ -145,7 +145,7 @@ def test_a_crash_is_node_down_then_the_ring() -> None:
     ]
 
 
-def test_a_clean_stop_is_process_down_and_the_ring_without_a_second_channel_event() -> None:
+def test_clean_stop_gives_procdown_and_the_ring_without_a_second_change() -> None:
     model = cluster()
     old = ring(model, 1)
     model.begin_stop(3)
@@ -182,7 +182,7 @@ def test_a_fast_restart_of_the_whole_node_leaves_its_processes_down() -> None:
     assert [type(e) for e in channel(model, 1)] == [ChannelMembers, ChannelRing]
 
 
-def test_a_partition_and_its_healing() -> None:
+def test_partition_and_merge_are_reported_on_both_sides() -> None:
     model = cluster()
     model.cut([[1, 2], [3]])
     assert membership(model, 1) == [Members(ring(model, 1), True, (1, 2), (), (3,))]
@@ -192,7 +192,7 @@ def test_a_partition_and_its_healing() -> None:
     )
     assert ring(model, 1) != ring(model, 3)
     model.send(3, OCFS2, b"alone")
-    assert channel(model, 3)[-1] == Delivered(member(3), b"alone"), "the channel does not ask for quorum"
+    assert channel(model, 3)[-1] == Delivered(member(3), b"alone"), "CPG delivery does not need quorum"
     channel(model, 1)
     model.heal()
     view = (member(1), member(2), member(3))
@@ -205,7 +205,7 @@ def test_a_partition_and_its_healing() -> None:
     assert membership(model, 3) == [Members(ring(model, 1), True, ALL, (1, 2), ())]
 
 
-def test_the_unnamed_nodes_of_a_cut_are_one_side() -> None:
+def test_nodes_not_named_in_a_partition_form_one_side() -> None:
     model = cluster(5)
     model.cut([[2]])
     assert model.engines[1].members == (1, 3, 4, 5)
@@ -213,7 +213,7 @@ def test_the_unnamed_nodes_of_a_cut_are_one_side() -> None:
     assert [model.engines[n].members for n in (2, 3, 4)] == [(1, 2), (3,), (4, 5)]
 
 
-def test_who_joins_while_apart_is_node_up_after_the_healing() -> None:
+def test_member_that_joins_during_a_partition_appears_as_nodeup() -> None:
     model = cluster()
     model.cut([[3]])
     model.join(3, "tool", 5)
@@ -224,12 +224,12 @@ def test_who_joins_while_apart_is_node_up_after_the_healing() -> None:
     assert first == ChannelMembers((member(1, 6), member(3, 5)), ((member(3, 5), Reason.NODEUP),), ())
 
 
-def test_a_pause_is_a_crash_for_the_others_and_a_leaving_of_all_for_the_paused() -> None:
+def test_pause_looks_like_a_crash_to_others_and_like_their_loss_to_the_node() -> None:
     model = cluster()
     model.hang(3)
     assert channel(model, 1)[0] == ChannelMembers((member(1), member(2)), (), ((member(3), Reason.NODEDOWN),))
     membership(model, 1)
-    assert [membership(model, 3), channel(model, 3)] == [[], []], "a hung engine tells nothing"
+    assert [membership(model, 3), channel(model, 3)] == [[], []], "a hung engine delivers nothing"
     model.resume(3)
     alone, back = membership(model, 3)
     assert isinstance(alone, Members)
@@ -252,7 +252,7 @@ def test_a_pause_may_show_all_leave_and_come_back_in_one_event() -> None:
     assert (len(down.left), len(up.joined)) == (2, 2)
 
 
-def test_what_is_sent_while_the_engine_hangs_is_read_by_its_sender_alone_and_a_new_listener_waits() -> None:
+def test_hung_engine_delivers_its_messages_only_locally_and_delays_new_listeners() -> None:
     model = cluster()
     model.hang(3)
     model.hang(2)
@@ -264,7 +264,7 @@ def test_what_is_sent_while_the_engine_hangs_is_read_by_its_sender_alone_and_a_n
     drain_all(model)
     model.resume(3)
     first, *_, last = channel(model, 3)
-    assert first == Delivered(member(3), b"late"), "in the ring that it still believes in, before it hears of any loss"
+    assert first == Delivered(member(3), b"late"), "it should be delivered in the old ring, before any loss"
     assert last == ChannelRing(ring(model, 1), (1, 3))
     assert isinstance(membership(model, 3, "tool")[0], EngineUp)
     assert Delivered not in {type(e) for e in drain(model, 3, "tool", Stream.CHANNEL)}
@@ -272,7 +272,7 @@ def test_what_is_sent_while_the_engine_hangs_is_read_by_its_sender_alone_and_a_n
     assert Delivered not in {type(e) for n in (1, 2) for e in channel(model, n)}
 
 
-def test_the_death_of_a_process_is_process_down_and_a_leave_is_a_leave() -> None:
+def test_process_death_and_leave_have_different_reasons() -> None:
     model = cluster()
     model.process_died(3, OCFS2)
     model.leave(2, OCFS2)
@@ -282,7 +282,7 @@ def test_the_death_of_a_process_is_process_down_and_a_leave_is_a_leave() -> None
     assert membership(model, 1) == []
 
 
-def test_messages_have_one_order_and_the_sender_gets_its_own() -> None:
+def test_messages_are_totally_ordered_and_delivered_to_the_sender_too() -> None:
     model = cluster()
     model.send(1, OCFS2, b"a")
     model.send(2, OCFS2, b"b")
@@ -291,16 +291,18 @@ def test_messages_have_one_order_and_the_sender_gets_its_own() -> None:
 
 
 @pytest.mark.parametrize("received", [True, False])
-def test_what_a_dead_node_said_last_is_received_by_all_survivors_or_by_none(received: bool) -> None:
+def test_last_message_of_a_dead_node_reaches_all_survivors_or_none(received: bool) -> None:
     model = cluster()
     model.send(3, OCFS2, b"last")
-    assert model.deliver(3, OCFS2, Stream.CHANNEL) == Delivered(member(3), b"last"), "it may have read it itself"
+    assert model.deliver(3, OCFS2, Stream.CHANNEL) == Delivered(member(3), b"last"), (
+        "the sender itself may have received it"
+    )
     model.crash(3, unreceived=() if received else {3})
     for n in (1, 2):
         assert (Delivered(member(3), b"last") in channel(model, n)) is received
 
 
-def test_what_one_survivor_has_read_all_survivors_get() -> None:
+def test_message_read_by_one_survivor_reaches_all() -> None:
     model = cluster()
     model.send(3, OCFS2, b"first")
     model.send(3, OCFS2, b"second")
@@ -308,7 +310,7 @@ def test_what_one_survivor_has_read_all_survivors_get() -> None:
     model.process_died(1, OCFS2)
     model.crash(3, unreceived={3})
     said = [e for e in channel(model, 2) if isinstance(e, Delivered)]
-    assert said == [Delivered(member(3), b"first")], "also when the process that read it is gone"
+    assert said == [Delivered(member(3), b"first")], "this holds even if the process that read it has exited"
 
 
 def test_a_survivors_own_messages_are_never_lost() -> None:
@@ -320,7 +322,7 @@ def test_a_survivors_own_messages_are_never_lost() -> None:
     assert [e.payload for e in channel(model, 3) if isinstance(e, Delivered)] == [b"theirs"]
 
 
-def test_behind_a_gap_other_departed_nodes_messages_are_lost_too() -> None:
+def test_messages_of_departed_nodes_after_a_gap_are_lost_too() -> None:
     model = cluster(5)
     model.send(4, OCFS2, b"before")
     model.send(5, OCFS2, b"gap")
@@ -342,7 +344,7 @@ def quorate(model: Cluster, node: int) -> bool:
     return model.engines[node].quorate
 
 
-def test_two_nodes_need_each_other_once() -> None:
+def test_two_node_cluster_needs_both_nodes_once_for_quorum() -> None:
     model = Cluster(configured(2), two_node=True)
     model.start_engine(1)
     assert not quorate(model, 1)
@@ -361,7 +363,7 @@ def test_half_of_the_nodes_is_no_quorum() -> None:
     assert [model.engines[n].quorate for n in (1, 2, 3, 4)] == [False] * 4
 
 
-def test_the_configuration_is_told_to_all_membership_listeners() -> None:
+def test_configuration_change_reaches_all_membership_listeners() -> None:
     model = cluster()
     model.readdress(3, "10.0.0.99")
     assert membership(model, 1) == [Configured(model.nodes)]
@@ -377,7 +379,7 @@ def test_nodes_that_are_added_may_cost_the_quorum_on_the_same_ring() -> None:
     assert membership(model, 1) == [Configured(model.nodes), Members(before, False, ALL, (), ())]
 
 
-def test_a_live_node_that_is_removed_is_lost_to_the_others_and_does_not_know() -> None:
+def test_removed_live_node_leaves_the_others_without_noticing() -> None:
     model = cluster()
     model.remove_node(3)
     assert membership(model, 1)[1] == Members(ring(model, 1), True, (1, 2), (), (3,))
@@ -393,7 +395,7 @@ def test_a_live_node_that_is_removed_is_lost_to_the_others_and_does_not_know() -
     assert back == Members(ring(model, 1), True, ALL, (1, 2), ())
 
 
-def test_a_hung_engine_reads_the_configuration_when_it_goes_on() -> None:
+def test_hung_engine_reads_the_configuration_on_resume() -> None:
     model = cluster()
     model.hang(3)
     model.readdress(1, "10.0.0.99")
@@ -411,7 +413,7 @@ def test_a_hung_engine_reads_the_configuration_when_it_goes_on() -> None:
         ({O2CB: True}, ShutdownVerdict.OPEN),
     ],
 )
-def test_one_no_is_a_veto_and_a_yes_needs_everybody(answers: dict[str, bool], verdict: ShutdownVerdict) -> None:
+def test_shutdown_needs_the_consent_of_every_listener(answers: dict[str, bool], verdict: ShutdownVerdict) -> None:
     model = cluster()
     question = model.ask_shutdown(3)
     assert membership(model, 3) == membership(model, 3, OCFS2) == [ShutdownAsked(question)]
@@ -435,26 +437,26 @@ def test_one_no_is_a_veto_and_a_yes_needs_everybody(answers: dict[str, bool], ve
         Configured((ConfiguredNode(2, "n2", "fd00::1"),), True),
     ],
 )
-def test_what_an_operator_should_know_passes_the_hub(event: EngineUp | Configured) -> None:
+def test_events_round_trip_through_the_hubs_encoding(event: EngineUp | Configured) -> None:
     assert membership_event(decode(encode(event_to_json(event)))) == event
 
 
-def test_who_is_put_out_crashes_if_the_word_reaches_it() -> None:
+def test_evicted_node_crashes_only_if_it_is_reachable() -> None:
     model = cluster()
     model.cut([[1, 2], [3]])
     drain_all(model)
     for by, target in ((1, 3), (3, 1), (1, 99)):
         model.evict(by, target)
-    assert model.pending() == [], "nobody is reached"
+    assert model.pending() == [], "no node should be reached"
     model.evict(1, 2)
     assert model.engines[2].state is Activity.DOWN
     assert [type(e) for e in membership(model, 2)] == [EngineDown]
     assert [e.left for e in membership(model, 1) if isinstance(e, Members)] == [(2,)]
     model.evict(1, 1)
-    assert model.engines[1].state is Activity.DOWN, "a node may put itself out"
+    assert model.engines[1].state is Activity.DOWN, "a node may evict itself"
 
 
-def test_either_of_two_is_said_while_there_are_two() -> None:
+def test_two_node_flag_lasts_while_there_are_two_nodes() -> None:
     model = cluster(2, two_node=True)
     model.listen(1, "late")
     (up, _) = membership(model, 1, "late")
@@ -474,7 +476,7 @@ def test_a_silent_listener_that_dies_no_longer_vetoes() -> None:
     assert asked.verdict is ShutdownVerdict.ALLOWED
 
 
-def test_any_skew_between_streams_is_the_callers() -> None:
+def test_caller_decides_the_order_of_delivery_across_streams() -> None:
     model = cluster()
     model.crash(3)
     first = model.copy()
@@ -490,7 +492,7 @@ def test_any_skew_between_streams_is_the_callers() -> None:
     assert hash(first.key()) == hash(other.key())
 
 
-def test_what_makes_no_sense_is_refused_and_changes_nothing() -> None:
+def test_invalid_operation_is_refused_and_changes_nothing() -> None:
     model = cluster()
     before = model.key()
     for wrong in (
@@ -521,7 +523,7 @@ OPERATIONS = ("crash", "start", "late", "fast", "hang", "resume", "cut", "heal",
 @given(st.lists(st.tuples(st.sampled_from(OPERATIONS), st.integers(1, 3), st.booleans()), max_size=25))
 @example([("crash", 1, False), ("read", 2, False), ("kill", 2, False), ("join", 2, False)])
 def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bool]]) -> None:
-    """Rings only grow for a process, one ring has one membership, and who shares two rings in a row reads the same."""
+    """Ring ids ascend, a ring has one membership, and nodes that share two consecutive rings get the same messages."""
     model = cluster()
     heard: dict[int, list[object]] = {n: [] for n in ALL}
 
@@ -551,7 +553,7 @@ def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bo
                     model.stop_engine(n)
                 case "kill":
                     model.process_died(n, OCFS2)
-                    heard[n].append(ChannelDown("killed"))  # another process begins anew, in the same ring perhaps
+                    heard[n].append(ChannelDown("killed"))  # a new process starts, perhaps in the same ring
                 case "join":
                     model.listen(n, OCFS2)
                     model.join(n, OCFS2, 1000 + count, ring_first=flag)
@@ -582,7 +584,7 @@ def test_virtual_synchrony_holds_whatever_happens(steps: list[tuple[str, int, bo
                 spans.setdefault((one, two), set()).add(tuple(said))
     members = {e.ring: e.nodes for n in ALL for e in heard[n] if isinstance(e, ChannelRing)}
     assert all(e.nodes == members[e.ring] for n in ALL for e in heard[n] if isinstance(e, ChannelRing))
-    # A process that joined in the middle of a ring has read the end of what the others have.
+    # A process that joined in the middle of a ring has a suffix of the others' messages.
     for said_by in spans.values():
         longest = max(said_by, key=len)
         assert all(longest[len(longest) - len(said) :] == said for said in said_by)

@@ -34,7 +34,7 @@ def calls(home: Path) -> list[tuple[str, str | None]]:
     return [(line["call"], line["mount_point"]) for line in lines(home)]
 
 
-def test_each_change_is_a_line_and_a_refused_one_is_none(home: Path) -> None:
+def test_only_successful_changes_are_journaled(home: Path) -> None:
     disk = str(home / "disk")
     table(home).clear()
     table(home).enter(disk, "/srv/a", UUID)
@@ -52,7 +52,7 @@ def test_each_change_is_a_line_and_a_refused_one_is_none(home: Path) -> None:
     assert times == sorted(times)
 
 
-def test_a_table_outside_a_home_has_no_journal(tmp_path: Path) -> None:
+def test_table_outside_a_node_directory_has_no_journal(tmp_path: Path) -> None:
     (tmp_path / "disk").write_bytes(b"")
     table(tmp_path).enter(str(tmp_path / "disk"), "/srv/a", UUID)
     assert {p.name for p in tmp_path.iterdir()} == {"disk", "mounts"}
@@ -68,7 +68,7 @@ def killed_before_the_rename(do: Callable[[], object]) -> None:
     assert os.WTERMSIG(os.waitpid(child, 0)[1]) == signal.SIGKILL
 
 
-def test_a_line_whose_effect_never_came_is_taken_back(home: Path) -> None:
+def test_line_without_effect_is_removed(home: Path) -> None:
     disk = str(home / "disk")
     killed_before_the_rename(lambda: table(home).enter(disk, "/srv/a", UUID))
     assert calls(home) == [("mount", "/srv/a")]
@@ -82,7 +82,7 @@ def test_a_line_whose_effect_never_came_is_taken_back(home: Path) -> None:
     assert calls(home) == [("mount", "/srv/b"), ("umount", "/srv/b")]
 
 
-def test_a_torn_line_is_taken_back_and_the_ones_before_it_stay(home: Path) -> None:
+def test_torn_line_is_removed_and_earlier_ones_stay(home: Path) -> None:
     disk, journal = str(home / "disk"), home / "log" / "mounts.jsonl"
     table(home).enter(disk, "/srv/a", UUID)
     whole = journal.read_bytes()

@@ -38,7 +38,7 @@ def table(tmp_path: Path) -> SandboxMounts:
     return SandboxMounts(tmp_path / "mounts")
 
 
-def test_a_mount_is_shown_with_its_device_until_it_leaves(table: SandboxMounts, image: str) -> None:
+def test_mount_is_listed_with_its_device_until_it_is_unmounted(table: SandboxMounts, image: str) -> None:
     table.enter(image, "/srv/a", UUID)
     table.enter(image, "/srv/b", UUID)
     other = SandboxMounts(table.directory)
@@ -51,7 +51,7 @@ def test_a_mount_is_shown_with_its_device_until_it_leaves(table: SandboxMounts, 
     assert table.busy(image) is Busy.FREE
 
 
-def test_a_taken_mount_point_and_a_free_one_are_refused(table: SandboxMounts, image: str) -> None:
+def test_duplicate_mount_and_unknown_unmount_are_refused(table: SandboxMounts, image: str) -> None:
     table.enter(image, "/srv/a", UUID)
     with pytest.raises(Pinned, match="mount /srv/a: EBUSY"):
         table.enter(image, "/srv/a", UUID)
@@ -76,7 +76,7 @@ def test_a_held_device_is_busy_although_no_table_shows_it(table: SandboxMounts, 
     table.release(image)
 
 
-def test_an_image_that_went_can_be_released(table: SandboxMounts, image: str) -> None:
+def test_deleted_image_can_be_released(table: SandboxMounts, image: str) -> None:
     table.hold(image)
     Path(image).unlink()
     assert table.busy(image) is Busy.UNKNOWN
@@ -84,7 +84,9 @@ def test_an_image_that_went_can_be_released(table: SandboxMounts, image: str) ->
     assert table.holds() == []
 
 
-def test_a_path_that_means_another_device_by_now_is_unknown(table: SandboxMounts, image: str, tmp_path: Path) -> None:
+def test_busy_state_is_unknown_if_the_path_now_names_another_device(
+    table: SandboxMounts, image: str, tmp_path: Path
+) -> None:
     before = identify(image)
     assert table.busy(image, before) is Busy.FREE
     new = tmp_path / "new"
@@ -133,7 +135,7 @@ async def turns() -> None:
         await asyncio.sleep(0)
 
 
-def test_watchers_are_told_of_every_change_and_of_nothing_else(table: SandboxMounts, image: str) -> None:
+def test_watchers_are_notified_of_changes_only(table: SandboxMounts, image: str) -> None:
     async def story() -> None:
         woken = asyncio.Event()
         calls = 0
@@ -172,9 +174,9 @@ def test_watchers_are_told_of_every_change_and_of_nothing_else(table: SandboxMou
     asyncio.run(story())
 
 
-def test_a_change_shows_before_the_watcher_is_told(table: SandboxMounts, image: str) -> None:
+def test_has_changed_is_true_before_the_watcher_is_called(table: SandboxMounts, image: str) -> None:
     async def story() -> None:
-        assert table.has_changed(), "nobody watches it: it may have"
+        assert table.has_changed(), "an unwatched table may always have changed"
         table.watch(asyncio.get_running_loop(), lambda: None)
         other = SandboxMounts(table.directory)
         assert not table.has_changed()
@@ -191,7 +193,7 @@ def test_a_change_shows_before_the_watcher_is_told(table: SandboxMounts, image: 
     asyncio.run(story())
 
 
-def test_the_end_of_the_directory_wakes_once_and_does_not_spin(table: SandboxMounts) -> None:
+def test_removal_of_the_directory_wakes_once_and_does_not_spin(table: SandboxMounts) -> None:
     async def story() -> None:
         woken = asyncio.Event()
         calls = 0
@@ -255,7 +257,7 @@ def churn(table: SandboxMounts, image: str, name: str, turns: int) -> subprocess
     return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE)
 
 
-def test_several_processes_lose_nothing_of_each_other(table: SandboxMounts, image: str) -> None:
+def test_concurrent_processes_lose_no_update(table: SandboxMounts, image: str) -> None:
     running = [churn(table, image, str(n), 60) for n in range(3)]
     for process in running:
         process.communicate(timeout=DEADLINE)
@@ -268,7 +270,7 @@ def test_a_kill_at_any_point_leaves_a_whole_table(table: SandboxMounts, image: s
         with churn(table, image, str(n), -1) as process:
             assert process.stdout is not None
             process.stdout.readline()
-            # A few changes more each round: the kill falls anywhere in a change.
+            # Each round allows a few more changes, so that the kill falls at different points.
             try:
                 while max((int(Path(m.mount_point).name) for m in table.mounts()), default=-1) <= n:
                     assert process.poll() is None
@@ -319,7 +321,7 @@ def test_a_change_waits_for_the_lock(table: SandboxMounts, image: str) -> None:
             process.stdout.readline()
             while not waits_for_a_lock(process.pid):
                 assert process.poll() is None
-            assert table.mounts() == []  # readers wait for nobody
+            assert table.mounts() == []  # readers take no lock
             fcntl.flock(lock, fcntl.LOCK_UN)
             assert process.wait(DEADLINE) == 0
     assert len(table.mounts()) == 1

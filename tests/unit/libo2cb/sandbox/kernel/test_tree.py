@@ -1,4 +1,4 @@
-"""A stop set at a call of the sandbox's kernel: its caller stands still after the effect, and holds nobody up."""
+"""An injected stop at a sandbox kernel call: the caller is stopped after the effect, without blocking others."""
 
 import os
 import signal

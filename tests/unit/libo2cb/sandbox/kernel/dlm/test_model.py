@@ -1,4 +1,4 @@
-"""The rules of fs/dlm that a run must not break: each is broken once, and the run beside it that keeps it holds.
+"""The safety rules of fs/dlm: each is violated once, next to a similar run that obeys it.
 
 Errnos are compared with a real kernel's in tests/kernel/test_dlm.py.
 """
@@ -39,50 +39,50 @@ def both(alone: DlmKernel) -> DlmKernel:
     return link(alone.join("F"), A, N).start("F").answer("F", 0)
 
 
-def test_a_lockspace_lives_from_event_to_event(both: DlmKernel) -> None:
+def test_lockspace_goes_through_join_and_leave_events(both: DlmKernel) -> None:
     assert (both.owed, both.blocked) == ("", "")
     leaving = both.leave("F")
     assert (leaving.owed, leaving.blocked, leaving.spaces["F"].waits) == ("F", "F", Waits.LEAVE)
     left = leaving.stop("F").answer("F", 0)
-    assert (left.owed, left.blocked) == ("", "F"), "the next join waits until the kernel is through"
+    assert (left.owed, left.blocked) == ("", "F"), "the next join should wait until the kernel has finished"
     assert left.end("F").spaces == EMPTY
 
 
-def test_a_node_goes_under_a_running_lockspace(both: DlmKernel) -> None:
+def test_removing_a_member_of_a_running_lockspace_is_unsafe(both: DlmKernel) -> None:
     with pytest.raises(UnsafeCall, match="while a running lockspace has it") as broken:
         both.remove_comm("2")
     assert broken.value.after is not None
-    assert "2" not in broken.value.after.comms, "the kernel obeys"
+    assert "2" not in broken.value.after.comms, "the kernel performs the removal"
     assert both.stop("F").remove_comm("2").spaces["F"].running is False
 
 
-def test_an_unlinked_node_goes_under_a_running_lockspace(both: DlmKernel) -> None:
+def test_removing_an_unlinked_member_before_the_stop_is_unsafe(both: DlmKernel) -> None:
     with pytest.raises(UnsafeCall, match="while a running lockspace has it"):
         both.remove_link("F", "2").remove_comm("2")
 
 
-def test_a_start_after_a_failure_while_the_old_node_stands(both: DlmKernel) -> None:
+def test_start_with_the_old_entry_of_a_failed_node_is_unsafe(both: DlmKernel) -> None:
     fenced = both.lose(N).stop("F").fence(N).remove_link("F", "2")
     with pytest.raises(UnsafeCall, match="old comms entry"):
         fenced.start("F")
     forgotten = fenced.remove_comm("2")
     assert forgotten.start("F").spaces["F"].running
-    assert node(forgotten, N).start("F").spaces["F"].running, "made anew: N is back"
+    assert node(forgotten, N).start("F").spaces["F"].running, "a recreated entry means that N is back"
 
 
-def test_a_node_that_was_renewed_too_late_counts_as_failed(both: DlmKernel) -> None:
-    """N is back before A has started: linked again, on the entry of the life that died."""
+def test_relinking_the_old_entry_of_a_failed_node_is_unsafe(both: DlmKernel) -> None:
+    """N returns before A has started, and is linked again to the entry of its previous boot."""
     fenced = both.lose(N).stop("F").fence(N).remove_link("F", "2")
     with pytest.raises(UnsafeCall, match="old comms entry"):
         link(fenced, N).start("F")
     assert link(node(fenced.remove_comm("2"), N), N).start("F").spaces["F"].running
 
 
-def test_who_has_left_keeps_its_node(both: DlmKernel) -> None:
+def test_entry_of_a_node_that_left_cleanly_may_stay(both: DlmKernel) -> None:
     assert both.stop("F").remove_link("F", "2").start("F").has(N)
 
 
-def test_one_answer_too_many_lets_the_leave_pass(both: DlmKernel) -> None:
+def test_duplicate_answer_lets_the_next_leave_pass(both: DlmKernel) -> None:
     with pytest.raises(UnsafeCall, match="written twice") as broken:
         both.answer("F", 0)
     assert broken.value.after is not None
@@ -93,13 +93,13 @@ def test_one_answer_too_many_lets_the_leave_pass(both: DlmKernel) -> None:
     assert hung.value.after is None
 
 
-def test_an_answer_that_never_comes_is_owed(alone: DlmKernel) -> None:
+def test_unanswered_event_stays_owed(alone: DlmKernel) -> None:
     assert alone.join("F").owed == "F"
     refused = alone.join("F").answer("F", -13)
     assert (refused.owed, refused.spaces["F"].ending) == ("", True)
 
 
-def test_a_stop_after_the_answered_leave(both: DlmKernel) -> None:
+def test_stop_or_start_after_an_answered_leave_is_unsafe(both: DlmKernel) -> None:
     left = both.leave("F").answer("F", 0)
     with pytest.raises(UnsafeCall, match="control=0 comes after"):
         left.stop("F")
@@ -107,19 +107,19 @@ def test_a_stop_after_the_answered_leave(both: DlmKernel) -> None:
         left.start("F")
 
 
-def test_a_second_cluster(both: DlmKernel) -> None:
+def test_second_cluster_is_unsafe(both: DlmKernel) -> None:
     with pytest.raises(UnsafeCall, match="takes over"):
         both.make_cluster("another")
 
 
-def test_this_node_goes_while_a_lockspace_stands(both: DlmKernel) -> None:
+def test_removing_the_local_node_under_a_lockspace_is_unsafe(both: DlmKernel) -> None:
     stopped = both.stop("F")
     with pytest.raises(UnsafeCall, match="local comms entry"):
         stopped.remove_comm("1")
     assert stopped.leave("F").answer("F", 0).end("F").remove_comm("1").number == 0
 
 
-def test_a_lost_life_is_unlinked_before_its_fence(both: DlmKernel) -> None:
+def test_unlinking_a_failed_node_before_its_fence_is_unsafe(both: DlmKernel) -> None:
     lost = both.lose(N).stop("F")
     with pytest.raises(UnsafeCall, match="before it is fenced"):
         lost.remove_link("F", "2")
@@ -127,18 +127,18 @@ def test_a_lost_life_is_unlinked_before_its_fence(both: DlmKernel) -> None:
     assert "2" not in lost.fence(N).remove_link("F", "2").links["F"]
 
 
-def test_only_where_it_is_a_member_a_life_is_lost(both: DlmKernel) -> None:
+def test_node_fails_only_in_lockspaces_that_it_is_a_member_of(both: DlmKernel) -> None:
     """N has left F, and dies before A has unlinked it there: it owes nothing, and needs no fence."""
     lost = both.lose(N, frozenset({"G"})).stop("F")
     assert "2" not in lost.remove_link("F", "2").links["F"]
 
 
-def test_a_start_with_a_node_that_the_kernel_has_not(both: DlmKernel) -> None:
+def test_start_with_an_unknown_node_is_unsafe(both: DlmKernel) -> None:
     with pytest.raises(UnsafeCall, match="cannot reach"):
         link(both.stop("F"), 3).start("F")
 
 
-def test_a_start_that_runs_already_forgets_who_came_back(both: DlmKernel) -> None:
+def test_start_of_a_running_lockspace_with_new_members_is_unsafe(both: DlmKernel) -> None:
     assert both.start("F") == both
     with pytest.raises(UnsafeCall, match="on a running lockspace"):
         link(both, 3).start("F")
@@ -149,11 +149,11 @@ def test_the_last_close_of_the_monitor_stops_all(both: DlmKernel) -> None:
     assert not closed.spaces["F"].running
     with pytest.raises(OSError, match="Protocol driver not attached"):
         closed.join("G")
-    assert closed.leave("F").spaces["F"].ending, "nobody is asked"
+    assert closed.leave("F").spaces["F"].ending, "the leave should not wait for a daemon"
     assert closed.open_monitor().stop("F").start("F").spaces["F"].running
 
 
-def test_all_stop_before_one_starts() -> None:
+def test_all_survivors_must_stop_before_one_starts() -> None:
     running = Barrier().start(1).start(2).start(3)
     with pytest.raises(UnsafeCall, match="before all survivors have stopped"):
         running.stop(1).start(1)
@@ -163,14 +163,14 @@ def test_all_stop_before_one_starts() -> None:
     again = running.stop(1).stop(2).stop(3).start(1)
     with pytest.raises(UnsafeCall, match="before all survivors have stopped"):
         again.start(2).stop(1).start(1)
-    assert again.stop(3).start(2).start(3) == running, "to stop twice is to stop"
+    assert again.stop(3).start(2).start(3) == running, "a second stop changes nothing"
 
 
 def test_a_start_may_be_made_late() -> None:
     assert Barrier().start(1).start(2).stop(1).start(3).running == {2, 3}
 
 
-def test_nobody_waits_for_the_stop_of_who_is_no_member() -> None:
+def test_start_does_not_wait_for_the_stop_of_a_nonmember() -> None:
     assert Barrier().start(1).start(2).stop(1).start(1, {1}).running == {1, 2}
 
 
@@ -179,7 +179,7 @@ def test_a_joiner_has_no_journal_to_replay(alone: DlmKernel) -> None:
     assert started.lose(N).stop("F").fence(N).remove_link("F", "2").start("F").spaces["F"].running
 
 
-def test_equal_kernels_are_one_state(both: DlmKernel) -> None:
+def test_equal_kernels_compare_and_hash_equal(both: DlmKernel) -> None:
     again = both.stop("F").start("F")
     assert again == both
     assert hash(again) == hash(both)

@@ -1,4 +1,4 @@
-"""A volume's lockspace stands while the mount table shows it, wherever mount or umount is killed."""
+"""A volume's lockspace exists exactly while it is mounted, wherever mount or umount is killed."""
 
 import errno
 import os
@@ -106,7 +106,7 @@ def test_a_mount_without_a_slot_leaves_again(node: Answerer) -> None:
 
 @pytest.mark.parametrize("call", ["enter", "leave"])
 @pytest.mark.parametrize("done", [False, True])
-def test_killed_around_the_change_of_the_table(
+def test_lockspace_matches_the_mount_table_after_a_kill(
     node: Answerer, monkeypatch: pytest.MonkeyPatch, call: str, done: bool
 ) -> None:
     real = getattr(SandboxMounts, call)
