@@ -18,7 +18,7 @@ from tests.invariants.verdict import Breach, Doubt, Judge, Rule, Verdict, judged
 NUMBER_OF_LAWS = 22
 _ALL = (*ordering.RULES, *recovery.RULES, *safety.RULES, *clients.RULES, *lifecycle.RULES, *lockspaces.RULES)
 RULES: tuple[type[Rule], ...] = tuple(sorted(_ALL, key=lambda rule: rule.law))
-"""The checkers, by the number of their invariant."""
+"""The checkers, ordered by the number of their invariant."""
 
 LAWS: Mapping[int, Callable[[History], Iterator[Breach]]] = {rule.law: partial(judged, rule) for rule in RULES}
 """For each checked invariant, a function from a history to its violations."""

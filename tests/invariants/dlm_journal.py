@@ -16,7 +16,7 @@ def facts(entries: Iterable[Entry], names: Mapping[str, str]) -> Iterator[tuple[
 
     Args:
         entries: the lines that were not undone.
-        names: of the nodes, by the number that their directory is called.
+        names: the node names, by the number that names their directory.
     """
     port = SETTINGS["tcp_port"]
     for entry in entries:
@@ -29,7 +29,7 @@ def facts(entries: Iterable[Entry], names: Mapping[str, str]) -> Iterator[tuple[
 
 
 def _configured(entry: Entry, port: int) -> Iterator[Found]:
-    """A node is complete with its address: its number stands by then, and the port is the cluster's."""
+    """A node is complete once it has its address: its number is set by then, and the port is the cluster's."""
     made = entry["call"] == "mkdir"
     match entry["path"].split("/")[4:]:
         case ["comms", name]:

@@ -17,7 +17,7 @@ Value: TypeAlias = object
 
 
 class Source(StrEnum):
-    """Who says so."""
+    """Where a fact comes from."""
 
     KERNEL = "kernel"
     ENGINE = "engine"
@@ -26,7 +26,7 @@ class Source(StrEnum):
 
 
 class Kernel(StrEnum):
-    """A call on a node's tree, answered or refused; each with `errno` (0: done). The comment names the fields."""
+    """A call on a node's tree, with its `errno` (0 for success). Each comment lists the other fields."""
 
     MAKE_CLUSTER = "make_cluster"
     REMOVE_CLUSTER = "remove_cluster"
@@ -37,43 +37,43 @@ class Kernel(StrEnum):
     REMOVE_REGION = "remove_region"  # fs
     LINK = "link"  # fs, name
     UNLINK = "unlink"  # fs, name
-    POWER_OFF = "power_off"  # target (the node whose home goes; absent: its own), why
-    HELD = "held"  # name: something that is no link pins the node directory
+    POWER_OFF = "power_off"  # target (the node that is powered off; by default its own), why
+    HELD = "held"  # name: something other than a link pins the node directory
     RELEASED = "released"  # name
-    BEATS = "beats"  # fs, number: by heartbeat on disk this node's kernel holds that node for alive there
-    SILENT = "silent"  # fs, number: it does no longer
+    BEATS = "beats"  # fs, number: this node's kernel sees that node's disk heartbeat there
+    SILENT = "silent"  # fs, number: it no longer does
     # with the driver dlm
     ASK = "ask"  # fs, what (join, leave): a program waits in the kernel
     ANSWER = "answer"  # fs, result (0, or minus an errno)
     STOP = "stop"  # fs
     START = "start"  # fs
     END = "end"  # fs: the kernel has taken the lockspace down
-    STORE = "store"  # a service manager keeps what ocfs2_controld parks, for the rest of this life
+    STORE = "store"  # a service manager stores ocfs2_controld's descriptors for the rest of this boot
     CLOSE_MONITOR = "close_monitor"  # its last descriptor: every lockspace stops
-    HARM = "harm"  # why: the call before is one of which a real kernel hangs, crashes or corrupts a volume
+    HARM = "harm"  # why: the previous call would hang or crash a real kernel, or corrupt a volume
 
 
 class Engine(StrEnum):
-    """What happened to nodes, and what the engine told whom."""
+    """What happened to nodes, and what the engine delivered to them."""
 
-    BOOTED = "booted"  # number, boot, address: a new life of the node
-    DIED = "died"  # cause: the node's power is off, its life is over
+    BOOTED = "booted"  # number, boot, address: the node has booted
+    DIED = "died"  # cause: the node is powered off, and its boot has ended
     READDRESSED = "readdressed"  # number, address: the configuration has another address now
-    CONFIGURED = "configured"  # told to the node: nodes (NUMBER=ADDRESS)
-    MEMBERS = "members"  # told to the node: ring, quorate, members, joined, left
+    CONFIGURED = "configured"  # delivered to the node: nodes (NUMBER=ADDRESS)
+    MEMBERS = "members"  # delivered to the node: ring, quorate, members, joined, left
     CUT = "cut"
     HEALED = "healed"
-    PAUSED = "paused"  # the node's processes stand still
+    PAUSED = "paused"  # the node's processes are suspended
     RESUMED = "resumed"
 
 
 class Process(StrEnum):
-    """Life of a daemon's process, as others saw it (source DAEMON)."""
+    """Events of a daemon's process, as seen from outside (source DAEMON)."""
 
     STARTED = "process_started"  # daemon, pid, incarnation
     KILLED = "process_killed"  # daemon: by force, from outside
     ENDED = "process_ended"  # daemon, code: by itself
-    SIGNALLED = "process_signalled"  # daemon, signal: SIGTERM and its like, asking politely
+    SIGNALLED = "process_signalled"  # daemon, signal: SIGTERM or another signal that can be refused
 
 
 class Client(StrEnum):
@@ -92,11 +92,11 @@ class Fact:
     """One recorded fact.
 
     Attributes:
-        order: its place in the history; stories of a breach name it.
+        order: its position in the history, by which violations refer to it.
         node: name of the node it happened on, or None when it concerns all.
-        source: who says so.
+        source: where it comes from.
         kind: a value of Kernel, Engine, Process, Client or libo2cb.events.Event.
-        fields: what comes with it. Daemon lines have daemon, and where known incarnation and boot.
+        fields: its data. Log lines have daemon and, where known, incarnation and boot.
         mono: CLOCK_MONOTONIC in ns, or virtual time in ns; None where time is not recorded.
     """
 
@@ -116,7 +116,7 @@ class Fact:
         """A field as a number.
 
         Raises:
-            ValueError: the field is there and is no number.
+            ValueError: the field is present but not a number.
         """
         value = self.fields.get(name)
         if value is None or value == "":
@@ -138,7 +138,7 @@ class Fact:
 
     @property
     def done(self) -> bool:
-        """Whether a kernel call was carried out."""
+        """Whether a kernel call succeeded."""
         return not self.fields.get("errno")
 
     @property
@@ -148,7 +148,7 @@ class Fact:
 
     @property
     def daemon(self) -> str:
-        """Which of the two daemons a line is of."""
+        """Which daemon logged the line."""
         return self.text("daemon")
 
     def __str__(self) -> str:
@@ -163,7 +163,7 @@ class History:
 
     Attributes:
         facts: the facts; `order` ascends.
-        at_rest: whether the run was let come to rest at the end, so that "sometime" is due.
+        at_rest: whether the cluster settled at the end, so that what must hold eventually can be checked.
         owner: the uid that counts as root: 0, or in a sandbox the uid of its owner.
         problems: what the loader could not read, in sentences.
     """
@@ -203,7 +203,7 @@ class HistoryBuilder:
         return self.add(node, Source.KERNEL, kind, **fields)
 
     def engine(self, node: str | None, kind: Engine, **fields: Value) -> Fact:
-        """What happened to a node or was told to it."""
+        """Add what happened to a node, or was delivered to it."""
         return self.add(node, Source.ENGINE, kind, **fields)
 
     def process(self, node: str, daemon: str, kind: Process, **fields: Value) -> Fact:
@@ -215,7 +215,7 @@ class HistoryBuilder:
         return self.add(node, Source.DAEMON, event, daemon=daemon, **fields)
 
     def log(self, node: str, daemon: str, line: Log, **stamp: Value) -> Fact:
-        """A line as a pure mind says it; stamp is what the shell adds (boot, incarnation)."""
+        """Add a log entry of a controller. `stamp` has the fields that the runtime adds (boot, incarnation)."""
         return self.add(node, Source.DAEMON, line.event, **{"daemon": daemon, **stamp, **dict(line.fields)})
 
     def client(self, node: str, kind: Client, fs: str, mount_point: str = "/mnt") -> Fact:

@@ -1,4 +1,4 @@
-"""Reads the history of a sandbox home: DIR/hub.jsonl and DIR/NODE/log/*.jsonl, merged by CLOCK_MONOTONIC.
+"""Reads the history of a sandbox directory: DIR/hub.jsonl and DIR/NODE/log/*.jsonl, merged by CLOCK_MONOTONIC.
 
     hub.jsonl                       the hub's history (libo2cb/sandbox/history.py)
     NODE/log/kernel.jsonl           the kernel's journal (libo2cb/sandbox/kernel/journal.py)
@@ -7,8 +7,8 @@
     NODE/log/ocfs2_controld.jsonl
     NODE/log/mounts.jsonl           changes of the mount table: mono, call (mount, umount, clear), uuid, mount_point
 
-Where there is no mounts.jsonl, MOUNT_SEEN and MOUNT_GONE of the log stand in for it: what the daemon saw, a moment
-later. A whole file that is missing, and lines that are no JSON, are told as problems and never pass silently.
+Without mounts.jsonl, the log's MOUNT_SEEN and MOUNT_GONE are used, which come a moment later. Missing files and invalid
+lines are reported as problems, and never ignored.
 """
 
 import json
@@ -31,7 +31,7 @@ _EVENTS = frozenset(str(event) for event in Event)
 
 @dataclass(slots=True)
 class _Home:
-    """What is found in one home while it is read."""
+    """What has been read from one sandbox directory."""
 
     rows: list[Row] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
@@ -39,7 +39,7 @@ class _Home:
     addresses: dict[str, set[str]] = field(default_factory=dict)
 
     def lines(self, path: Path, clock: str = "mono") -> Iterator[Line]:
-        """The JSON lines of a file; what is none is a problem, but for a last line cut short by a kill."""
+        """The JSON lines of a file. An invalid line is a problem, unless it is a last one that a kill cut short."""
         try:
             text = path.read_bytes()
         except FileNotFoundError:
@@ -59,11 +59,11 @@ class _Home:
 
 
 def load(directory: Path, *, at_rest: bool = False) -> History:
-    """The history of a sandbox home.
+    """Load the history of a sandbox.
 
     Args:
-        directory: the home, as `o2cb_sandbox up` made it.
-        at_rest: whether it had come to rest when it was recorded.
+        directory: as `o2cb_sandbox up` created it.
+        at_rest: whether the cluster had settled when it was recorded.
 
     Raises:
         FileNotFoundError: there is no node's log below the directory.
@@ -125,7 +125,7 @@ def _kernel(home: _Home, node: str, path: Path) -> None:
 
 
 def kernel_fact(entry: journal.Entry) -> tuple[Kernel | Engine, dict[str, Value]] | None:
-    """What a line of the kernel's journal is to the judges; None for what concerns none of them."""
+    """Convert a line of the kernel's journal to a fact; None if no checker needs it."""
     names = [name for name in str(entry.get("path", "")).split("/") if name]
     errno = entry.get("errno", 0)
     match str(entry.get("call")), names:
@@ -174,7 +174,7 @@ def _mounts(home: _Home, node: str, path: Path) -> None:
             home.rows.append((mono, node, Source.CLIENT, Client.MOUNTED, fields))
         gone_now = {fs: seen.pop(fs, set())} if event == Event.MOUNT_GONE else {}
         if event == Event.STARTING and fields.get("daemon") == OCFS2:
-            gone_now, seen = seen, {}  # its successor sees anew what is still mounted
+            gone_now, seen = seen, {}  # its successor reports the remaining mounts again
         for uuid, where in gone_now.items():
             for point in sorted(where):
                 home.rows.append((mono, node, Source.CLIENT, Client.UNMOUNTED, {"fs": uuid, "mount_point": point}))
@@ -206,9 +206,9 @@ def _hub(home: _Home, path: Path) -> None:
 
 
 def _hub_kind(op: str, fields: Line) -> tuple[Source, str]:
-    """What an operation of the hub is to the judges; others pass as they are, and no judge hears them.
+    """Convert a hub operation to a source and kind. Others are kept under their own name, and ignored.
 
-    `power_off` is not yet the end of a life: its processes may write for a moment longer. `dead` is.
+    A boot ends with `dead`, and not with `power_off`, after which its processes may write for a moment longer.
     """
     match op:
         case "dead":
@@ -226,14 +226,14 @@ def _hub_kind(op: str, fields: Line) -> tuple[Source, str]:
 
 
 def _born(home: _Home) -> tuple[Fact, ...]:
-    """The facts in order; a boot that the kernel's journal tells gets the number and the address that others tell."""
+    """The facts in order. A boot from the kernel's journal gets its number and address from other sources."""
     rows: list[Row] = []
     for mono, node, source, kind, said in home.rows:
         fields = said
         if kind == Engine.BOOTED and node is not None and "number" not in fields:
             fields = {**fields, "number": home.numbers.get(node, 0)}
             addresses = home.addresses.get(node, set())
-            if len(addresses) == 1:  # of several, nobody here knows which life had which
+            if len(addresses) == 1:  # with several, it is unknown which boot had which
                 fields = {"address": next(iter(addresses)), **fields}
         rows.append((mono, node, source, kind, fields))
     return ordered(rows)

@@ -41,14 +41,14 @@ class ObservedNode(Protocol):
         """Whether it has the filesystem of this UUID mounted."""
 
     def linked(self, fs: str) -> Mapping[int, str]:
-        """The numbers that it links there, each with the address that it has for it."""
+        """The node numbers that it links for this filesystem, each with its address."""
 
 
 SomeNode = TypeVar("SomeNode", bound=ObservedNode)
 
 
 def unfit(node: ObservedNode, it: ObservedEntry | None) -> str:
-    """Invariant 2: what is wrong with a directory that this node links; empty when nothing is."""
+    """Invariant 2: what is wrong with a directory that this node links; empty if nothing is."""
     if it is None:
         return "does not stand"
     if not it.complete:

@@ -21,13 +21,13 @@ class Directory:
 
     @property
     def complete(self) -> bool:
-        """Whether every attribute that makes an identity is set."""
+        """Whether all attributes of its identity are set."""
         return self.number != 0 and self.port != 0 and self.address != UNSET_ADDRESS
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A link that stands: where it was made, and for which life if one knows."""
+    """An existing link: where in the history it was made, and for which boot if that is known."""
 
     order: int
     number: int
@@ -36,7 +36,7 @@ class Link:
 
 @dataclass(slots=True)
 class Lockspace:
-    """A lockspace in a kernel: the event that waits (join, leave or none), and the links that its last START read."""
+    """A lockspace in a kernel: its pending event (join, leave or none), and the links that its last START read."""
 
     waits: str = ""
     asked: int = -1
@@ -56,7 +56,7 @@ class Told:
 
 @dataclass(slots=True)
 class Daemon:
-    """One incarnation of a daemon, from its own log and what others saw of its process."""
+    """One run of a daemon, from its own log and from outside observations of its process."""
 
     order: int
     incarnation: str = ""
@@ -74,7 +74,7 @@ class Daemon:
 
 @dataclass(slots=True)
 class Group:
-    """A group as the present ocfs2_controld of a node has logged it."""
+    """A group as the node's current ocfs2_controld has logged it."""
 
     running: bool = False
     start: str = ""
@@ -110,7 +110,7 @@ class Node:
     told: Told | None = None
 
     def is_configured(self, name: str) -> bool:
-        """Whether what stands under this name is in the engine's configuration, by number and address."""
+        """Whether the entry of this name is in the engine's configuration, by number and address."""
         it = self.tree.get(name)
         return it is not None and bool(it.number) and self.configured.get(it.number) == it.address
 
@@ -120,7 +120,7 @@ class Node:
         return any(daemon.dlm for daemon in self.daemons.values())
 
     def lockspace_call(self, fact: Fact) -> None:
-        """Go on by a fact of LOCKSPACE_CALLS."""
+        """Apply a fact of LOCKSPACE_CALLS."""
         if not fact.done:
             return
         space = self.lockspaces.get(fact.fs, Lockspace())
@@ -141,12 +141,12 @@ class Node:
 
     @property
     def dead(self) -> bool:
-        """Whether its last known life is over."""
+        """Whether its last known boot has ended."""
         return self.life is None and bool(self.lives)
 
     @property
     def in_use(self) -> bool:
-        """Whether a filesystem is mounted here, or a region stands."""
+        """Whether a filesystem is mounted here, or a region exists."""
         return bool(self.regions) or bool(self.mounts)
 
     def writes(self, fs: str) -> bool:
@@ -154,7 +154,7 @@ class Node:
         return fs in self.mounts
 
     def linked(self, fs: str) -> dict[int, str]:
-        """The numbers that it links there, each with the address that it has for it."""
+        """The node numbers that it links for this filesystem, each with its address."""
         links = self.regions.get(fs, {})
         return {link.number: self.tree.get(name, Directory()).address for name, link in links.items()}
 
@@ -163,6 +163,6 @@ class Node:
         return next((name for name, d in self.tree.items() if d.number == number), None)
 
     def daemon_up(self, daemon: str) -> Daemon | None:
-        """The daemon's present incarnation, if its process lives."""
+        """The daemon's current run, if its process is alive."""
         it = self.daemons.get(daemon)
         return it if it is not None and it.up else None

@@ -19,7 +19,7 @@ class Breach:
     Attributes:
         law: the invariant's number.
         story: `order` of the facts that show it, ascending.
-        sentence: what was done, by whom, against what.
+        sentence: a description of the violation.
     """
 
     law: int
@@ -85,7 +85,7 @@ class Rule(ABC):
         return Doubt(self.breach(sentence, *story), node, daemon)
 
     def breach(self, sentence: str, *story: int) -> Breach:
-        """A breach of this law; orders below zero (not recorded) are left out of the story."""
+        """A violation of this invariant. Negative positions, which were not recorded, are left out."""
         return Breach(self.law, tuple(sorted({order for order in story if order >= 0})), sentence)
 
 
@@ -94,7 +94,7 @@ class Judge:
     """Runs checkers fact by fact, as the simulation does after each step.
 
     Attributes:
-        rules: the classes of the laws to judge.
+        rules: the checkers' classes.
         owner: the uid that counts as root.
     """
 
@@ -117,7 +117,7 @@ class Judge:
         """Process the next fact, and return the violations that it completes.
 
         Raises:
-            ValueError: a field of the fact is not what its kind says.
+            ValueError: a field of the fact does not fit its kind.
         """
         found: list[Breach] = []
         if self.world.silenced(fact):
@@ -142,7 +142,7 @@ class Judge:
         return found + [breach for rule in self._bench for breach in rule.at_rest()]
 
     def _incarnation(self, node: str, daemon: str) -> int:
-        """Where the daemon's present incarnation began; below zero when it is not up."""
+        """The position at which the daemon's current run began; negative if it is not running."""
         it = self.world.node(node).daemon_up(daemon)
         return it.order if it else -1
 
@@ -152,7 +152,7 @@ class Judge:
 
 
 def judged(rule: type[Rule], history: History) -> Iterator[Breach]:
-    """All breaches of one law in a history."""
+    """All violations of one invariant in a history."""
     judge = Judge((rule,), history.owner)
     for fact in history:
         yield from judge.feed(fact)

@@ -1,10 +1,10 @@
 """The state of the cluster at one place in a history, replayed from its facts.
 
-What is taken from whom:
-    trees, links, mounts and lives  from the kernel's journal, the mount table and the engine: these are complete
-    groups, quorum as told          from the daemons' logs; a killed daemon may owe its last line, so all that is known
-                                    from the log of an incarnation is void as soon as that incarnation is over
-    a node whose life is over       says nothing more: facts of it that arrive late change nothing and are not judged
+The sources:
+    trees, links, mounts and boots  from the kernel's journal, the mount table and the engine, which are complete
+    groups, delivered quorum        from the daemons' logs; a killed daemon may have lost its last line, so all that
+                                    comes from the log of a run is discarded when that run ends
+    a node whose boot has ended     its late facts change nothing, and are not checked
 """
 
 from collections.abc import Callable
@@ -22,7 +22,7 @@ Step = Callable[[Node, Fact], None]
 
 
 class World:
-    """All nodes, and what is known of lives."""
+    """All nodes, and what is known of their boots."""
 
     def __init__(self, owner: int = 0) -> None:
         self.owner = owner
@@ -94,10 +94,10 @@ class World:
         return found
 
     def life(self, text: str) -> Life:
-        """The life that "NUMBER/BOOTID" names; the boot id may be cut as str(Life) cuts it.
+        """Parse "NUMBER/BOOTID". The boot id may be shortened as str(Life) does.
 
         Raises:
-            ValueError: the text names no life.
+            ValueError: the text does not name a boot.
         """
         number, slash, boot = text.partition("/")
         if not slash or not number.isdigit():
@@ -106,22 +106,22 @@ class World:
         return self._known.get(said, said)
 
     def lives(self, fact: Fact, name: str) -> frozenset[Life]:
-        """A field that lists lives."""
+        """A field that lists boots."""
         return frozenset(self.life(text) for text in fact.texts(name))
 
     def alive(self, life: Life) -> Node | None:
-        """The node that lives this life now."""
+        """The node that is running this boot."""
         node = self.by_number.get(life.node)
         return node if node is not None and node.life == life else None
 
     def over(self, life: Life) -> bool:
-        """Whether the engine's history shows that this life is over; true of an unknown life when its node is off."""
+        """Whether the engine's history shows that this boot has ended. An unknown boot has, if its node is off."""
         if life in self.died:
             return True
         return life.unknown and ((node := self.by_number.get(life.node)) is None or node.life is None)
 
     def silenced(self, fact: Fact) -> bool:
-        """Whether the fact is a late one, of a node whose life is over."""
+        """Whether the fact comes from a boot that has already ended."""
         if fact.node is None or fact.source is Source.ENGINE:
             return False
         node = self.nodes.get(fact.node)
@@ -133,7 +133,7 @@ class World:
         return self._known.get(Life(node.number, boot)) in self.died
 
     def apply(self, fact: Fact) -> None:
-        """Go on by one fact."""
+        """Apply one fact."""
         if fact.node is None or self.silenced(fact):
             return
         node = self.node(fact.node)
@@ -164,7 +164,7 @@ class World:
                 it.port = int(value)
             case "local":
                 it.local = value not in ("", "0")
-        # A reload may overtake the mkdir that it makes needless: what stands then is to go, as if it had left just now.
+        # A reload may overtake a mkdir and make it obsolete. The entry is then treated as if it had just left.
         if it.complete and node.configured and not node.is_configured(fact.text("name")):
             node.departed.add(fact.text("name"))
 
@@ -217,7 +217,7 @@ class World:
     def _configured(self, node: Node, fact: Fact) -> None:
         pairs = (text.split("=", 1) for text in fact.texts("nodes"))
         node.configured = {int(number): address for number, address in pairs}
-        # An rmdir may be under way while the node comes back into the configuration: nobody can stop that.
+        # The node may return to the configuration while its rmdir is in progress, which cannot be cancelled.
         node.departed |= {name for name in node.tree if not node.is_configured(name)}
 
     def _booted(self, node: Node, fact: Fact) -> None:
@@ -303,7 +303,7 @@ class World:
             self._new(node, fact)
         elif said:
             now.incarnation = said
-            now.up = True  # a connection that ended was taken for the end of the process
+            now.up = True  # a closed connection was mistaken for the process's exit
 
     def _new(self, node: Node, fact: Fact) -> Daemon:
         it = node.daemons[fact.daemon] = Daemon(fact.order, fact.text("incarnation"))
@@ -367,7 +367,7 @@ class World:
         daemon, number = node.daemons[fact.daemon], fact.number("number")
         daemon.queued.discard(number)
         name = node.named(number)
-        # Made or kept, and wanted by then: no rmdir of it was handed out. Made unwanted: its rmdir comes next.
+        # If it is wanted when it is created or kept, no rmdir is pending. Otherwise its rmdir comes next.
         if name is not None and node.is_configured(name) and daemon.wanted.get(number) == node.tree[name].address:
             node.departed.discard(name)
 

@@ -1,4 +1,4 @@
-"""Labs for the tests, judged after each: no law may have been broken, whatever the test looked at."""
+"""Labs for the tests. All invariants are checked after each test, whatever the test itself asserts."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -14,7 +14,7 @@ Up = Callable[..., Lab]
 
 @pytest.fixture
 def up(request: pytest.FixtureRequest) -> Iterator[Up]:
-    """Makes a lab: `up(nodes, settings, daemons=...)`. Judged at the end of the test, then closed."""
+    """A factory for labs: `up(nodes, settings, daemons=...)`. Each is checked and closed after the test."""
     labs: list[Lab] = []
     with ExitStack() as stack:
 

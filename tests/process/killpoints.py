@@ -1,12 +1,12 @@
 """kill -9 of a real daemon before each of its system calls that touch kernel tree, locks or sockets.
 
-    python -m tests.process.killpoints --list                 the sites of all scenes
-    python -m tests.process.killpoints --scene death          one kill for each site of a scene
+    python -m tests.process.killpoints --list                 the call sites of all scenarios
+    python -m tests.process.killpoints --scene death          one kill for each site of a scenario
     python -m tests.process.killpoints --site "flock run/"    only sites whose line in the list has this text
-    python -m tests.process.killpoints --all                  also for each path and each count behind a site
+    python -m tests.process.killpoints --all                  also for each path and each count of a site
 
-A scene is recorded first, twice; a site is a call that both recordings have. Then for each site: the scene again with
-the kill, the daemon's restart, rest, and the judges.
+A scenario is first recorded twice; a site is a call that occurs in both recordings. For each site the scenario is then
+run with the kill, the daemon is restarted, the cluster settles, and the invariants are checked.
 """
 
 import argparse
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from libo2cb.status.schema_groups import Lost
 
 PATIENT: Final = 4 * DEADLINE
-"""Seconds for a scene under strace: a program that starts under it, such as a fence command, takes far longer."""
+"""Seconds for a scenario under strace, which greatly slows down programs such as a fence command."""
 TRIES: Final = 3
-"""A site that is chosen by count may be missed, where calls came in another order: then it is tried again."""
+"""Attempts for each site. One that is chosen by count can be missed if calls come in another order."""
 
 
 class MissedError(AssertionError):
@@ -45,8 +45,8 @@ class Kill:
 
     Attributes:
         site: where the daemon died.
-        tries: how many it took.
-        seconds: of the last, all told.
+        tries: the number of attempts.
+        seconds: the duration of the last attempt.
     """
 
     site: Site
@@ -55,11 +55,11 @@ class Kill:
 
 
 class Range:
-    """A lab of two nodes in which one scene is run again and again.
+    """A lab of two nodes in which one scenario is run repeatedly.
 
     Args:
-        lab: it.
-        scene: what goes on.
+        lab: the cluster.
+        scene: the scenario.
     """
 
     def __init__(self, lab: Lab, scene: Scene) -> None:
@@ -71,7 +71,7 @@ class Range:
     @classmethod
     @contextmanager
     def open(cls, scene: Scene) -> Iterator["Range"]:
-        """With a lab of its own; at the end its daemons are all alive, and the laws kept."""
+        """Open it with its own lab. At the end all daemons must be alive, and all invariants must hold."""
         with Lab.up(2, scene.settings) as lab:
             it = cls(lab, scene)
             yield it
@@ -79,7 +79,7 @@ class Range:
             assert not broken, broken
 
     def record(self, *, each: bool = False) -> list[Shot]:
-        """How to hit each site: those that come in both of two recordings, in the order of the first."""
+        """Record twice, and return how to hit each site that occurs in both, in the order of the first."""
         first, second = (self._recording(each=each) for _ in range(2))
         return [shot for shot in first if shot in set(second)]
 
@@ -105,11 +105,11 @@ class Range:
         ]
 
     def kill(self, shot: Shot, tries: int = TRIES) -> Kill:
-        """Kill at a site, restart, judge.
+        """Kill at a site, restart the daemon, and check the invariants.
 
         Raises:
             MissedError: the daemon was never killed there.
-            AssertionError: what came after was wrong; the text names the site.
+            AssertionError: the recovery was wrong; the text names the site.
         """
         for tried in range(1, tries + 1):
             start = time.monotonic()
@@ -124,7 +124,7 @@ class Range:
         raise MissedError(f"not killed before {shot.site}, but before {', '.join(map(str, died)) or 'nothing'}")
 
     def _once(self, shot: Shot) -> list[Site]:
-        """Run the scene with a kill; the sites where the daemon died (threads die together), none if it lives."""
+        """Run the scenario with a kill. Return the sites at which the daemon's threads died; none if it survived."""
         stage, daemon = self._stage(), shot.site.daemon
         victim = self.n1.process(daemon)
         places = Places.of(self.n1, daemon, stage.volume)
@@ -138,7 +138,7 @@ class Range:
                 strace.stop()
             else:
                 strace.ended()
-        # Killed at the last moment, while strace let go: then where is not told, and this was no kill at the site.
+        # If it was killed while strace detached, the place is unknown, and the kill does not count.
         if not self._goes_on(daemon):
             died = [Site(self.scene.name, daemon, c.name, c.about) for c in killed_at(strace.lines(), places)]
             self.n1.start(daemon)
@@ -148,7 +148,7 @@ class Range:
         return died
 
     def _goes_on(self, daemon: Daemon) -> bool:
-        """Whether a daemon lives, and has done all that it was about to do: it answers what it is asked after that."""
+        """Whether a daemon is alive and has finished its pending work, which it shows by answering a new request."""
         victim, ask = self.n1.process(daemon), self.n1.o2cb if daemon == O2CB else self.n1.ocfs2
 
         def is_known() -> bool:
@@ -158,7 +158,7 @@ class Range:
         return victim.alive()
 
     def _stage(self) -> Stage:
-        """Everything is up and rests; the scene's stage is set."""
+        """Let the cluster settle, and prepare the scenario."""
         number = next(self._runs)
         stage = Stage(self.lab, self.lab.volume(f"v{number}"), f"10.0.{1 + number // 250}.{1 + number % 250}")
         self.scene.before(stage)
@@ -166,7 +166,7 @@ class Range:
         return stage
 
     def _rests(self, stage: Stage) -> None:
-        """The cluster comes to rest, in a state that agrees with itself; no law was broken on the way."""
+        """Wait until the cluster settles in a consistent state, and check the invariants."""
         for tool in stage.tools:
             tool.wait()
         for node in self._on():
@@ -181,7 +181,7 @@ class Range:
         assert not broken, broken
 
     def _fence(self) -> None:
-        """Where an operator fences: say of each node that is off, and is waited for, that it is."""
+        """With manual fencing, acknowledge each node that is off and waited for."""
         if self.scene.settings.fencing != "manual":
             self.n1.until_ocfs2("nobody is unfenced", lambda r: not r.unfenced)
             return
@@ -189,14 +189,14 @@ class Range:
             self.n1.fenced(name)
 
     def _new_client(self, stage: Stage) -> None:
-        """A client that comes now can mount, and unmount."""
+        """Check that a new client can mount and unmount."""
         fresh = self.lab.volume(f"{stage.volume.label}b")
         self.n1.mount(fresh, "/fresh")
         self.n1.group(fresh, members=["n1"], links=[1], mount_points=["/fresh"])
         self.n1.umount("/fresh")
 
     def _reset(self, stage: Stage) -> None:
-        """Everything on, nothing mounted."""
+        """Power all nodes on, and unmount everything."""
         if not self.lab.is_on("n2"):
             self.lab.power_on("n2")
             self.lab["n2"].ready()
@@ -217,12 +217,12 @@ def _waits(node: Node) -> list["Lost"]:
 
 
 def _is_consistent(node: Node, on: dict[str, str]) -> None:
-    """The kernel's view beside the daemon's: mounts, regions, links, nodes. `on`: addresses of those who are on."""
+    """Compare the daemon's mounts, regions, links and nodes with the kernel's. `on`: the running nodes' addresses."""
     node.until_ocfs2("its running groups are what it mounts, and its regions", lambda r: _agrees(node, r))
     until(f"{node.name}'s tree is {on}", lambda: node.addresses() == on)
     for region in _regions(node):
         dead = {e.name for e in region.iterdir() if e.is_symlink()} - set(on)
-        assert not dead, f"{node.name} links {dead}, who are off"
+        assert not dead, f"{node.name} links {dead}, which are off"
 
 
 def _regions(node: Node) -> list[Path]:
@@ -231,7 +231,7 @@ def _regions(node: Node) -> list[Path]:
 
 
 def _agrees(node: Node, report: "Ocfs2Report") -> bool:
-    """Whether mount table, running groups and regions are of the same filesystems."""
+    """Whether the mount table, the running groups and the regions have the same filesystems."""
     mounted = {mount.uuid for mount in node.mounts.entries()}
     running = {group.fs for group in report.groups if group.here and group.state == "running"}
     here = {group.fs for group in report.groups if group.here}
@@ -239,16 +239,16 @@ def _agrees(node: Node, report: "Ocfs2Report") -> bool:
 
 
 def share(all_shots: Iterable[Shot], size: int) -> list[Shot]:
-    """So many of them, by a hash of the site: the same ones on each machine and in each run."""
+    """A sample of this size, chosen by a hash of the site, so that it is the same in every run."""
     by_hash = sorted(all_shots, key=lambda shot: hashlib.sha256(str(shot.site).encode()).digest())
     return sorted(by_hash[:size], key=lambda shot: shot.site)
 
 
 def run(scene: Scene, size: int | None, *, each: bool = False) -> tuple[list[Kill], int]:
-    """Kill at a share of a scene's sites (None: at all). The kills, and how many there were to make.
+    """Kill at a sample of a scenario's sites (None: at all). Return the kills, and the number of sites.
 
     Raises:
-        AssertionError: one of them was not survived as it should be, or missed.
+        AssertionError: a kill was missed, or the recovery from it was wrong.
     """
     with Range.open(scene) as it:
         found = it.record(each=each)
@@ -270,7 +270,7 @@ def _list(scenes: Iterable[Scene], *, each: bool) -> None:
 
 
 def _kill(scenes: Iterable[Scene], *, each: bool, size: int | None, only: str) -> int:
-    """Kill at all of them; how many failed. After a failure the scene goes on in a new lab."""
+    """Kill at all chosen sites, and return the number of failures. Each failure is followed by a new lab."""
     failed = made = 0
     for scene in scenes:
         left: list[Shot] | None = None
@@ -297,7 +297,7 @@ def _kill(scenes: Iterable[Scene], *, each: bool, size: int | None, only: str) -
 
 
 def main() -> int:
-    """The command."""
+    """Run the command."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.process.killpoints", description=(__doc__ or "").split("\n")[0]
     )

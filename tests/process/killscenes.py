@@ -1,7 +1,7 @@
-"""The scenes in which a daemon of n1 is killed: what comes before, what begins, and how one sees that it is over.
+"""The scenarios in which a daemon of n1 is killed: their setup, their action, and how their end is detected.
 
-Whether a scene is over is read from logs, mount table and commands, never from a report of n1: to be asked for a report
-is a call on a socket as well, and would be counted among those of the scene.
+The end is detected from logs, the mount table and commands, never from a report of n1: a report request is a socket
+call too, and would be counted among those of the scenario.
 """
 
 from collections.abc import Callable
@@ -13,21 +13,23 @@ from tests.process.lab import O2CB, OCFS2, Lab, Tool, Volume
 
 MANUAL: Final = NodeSettings(fencing="manual")
 COMMAND: Final = NodeSettings(join_delay=0.5)
-"""A restarted daemon knows nothing of a fence; a short delay has it fence a node that is off without a long wait. All
-engines are up before the first daemon is, so a node that starts is never taken for one that is away."""
+"""A restarted daemon may not know of a fence; with a short delay it soon fences a node that is off.
+
+All engines are up before the first daemon, so a starting node is never taken for an absent one.
+"""
 
 POINT: Final = "/vm"
 
 
 @dataclass(slots=True)
 class Stage:
-    """One run of a scene.
+    """One run of a scenario.
 
     Attributes:
-        lab: where.
-        volume: of this run only.
-        address: a new one, for a node that comes back.
-        tools: commands that were begun.
+        lab: the cluster.
+        volume: used only in this run.
+        address: a new address for a returning node.
+        tools: the commands that were started.
     """
 
     lab: Lab
@@ -36,7 +38,7 @@ class Stage:
     tools: list[Tool] = field(default_factory=list)
 
     def mount(self, *names: str) -> None:
-        """Mount, and wait until the group rests."""
+        """Mount, and wait until the group has settled."""
         for name in names:
             self.lab[name].mount(self.volume, POINT)
         self.lab[names[0]].group(self.volume, members=sorted(names), links=[int(n[1:]) for n in sorted(names)])
@@ -47,28 +49,28 @@ class Stage:
         return all(tool.ended() for tool in self.tools)
 
     def logged(self, event: str, **fields: object) -> bool:
-        """Whether n1's ocfs2_controld has logged this in this scene."""
+        """Whether n1's ocfs2_controld has logged this in this run."""
         return bool(self.lab["n1"].lines(OCFS2, event, fs=self.volume.uuid, **fields))
 
     def closed(self, number: int) -> bool:
-        """Whether n1 has given back its lock of a node."""
+        """Whether n1 has released its lock on a node."""
         return bool(self.lab["n1"].lines(OCFS2, "lock_closed", number=number))
 
     def finished(self, members: int) -> bool:
-        """Whether n1 has finished a START with so many members."""
+        """Whether n1 has finished a START with this many members."""
         return any(len(line["members"]) == members for line in self.lab["n1"].lines(OCFS2, "group_finished"))
 
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """What goes on while a daemon of n1 is killed.
+    """A scenario during which a daemon of n1 is killed.
 
     Attributes:
-        name: for people, and part of each site.
+        name: for display, and part of each site.
         settings: of the lab that it needs.
         before: what happens before strace is attached.
-        begin: what the scene is; returns without waiting for n1.
-        over: whether all has happened, where nobody was killed.
+        begin: starts the scenario, without waiting for n1.
+        over: whether the scenario is complete, in a run without a kill.
     """
 
     name: str
@@ -95,7 +97,7 @@ def _off(stage: Stage) -> None:
 
 
 def _dies_and_waits(stage: Stage) -> None:
-    """n2 dies under its mount, and nobody says yet that it is off: its change is queued, its link stands."""
+    """n2 dies while mounted and is not acknowledged yet, so its change is queued and its link remains."""
     n1 = stage.lab["n1"]
     stage.mount("n1", "n2")
     n1.mark()
@@ -156,5 +158,6 @@ SCENES: Final = (
     Scene("death", COMMAND, lambda s: s.mount("n1", "n2"), _off, _recovered),
     Scene("return", MANUAL, _dies_and_waits, _returns, _is_new),
 )
-"""By story: the first mount, a mount where another has it, another's mount, unmount beside another, another's unmount,
-another's death under its mount, and its return with a new address while its link still stands."""
+"""A first mount, a second mount, a peer's mount, an unmount beside a peer, a peer's unmount, the failure of a mounted
+peer, and its return with a new address while it is still linked.
+"""

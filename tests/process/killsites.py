@@ -1,9 +1,9 @@
-"""Call sites of a running daemon, as strace sees them, and strace with a kill before one of them.
+"""Finds the call sites of a running daemon with strace, and kills it before one of them.
 
-A site is a system call, what it is about with its numbers folded, and the scene. What it is about: a path below the
-node's home, or a socket by its role and, for what is sent, the first word. Before a site of a path the kill is chosen
-by that path (`-P`), at the first call that any thread makes; before one of a socket that stands before the scene, by
-the socket's inode, which -P takes as well; before one of a connection made during the scene, by the count of the call.
+A site is a system call, its subject with numbers normalized, and the scenario. The subject is a path in the node's
+directory, or a socket's role and, for a send, the first word. A kill at a path is selected by that path (`-P`), at the
+first call of any thread. A socket that existed before the scenario is selected by its inode, which -P also accepts. A
+connection made during the scenario is selected by the count of the call.
 
 strace counts an injection for each thread and each name of a call, and does not execute the call that it kills at.
 """
@@ -28,11 +28,11 @@ PATH_CALLS: Final = (
     *("openat", "read", "pread64", "write", "ftruncate", "close", "flock", "fcntl", "getdents64", "newfstatat"),
     *("readlink", "mkdir", "rmdir", "rename", "symlink", "unlink", "unlinkat", "utimensat"),
 )
-"""lseek, and ioctl for a terminal, are left out: they neither change nor learn anything outside of the process."""
+"""lseek and terminal ioctls are left out: they neither change nor read anything outside the process."""
 SOCKET_CALLS: Final = ("accept4", "getsockopt", "sendto", "sendmsg", "recvfrom", "recvmsg", "close")
 _TRACED: Final = ",".join(dict.fromkeys((*PATH_CALLS, *SOCKET_CALLS, "execve")))
 _WATCHED: Final = re.compile(r"kernel/|mounts/|log/kernel\.jsonl$|run/.*\.lock$")
-"""Below the node's home: the kernel's tree with its lock and journal, the mount table, the node locks."""
+"""In the node's directory: the kernel's tree with its lock and journal, the mount table, the node locks."""
 
 _ENTRY: Final = re.compile(r"^(\d+) +([a-z0-9_]+)\((.*)$")
 _DESCRIPTOR: Final = re.compile(r"^(?:\d+)<([^>]*)>")
@@ -42,7 +42,7 @@ _SOCKET: Final = re.compile(r"^socket:\[\d+\]$")
 _KILLED: Final = re.compile(r"^(\d+) +\+\+\+ killed by SIGKILL")
 _UUID: Final = re.compile(r"[0-9A-F]{32}")
 PATIENCE: Final = 2.0
-"""Seconds for strace to let go of a daemon. To end it too early does no harm: its output is written line by line."""
+"""Seconds for strace to detach. Killing it too early is harmless, because it writes its output line by line."""
 _SYS_PIDFD_GETFD: Final = 438
 _SO_ACCEPTCONN: Final = 30
 
@@ -52,10 +52,10 @@ class Site:
     """Where a daemon can be killed.
 
     Attributes:
-        scene: what goes on.
+        scene: the scenario's name.
         daemon: which one is killed.
         call: the system call.
-        about: what it is about, numbers folded.
+        about: its subject, with numbers normalized.
     """
 
     scene: str
@@ -72,9 +72,9 @@ class Shot:
     """How a site is hit.
 
     Attributes:
-        site: which one.
+        site: the target.
         path: the path with {home} and {fs} for -P; or a socket's role; "" where the count alone decides.
-        when: at the how-manieth such call of a thread.
+        when: the ordinal of the call among a thread's matching calls.
     """
 
     site: Site
@@ -84,14 +84,14 @@ class Shot:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One call as it was begun.
+    """The start of one system call.
 
     Attributes:
-        thread: by which thread.
+        thread: the calling thread.
         name: of the call.
-        path: what -P takes for it, with {home} and {fs}; "" for a connection made during the scene.
-        about: what it is about, numbers folded.
-        nth: the how-manieth call of this name its thread made, wherever it went.
+        path: the argument for -P, with {home} and {fs}; "" for a connection made during the scenario.
+        about: its subject, with numbers normalized.
+        nth: its ordinal among the thread's calls of this name, on any subject.
     """
 
     thread: int
@@ -103,12 +103,12 @@ class Call:
 
 @dataclass(slots=True)
 class Places:
-    """What the paths and sockets of one run are called in all runs.
+    """Maps the paths and sockets of one run to names that are the same in all runs.
 
     Attributes:
-        home: of the node.
-        fs: the scene's volume.
-        sockets: roles of the sockets that stood before the scene, by "socket:[INODE]".
+        home: the node's directory.
+        fs: the scenario's volume.
+        sockets: the roles of the sockets that existed before the scenario, by "socket:[INODE]".
     """
 
     home: Path
@@ -117,15 +117,15 @@ class Places:
 
     @classmethod
     def of(cls, node: Node, daemon: Daemon, volume: Volume) -> "Places":
-        """As they are now."""
+        """Read the current ones."""
         return cls(node.home.root, volume.uuid, dict(_roles(node.process(daemon).pid)))
 
     def call(self, thread: int, name: str, arguments: str, nth: int = 0) -> Call | None:
-        """A line of strace; None for what is none of ours."""
+        """Parse a line of strace; None if the call is of no interest."""
         at = _DESCRIPTOR.match(arguments)
         if at and _SOCKET.match(at[1]):
             role = self.sockets.get(at[1], "connection")
-            # Closes are too many for a count to choose one.
+            # There are too many closes to select one by count.
             if name not in SOCKET_CALLS or role == "wake-up" or (role == "connection" and name == "close"):
                 return None
             word = _WORD.search(arguments) if name.startswith("send") else None
@@ -137,7 +137,7 @@ class Places:
         ours = [p for t in texts if (p := self._watched(t))]
         if not ours:
             return None
-        # Of rename(aside, tree) the tree tells more; -P looks at its first path only.
+        # In rename(aside, tree) the second path is more informative, but -P matches only the first.
         telling = next((p for p in ours if "/aside/" not in p), ours[-1])
         path = ours[0] if name == "rename" else telling
         return Call(thread, name, path, re.sub(r"\d+", "N", telling.removeprefix("{home}/").replace("{fs}", "FS")), nth)
@@ -147,17 +147,17 @@ class Places:
         if inside == text or not _WATCHED.match(inside) or text.endswith(" (deleted)"):
             return None
         inside = inside.replace(self.fs, "{fs}")
-        # A region of an earlier scene is a leftover of ours, not of this scene.
+        # Ignore a region that an earlier scenario has left.
         return None if _UUID.search(inside) else f"{{home}}/{inside}"
 
     def real(self, path: str) -> str:
-        """What -P takes in this run."""
+        """The argument for -P in this run."""
         inodes = {role: inode for inode, role in self.sockets.items()}
         return inodes.get(path) or path.replace("{home}", str(self.home)).replace("{fs}", self.fs)
 
 
 def _roles(pid: int) -> Iterator[tuple[str, str]]:
-    """Role of each socket of a process: looked at through a copy of the descriptor, for only the socket knows."""
+    """The role of each socket of a process, found by querying a copy of its descriptor."""
     libc = ctypes.CDLL(None, use_errno=True)
     whose = os.pidfd_open(pid)
     try:
@@ -181,7 +181,7 @@ def _roles(pid: int) -> Iterator[tuple[str, str]]:
 class Strace:
     """strace, attached to a daemon. It follows threads and children, and ends when all of them have.
 
-    A context: at its end strace has let go, whatever happened.
+    As a context manager it always detaches at the end.
 
     Args:
         pid: the daemon.
@@ -220,17 +220,16 @@ class Strace:
         self._let_go()
 
     def ended(self) -> None:
-        """Wait for its end: a child of a killed daemon, a fence command that still runs, is waited for as well."""
+        """Wait until strace exits. That includes children of a killed daemon, such as a fence command."""
         until("strace sees the end of all that it traced", lambda: self._process.poll() is not None)
         self._let_go()
 
     def stop(self) -> None:
-        """Let go of what it traces, which need not live any more.
+        """Detach from the traced process, which may have died.
 
-        strace lets go of one thread after the other, and waits until the kernel says that this one has stopped. A
-        daemon that is killed meanwhile is never let go: of its first thread the kernel says nothing before all others
-        are taken away, and those are strace's to take. So strace has its time, and then its own SIGKILL; the kernel
-        lets go of what a dead tracer traced.
+        strace detaches from one thread after the other, and waits for each to stop. If the daemon is killed meanwhile,
+        that never ends: the kernel reports its main thread only after strace has reaped the others. So strace is killed
+        after a time-out, and the kernel then releases its tracees.
         """
         self._process.send_signal(signal.SIGINT)
         with suppress(subprocess.TimeoutExpired):
@@ -244,12 +243,12 @@ class Strace:
         self._process.stderr.close()
 
     def lines(self) -> list[str]:
-        """What it has written."""
+        """Its output so far."""
         return self._output.read_text(errors="surrogateescape").splitlines()
 
 
 def calls(lines: Iterable[str], places: Places) -> Iterator[Call]:
-    """The calls of a recording, without those of children that became another program."""
+    """The calls of a recording, without those of children that executed another program."""
     entries = [m for line in lines if (m := _ENTRY.match(line))]
     children = {m[1] for m in entries if m[2] == "execve"}
     nth: Counter[tuple[str, str]] = Counter()
@@ -260,9 +259,9 @@ def calls(lines: Iterable[str], places: Places) -> Iterator[Call]:
 
 
 def shots(recording: Iterable[Call], scene: str, daemon: Daemon, *, each: bool) -> list[Shot]:
-    """How to hit each site of a recording, once; each: with each path that folds into it, and each count of a thread.
+    """How to hit each site of a recording once or, with `each`, for each of its paths and counts.
 
-    A count beyond the first is met by the first thread that gets so far.
+    A count above one applies to the first thread that reaches it.
     """
     count: Counter[tuple[int, str, str]] = Counter()
     found: dict[tuple[object, ...], Shot] = {}
@@ -276,7 +275,7 @@ def shots(recording: Iterable[Call], scene: str, daemon: Daemon, *, each: bool) 
 
 
 def killed_at(lines: list[str], places: Places) -> list[Call]:
-    """The calls that were not executed because their thread was killed there: one, or more that waited meanwhile."""
+    """The calls at which threads were killed: one, or more if others were blocked meanwhile."""
     last: dict[str, str] = {}
     dead: list[str] = []
     for line in lines:

@@ -1,22 +1,21 @@
-"""A sandbox cluster of real daemons for tests and scenes: homes, hub, processes, and the judges of the laws.
+"""A sandbox cluster of real daemons for tests and the demo: directories, hub, processes and invariant checks.
 
-    with Lab.up(3) as lab:                       a home in a short directory, hub, nodes n1 n2 n3, both daemons each
+    with Lab.up(3) as lab:                       a short directory, a hub, nodes n1 n2 n3 with both daemons
         volume = lab.volume("vm")                an image with a UUID of its own
         lab["n1"].mount(volume, "/vm")           mount.ocfs2, as a process
         lab.hold("n1", "ocfs2_controld.membership")
         ...
-        lab.rest()                               until nothing moves, by REPORT
+        lab.rest()                               until REPORT shows that the cluster has settled
         assert not lab.breaches()
 
 With `NodeSettings(driver="dlm")` the kernels have fs/dlm: `Node.dlm`, `Node.begin_lockspace`.
 
-Nothing sleeps to force a race: an order is forced by the hub (`order`, `hold`), by stopping a process, or by a stop
-that is set at a kernel call (`Node.stop_at`). Whatever is waited for is asked for, with a deadline that decides
-nothing but how long a broken test takes.
+No race is forced by sleeping. An order is forced by the hub (`order`, `hold`), by stopping a process, or by a stop at a
+kernel call (`Node.stop_at`). Every wait polls, with a deadline that only limits how long a broken test takes.
 
-Every process is a child of this one, or becomes it (subreaper), and leads a session of its own. `close` switches the
-nodes off, ends the hub, and looks for processes that still name the home. Should this process itself be killed, a
-keeper sees its end and does the same.
+Every process is a child of this one, which is a subreaper, and leads its own session. `close` powers the nodes off,
+ends the hub, and looks for processes that still refer to the directory. If this process is killed, a keeper process
+does the same.
 """
 
 import ctypes
@@ -68,7 +67,7 @@ __all__ = [
 ]
 
 KEEP: Final = "OCFS2_LAB_KEEP"
-"""Environment: let homes lie after the test, to be looked at."""
+"""Environment variable: keep the directories after the test, for inspection."""
 
 _VOLUME: Final = Path(power.__file__).with_name("volume.img")
 _SUPERBLOCK: Final = 2 * 4096
@@ -84,7 +83,7 @@ class Lab:
     """A sandbox cluster. Made by `up`.
 
     Attributes:
-        sandbox: its home.
+        sandbox: its directory.
         nodes: by name.
     """
 
@@ -100,12 +99,12 @@ class Lab:
     def up(
         cls, count: int, settings: NodeSettings | None = None, *, daemons: bool = True, seed: int = 0
     ) -> Iterator[Self]:
-        """A lab whose nodes are ready; closed at the end, its home removed.
+        """A lab whose nodes are ready. It is closed and its directory removed at the end.
 
         Args:
-            count: nodes.
+            count: the number of nodes.
             settings: of each node.
-            daemons: start both on each node; without it, the nodes are on and nobody runs there.
+            daemons: start both daemons on each node; otherwise the nodes are only powered on.
             seed: of the skew between the engine's streams.
         """
         become_subreaper()
@@ -123,7 +122,7 @@ class Lab:
             lab.close()
 
     def _build(self, count: int, settings: NodeSettings, seed: int) -> None:
-        # Of two nodes each is a quorum once it has seen both, so that one may die.
+        # With two nodes, each has quorum once it has seen both, so that one may die.
         plan = Plan(Plan.of(count).nodes, cluster=CLUSTER, two_node=count == 2, seed=seed)
         self.nodes = {n.name: Node(self, self.sandbox.node(n.name)) for n in plan.nodes}
         for name in self.nodes:
@@ -146,7 +145,7 @@ class Lab:
     def __getitem__(self, name: str) -> Node:
         return self.nodes[name]
 
-    # Things in it.
+    # Volumes and commands.
 
     def keep(self, process: Process) -> None:
         """Remember a child of this process, to be reaped at the end."""
@@ -164,17 +163,17 @@ class Lab:
         return Volume(path, number.hex.upper(), label)
 
     def prefix(self, _name: str) -> tuple[str, ...]:
-        """What a command line begins with to run on a node: nothing, where all nodes are this machine."""
+        """The command prefix for running on a node. It is empty, because all nodes are this machine."""
         return ()
 
     def run(self, node: Node, command: list[str], environ: Mapping[str, str]) -> Tool:
-        """Begin a command on a node, in a session of its own; it is ended with the lab."""
+        """Start a command on a node, in its own session. It is killed with the lab."""
         return self._begin(
             [*self.prefix(node.name), *command], {"OCFS2_CONTROLD_CONFIG": str(node.home.config), **environ}
         )
 
     def command(self, *arguments: str) -> Tool:
-        """Begin `o2cb_sandbox` with these arguments."""
+        """Start `o2cb_sandbox` with these arguments."""
         home = ("--home", str(self.sandbox.root))
         return self._begin([sys.executable, "-m", "libo2cb.sandbox.cli", *home, *arguments], {})
 
@@ -198,19 +197,19 @@ class Lab:
     # The hub and the power.
 
     def hub(self, op: str, **fields: Any) -> Json:
-        """Say one of the hub's control words."""
+        """Send a control request to the hub."""
         return ask(self.sandbox.hub, op, **fields)
 
     def order(self, node: str, *listeners: str) -> None:
-        """On a node, the first listener hears everything before the others; none: no order."""
+        """Deliver events on a node to the first listener before the others. No listeners removes the order."""
         self.hub("order", node=node, listeners=listeners)
 
     def hold(self, node: str, what: str) -> None:
-        """Keep LISTENER, LISTENER.membership or LISTENER.channel from hearing."""
+        """Hold back the events for LISTENER, LISTENER.membership or LISTENER.channel."""
         self.hub("hold", node=node, what=what)
 
     def release(self, node: str, what: str) -> None:
-        """Let it hear again."""
+        """Resume their delivery."""
         self.hub("release", node=node, what=what)
 
     def power_off(self, name: str) -> None:
@@ -227,13 +226,13 @@ class Lab:
         """Whether a node is on."""
         return self[name].home.mark.exists()
 
-    # Rest, and the laws.
+    # Settling, and the invariants.
 
     def rest(self) -> None:
-        """Wait until nothing moves: all daemons of all nodes that are on are ready, all groups run, no queue is left.
+        """Wait until the cluster has settled: all running nodes are ready, all groups run, nothing is queued.
 
         Raises:
-            NotWithinError: it does not come to rest; the text says what moved last.
+            NotWithinError: it does not settle; the text says what is still changing.
         """
         moving: list[str] = []
 
@@ -247,7 +246,7 @@ class Lab:
             raise NotWithinError(f"{late}; what moves: {'; '.join(moving)}") from late
 
     def _undelivered(self) -> list[str]:
-        """What the engine has not told its listeners yet, where it can be asked that."""
+        """The events that the engine has not delivered yet, if it can report them."""
         return [
             f"{node['name']} has {node['pending']} events undelivered"
             for node in self.hub("status")["nodes"]
@@ -282,18 +281,18 @@ class Lab:
         return found
 
     def breaches(self, *, at_rest: bool = False) -> str:
-        """What the judges of the laws say of all that was recorded: "" when no law was broken and all could be read."""
+        """The checkers' report on the recorded history; "" if it was readable and no invariant was violated."""
         history = load(self.sandbox.root, at_rest=at_rest)
         verdicts = judge(history)
         kept = all(verdict.kept for verdict in verdicts)
-        # A node on which a daemon never ran has no log of it; everything else that cannot be read is a fault.
+        # A daemon that never ran on a node has no log. Anything else that cannot be read is an error.
         unread = [p for p in history.problems if not re.fullmatch(r".*\.jsonl of .* is missing", p)]
         return "" if kept and not unread else report(history, verdicts)
 
     def judged(self) -> str:
-        """What the judges say at the end of a test: also of what is due sometime, if the lab comes to rest by itself.
+        """The checkers' report at the end of a test. If the lab settles, it covers what must hold eventually too.
 
-        A lab with a daemon that has ended, on a node that is on, is not expected to rest.
+        A lab is not expected to settle if a daemon has exited on a running node.
         """
         on = [node for node in self.nodes.values() if self.is_on(node.name)]
         resting = all(node.lives(daemon) for node in on for daemon in DAEMONS)
@@ -301,10 +300,10 @@ class Lab:
             self.rest()
         return self.breaches(at_rest=resting)
 
-    # The end.
+    # Teardown.
 
     def close(self) -> None:
-        """Switch everything off, and see that nothing is left behind.
+        """Power everything off, and check that nothing is left behind.
 
         Raises:
             AssertionError: some process of the lab escaped its power-off; it has been killed now.
@@ -329,10 +328,10 @@ class Lab:
         assert not left, f"left behind: {', '.join(map(str, left))}"
 
     def _processes(self) -> list[Process]:
-        """The living descendants of this process that name the home in their command line or environment.
+        """The live descendants of this process with the lab's directory in their command line or environment.
 
-        Only descendants: whoever looks into the home with a tool of his own is none of ours to end. And all of them:
-        an orphan is given to this process, which is a subreaper.
+        Only descendants, so that a developer's tool that inspects the directory is not killed. None escapes, because
+        this process is a subreaper.
         """
         home, found = os.fsencode(self.sandbox.root), []
         for child in psutil.Process().children(recursive=True):
@@ -344,13 +343,13 @@ class Lab:
 
 
 def become_subreaper() -> None:
-    """Have orphans of our children given to us."""
+    """Adopt the orphans of our children."""
     if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
         raise OSError(ctypes.get_errno(), "cannot become a subreaper")
 
 
 def _reap(processes: Iterable[Process]) -> None:
-    """Take away children that have ended; no other child of this process, whose exit code somebody may want."""
+    """Reap these children if they have exited, but no others, whose exit codes may still be needed."""
     for process in processes:
         with suppress(ChildProcessError):
             os.waitpid(process.pid, os.WNOHANG)

@@ -1,4 +1,4 @@
-"""One node of a lab (lab.py), its daemons, reports, logs, kernel and commands; and how tests wait."""
+"""One node of a lab (lab.py): its daemons, reports, logs, kernel and commands."""
 
 import json
 import os
@@ -38,7 +38,7 @@ OCFS2: Final = "ocfs2_controld"
 Daemon = Literal["o2cb_controld", "ocfs2_controld"]
 DAEMONS: Final[tuple[Daemon, ...]] = ("o2cb_controld", "ocfs2_controld")
 CLUSTER: Final = "demo"
-"""The cluster that the sandbox's image names, and so every lab's."""
+"""The cluster name in the sandbox's image, and so of every lab."""
 TRUSTED: Final = frozenset({0, os.geteuid()})
 
 T = TypeVar("T")
@@ -62,7 +62,7 @@ class Tool:
     output: Path
 
     def wait(self) -> int:
-        """Its exit code, once it has ended."""
+        """Wait for its exit, and return the exit code."""
         return self.process.wait(DEADLINE)
 
     def ended(self) -> bool:
@@ -74,11 +74,11 @@ class Tool:
         return self.output.read_text()
 
     def worked(self) -> None:
-        """Wait for its end, which must be a good one."""
+        """Wait for its exit, and assert that it succeeded."""
         assert self.wait() == 0, self.said()
 
     def stopped(self) -> None:
-        """Wait until a SIGSTOP has it."""
+        """Wait until it is stopped by SIGSTOP."""
         until(f"{self.process.args!r} is stopped", lambda: is_stopped(self.process.pid))
 
 
@@ -86,7 +86,7 @@ def is_stopped(pid: int) -> bool:
     """Whether a process is stopped by a signal, traced or not."""
     with suppress(psutil.Error):
         process = psutil.Process(pid)
-        # A tracer also stops it for a moment at each call: it is a stop of ours only if it lasts.
+        # A tracer also stops it briefly at each call, so only a lasting stop counts.
         for _ in range(10):
             if (status := process.status()) != psutil.STATUS_TRACING_STOP:
                 return bool(status == psutil.STATUS_STOPPED)
@@ -111,7 +111,7 @@ class Node:
     # Processes.
 
     def start(self, daemon: Daemon, *, parks: bool = True) -> Process:
-        """Start one daemon; it need not be ready when this returns. Without `parks` nobody keeps its descriptors."""
+        """Start one daemon without waiting for it. Without `parks` it has no descriptor store."""
         command = (*self.lab.prefix(self.name), sys.executable, "-m", daemon, "--config", str(self.home.config))
         process = power.start_daemon(self.home, daemon, command, parks=parks)
         if store := read_record(self.home.processes / "store.json"):
@@ -120,7 +120,7 @@ class Node:
         return process
 
     def start_again(self, daemon: Daemon) -> "Tool":
-        """Start a second one beside the first, as a command of its own."""
+        """Start a second instance beside the first, as a separate command."""
         return self.lab.run(self, [sys.executable, "-m", daemon, "--config", str(self.home.config)], {})
 
     def process(self, daemon: Daemon) -> Process:
@@ -135,22 +135,22 @@ class Node:
         return process is not None and process.alive()
 
     def signal(self, daemon: Daemon, number: signal.Signals) -> None:
-        """Send a signal to a daemon that lives."""
-        assert self.process(daemon).kill(number), f"{daemon} on {self.name} lives no more"
+        """Send a signal to a running daemon."""
+        assert self.process(daemon).kill(number), f"{daemon} on {self.name} is not running"
 
     def kill(self, daemon: Daemon) -> None:
         """SIGKILL, and wait for the end."""
         process = self.process(daemon)
-        assert process.kill(), f"{daemon} on {self.name} lives no more"
+        assert process.kill(), f"{daemon} on {self.name} is not running"
         until(f"{process} is gone", lambda: not process.alive())
 
     def freeze(self, daemon: Daemon) -> None:
-        """SIGSTOP, and wait until it stands."""
+        """Send SIGSTOP, and wait until the daemon is stopped."""
         self.signal(daemon, signal.SIGSTOP)
         self.frozen(daemon)
 
     def frozen(self, daemon: Daemon) -> None:
-        """Wait until it stands still."""
+        """Wait until the daemon is stopped."""
         until(f"{daemon} on {self.name} stands still", lambda: is_stopped(self.process(daemon).pid))
 
     def thaw(self, daemon: Daemon) -> None:
@@ -158,25 +158,25 @@ class Node:
         self.signal(daemon, signal.SIGCONT)
 
     def exit_code(self, daemon: Daemon) -> int:
-        """Wait until a daemon has ended by itself; its exit code, below zero for a signal."""
+        """Wait until a daemon exits, and return its exit code, which is negative for a signal."""
         return exit_code(self.process(daemon))
 
     # Reports.
 
     def o2cb(self) -> O2cbReport | None:
-        """o2cb_controld's report; None while it gives none."""
+        """o2cb_controld's report; None if it does not answer."""
         with suppress(Unanswered):
             return ask_report(O2cbReport, str(self.home.ordering), TRUSTED)
         return None
 
     def ocfs2(self) -> Ocfs2Report | None:
-        """ocfs2_controld's report; None while it gives none."""
+        """ocfs2_controld's report; None if it does not answer."""
         with suppress(Unanswered):
             return ask_report(Ocfs2Report, str(self.home.clients), TRUSTED)
         return None
 
     def until_o2cb(self, what: str, holds: Callable[[O2cbReport], bool]) -> O2cbReport:
-        """Wait until o2cb_controld's report is so."""
+        """Wait until o2cb_controld's report satisfies the condition."""
         last: list[O2cbReport | None] = [None]
 
         def found() -> O2cbReport | None:
@@ -186,7 +186,7 @@ class Node:
         return self._until(what, found, last)
 
     def until_ocfs2(self, what: str, holds: Callable[[Ocfs2Report], bool]) -> Ocfs2Report:
-        """Wait until ocfs2_controld's report is so."""
+        """Wait until ocfs2_controld's report satisfies the condition."""
         last: list[Ocfs2Report | None] = [None]
 
         def found() -> Ocfs2Report | None:
@@ -224,9 +224,9 @@ class Node:
         return node
 
     def look_again(self, number: int) -> O2cbReport:
-        """Have o2cb_controld look at a node's change now, as UNLOCKED does; its report right after that look.
+        """Make o2cb_controld recheck a node's change now, by UNLOCKED, and return its report right afterwards.
 
-        Both go over one connection, so that the report cannot come before the look.
+        Both requests use one connection, so that the report cannot come before the check.
         """
         reader = lists.ListReader()
         with closing(Connection(str(self.home.ordering), TRUSTED)) as connection:
@@ -243,7 +243,7 @@ class Node:
         return self.home.log / f"{daemon}.jsonl"
 
     def mark(self) -> None:
-        """From here on `lines` and `event` look at what is logged later only."""
+        """Make `lines` and `event` ignore everything that was logged so far."""
         for daemon in DAEMONS:
             with suppress(FileNotFoundError):
                 self._marks[daemon] = self.log(daemon).stat().st_size
@@ -282,7 +282,7 @@ class Node:
 
     @property
     def dlm(self) -> DlmKernel:
-        """The kernel's fs/dlm, as it stands."""
+        """The current state of the kernel's fs/dlm."""
         return DlmHome(self.home.root).current()
 
     @property
@@ -297,36 +297,36 @@ class Node:
         return []
 
     def addresses(self) -> dict[str, str]:
-        """Name and address of each node that stands in the tree."""
+        """The name and address of each node in the tree."""
         found = {}
         for node in (self.home.root / "kernel" / "tree").glob("*/node/*"):
-            with suppress(FileNotFoundError):  # it is removed just now
+            with suppress(FileNotFoundError):  # it is being removed
                 found[node.name] = (node / "ipv4_address").read_text().strip()
         return found
 
     def is_empty(self) -> bool:
-        """Whether nothing stands in the tree."""
+        """Whether the tree is empty."""
         return not any((self.home.root / "kernel" / "tree").iterdir())
 
     def _region(self, volume: Volume) -> Path:
         return self.home.root / "kernel" / "tree" / CLUSTER / "heartbeat" / volume.uuid
 
     def calls(self, *names: str) -> list[str]:
-        """What was done in the kernel's tree, in order: "rmdir demo/node/n3"; these calls, or all."""
+        """The changes to the kernel's tree in order, such as "rmdir demo/node/n3"; these calls, or all."""
         done = journal.effects(journal.read(self.home.log / "kernel.jsonl"))
         return [f"{e['call']} {e['path']}".rstrip() for e in done if not names or e["call"] in names]
 
     def refuse(self, call: str, path: str, code: int) -> None:
-        """Let the kernel refuse a call from now on; the path is below the cluster "demo"."""
+        """Make the kernel refuse a call from now on. The path is relative to the cluster "demo"."""
         set_fault(self.home.root, call, f"{CLUSTER}/{path}", code)
 
     def allow(self, call: str, path: str) -> None:
-        """Take `refuse` back."""
+        """Undo `refuse`."""
         clear_fault(self.home.root, call, f"{CLUSTER}/{path}")
 
     @contextmanager
     def stop_at(self, call: str, path: str) -> Iterator[None]:
-        """Within, whoever has made this call stops right after it, before it learns that it has worked."""
+        """Within the block, a process that makes this call is stopped right after it, before it sees the result."""
         set_stop(self.home.root, call, f"{CLUSTER}/{path}")
         try:
             yield
@@ -336,13 +336,13 @@ class Node:
     # Commands.
 
     def tool(self, tool: str, *arguments: str, environ: Mapping[str, str] | None = None) -> Tool:
-        """Begin one of our tools (mount, umount, hb_ctl) on this node."""
+        """Start one of our tools (mount, umount, hb_ctl) on this node."""
         package = "ctl" if tool == "hb_ctl" else "tools"
         command = [sys.executable, "-m", f"libo2cb.{package}.{tool}", *arguments]
         return self.lab.run(self, command, environ or {})
 
     def begin_mount(self, volume: Volume, point: str, environ: Mapping[str, str] | None = None) -> Tool:
-        """Begin a mount."""
+        """Start a mount."""
         return self.tool("mount", str(volume.path), point, environ=environ)
 
     def mount(self, volume: Volume, point: str) -> None:
@@ -354,11 +354,11 @@ class Node:
         self.tool("umount", point).worked()
 
     def begin_lockspace(self, word: Literal["join", "leave"], name: str) -> Tool:
-        """Begin to join or leave a lockspace as LVM does: without asking for admission."""
+        """Start to join or leave a lockspace as LVM does, without asking for admission."""
         return self.lab.command(word, self.name, name)
 
     def fenced(self, name: str) -> None:
-        """An operator's word that a lost node is off."""
+        """Acknowledge, as the operator, that a failed node is off."""
         self.tool("hb_ctl", "--fenced", name, "--yes-i-am-sure").worked()
 
     def status(self) -> int:
@@ -367,15 +367,15 @@ class Node:
 
 
 def exit_code(process: Process) -> int:
-    """Wait until a child of this process ends by itself; its exit code."""
+    """Wait until a child of this process exits, and return its exit code."""
     try:
         descriptor = os.pidfd_open(process.pid)
     except ProcessLookupError as error:
-        raise AssertionError(f"{process} has been waited for already") from error
+        raise AssertionError(f"{process} has already been reaped") from error
     try:
         poll = select.poll()
         poll.register(descriptor, select.POLLIN)
-        assert poll.poll(DEADLINE * 1000), f"{process} does not end"
+        assert poll.poll(DEADLINE * 1000), f"{process} does not exit"
     finally:
         os.close(descriptor)
     return os.waitstatus_to_exitcode(os.waitpid(process.pid, 0)[1])

@@ -1,8 +1,7 @@
-"""The stories of lock and queue with real daemons: on the sandbox (test_stories.py), and in guests on a real kernel.
+"""The scenarios for node locks and the queue, with real daemons on the sandbox (test_stories.py) and in guests.
 
-n2 is the node B of the stories, and all is seen from n1. Every order is forced, none is slept for. Each story may be
-struck: a daemon of n1 is killed with SIGKILL at the story's decisive moment, and started again. Then what must have
-happened in the kernel is the same.
+n2 is node B of the scenarios, and everything is observed on n1. Every order is forced, without sleeping. With `strike`,
+a daemon of n1 is killed with SIGKILL at the decisive moment and restarted; the kernel calls must then be the same.
 """
 
 import os
@@ -19,13 +18,13 @@ from tests.process.node import is_stopped
 
 NEW_ADDRESS: Final = "10.0.0.99"
 SETTINGS: Final = NodeSettings(fencing="manual", grace=3600.0, join_delay=3600.0)
-"""A START after a death comes when an operator says so, or when the node is back: never by itself."""
+"""A START after a failure needs the operator's acknowledgement or the node's return, and never happens by itself."""
 Strike = Callable[[], None]
 Story = Callable[[Lab, Strike], None]
 
 
 def mounted(lab: Lab, label: str, *names: str) -> Volume:
-    """A volume that these nodes have mounted; what was logged before is not looked at any more."""
+    """A volume that these nodes have mounted. Earlier log lines are ignored from now on."""
     volume = lab.volume(label)
     for name in names:
         lab[name].mount(volume, f"/mnt/{label}")
@@ -37,12 +36,12 @@ def mounted(lab: Lab, label: str, *names: str) -> Volume:
 
 
 def link(volume: Volume) -> str:
-    """n2's link, below the cluster."""
+    """The path of n2's link, relative to the cluster."""
     return f"heartbeat/{volume.uuid}/n2"
 
 
 def changes(lab: Lab, volume: Volume) -> list[str]:
-    """What was done in n1's kernel with n2 and with its link, in order, in the words of the stories."""
+    """The calls in n1's kernel on n2 and its link, in order, as mkdir, link, unlink and rmdir."""
     words = {
         f"symlink {CLUSTER}/{link(volume)}": "link",
         f"unlink {CLUSTER}/{link(volume)}": "unlink",
@@ -60,7 +59,7 @@ def dies(lab: Lab, volume: Volume) -> None:
 
 
 def to_be_fenced(report: Ocfs2Report) -> bool:
-    """Whether n1's daemon waits for somebody to say that n2 is off."""
+    """Whether n1's daemon waits for the acknowledgement that n2 is off."""
     lost = [each for group in report.groups for each in group.lost if not each.fenced]
     return any(each.name == "n2" for each in (*report.unfenced, *lost))
 
@@ -71,11 +70,11 @@ def n2_joins(report: Ocfs2Report) -> bool:
 
 
 def fenced(lab: Lab, *, stops: bool = False) -> None:
-    """An operator says that n2 is off, once n1's daemon asks for it.
+    """Acknowledge that n2 is off, once n1's daemon waits for that.
 
     Args:
         lab: the cluster.
-        stops: the daemon stands still at what follows from the word, and that may be before it has answered it.
+        stops: the daemon will be stopped at a resulting call, possibly before it has replied.
     """
     n1 = lab["n1"]
     n1.until_ocfs2("n2 is to be fenced", to_be_fenced)
@@ -83,8 +82,8 @@ def fenced(lab: Lab, *, stops: bool = False) -> None:
     def taken() -> bool:
         if n1.tool("hb_ctl", "--fenced", "n2", "--yes-i-am-sure").wait() == 0:
             return True
-        # While nodes still tell each other what they know, the word is refused. It is refused, too, for the second of
-        # two lives of n2, when the word for the first has settled both.
+        # The acknowledgement is refused during the state exchange. It is also refused for the second of two boots of
+        # n2, if the one for the first has settled both.
         report = n1.ocfs2()
         if report is None:
             return stops and is_stopped(n1.process(OCFS2).pid)
@@ -94,13 +93,13 @@ def fenced(lab: Lab, *, stops: bool = False) -> None:
 
 
 def fenced_again(lab: Lab) -> None:
-    """The same, if it is asked for: a daemon that was killed may not have handed over who was fenced."""
+    """Acknowledge again if necessary: a killed daemon may not have handed over who was fenced."""
     if to_be_fenced(lab["n1"].until_ocfs2("it has groups", lambda r: r.ready and bool(r.groups))):
         fenced(lab)
 
 
 def alone(lab: Lab, *volumes: Volume) -> None:
-    """n1's groups run without n2, and n2 is gone from the kernel."""
+    """Wait until n1's groups run without n2, and n2 is gone from the kernel."""
     n1 = lab["n1"]
     for volume in volumes:
         n1.group(volume, members=["n1"], links=[1], lost=[])
@@ -108,7 +107,7 @@ def alone(lab: Lab, *volumes: Volume) -> None:
 
 
 def story_0(lab: Lab, strike: Strike) -> None:
-    """The race as it was written down."""
+    """The race as it was originally described."""
     n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
     lab.hold("n1", O2CB)
     lab.power_off("n2")
@@ -125,7 +124,7 @@ def story_0(lab: Lab, strike: Strike) -> None:
 
 
 def story_1(lab: Lab, strike: Strike) -> None:
-    """o2cb_controld hears of the death first."""
+    """o2cb_controld learns of the failure first."""
     n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
     lab.hold("n1", OCFS2)
     lab.power_off("n2")
@@ -140,7 +139,7 @@ def story_1(lab: Lab, strike: Strike) -> None:
 
 
 def story_2(lab: Lab, strike: Strike) -> None:
-    """ocfs2_controld hears first: unlinked and closed before the removal is even wanted."""
+    """ocfs2_controld learns of it first, and has unlinked and unlocked before the removal is wanted."""
     n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
     lab.hold("n1", O2CB)
     lab.power_off("n2")
@@ -256,7 +255,7 @@ def story_7(lab: Lab, strike: Strike) -> None:
 
 
 def story_8(lab: Lab, strike: Strike) -> None:
-    """o2cb_controld is killed with a change queued: its successor finds difference and link, and waits."""
+    """o2cb_controld is killed with a change queued. Its successor finds the difference and the link, and waits."""
     n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
     dies(lab, vm)
     n1.kill(O2CB)
@@ -300,7 +299,7 @@ def story_9b(lab: Lab, strike: Strike) -> None:
 
 
 def story_11(lab: Lab, strike: Strike) -> None:
-    """A change is queued and the engine itself goes away: nothing is torn down under a live mount."""
+    """The engine goes down while a change is queued. Nothing is removed under a live mount."""
     n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
     dies(lab, vm)
     lab.hub("engine", node="n1", do="kill")
@@ -387,7 +386,7 @@ def story_14(lab: Lab, strike: Strike) -> None:
 
 
 def story_15(lab: Lab, strike: Strike) -> None:
-    """o2cb_controld dies between granting and the reading of the grant: the descriptor is read, valid, and used."""
+    """o2cb_controld dies between a grant and its receipt. The descriptor is still received, valid and used."""
     n1, n2, vm = lab["n1"], lab["n2"], mounted(lab, "vm", "n1")
     n1.freeze(O2CB)
     mount = n2.begin_mount(vm, "/mnt/vm")
@@ -411,4 +410,4 @@ STORIES: Final[dict[str, Story]] = {
     name.removeprefix("story_"): told for name, told in list(globals().items()) if name.startswith("story_")
 }
 NODES: Final = {"5": 3, "11": 3}
-"""Nodes of a story, if they are not two."""
+"""The number of nodes of the scenarios that do not have two."""

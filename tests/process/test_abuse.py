@@ -1,4 +1,4 @@
-"""Many clients at once, and clients that break every rule, against the real daemon: nobody else waits for them."""
+"""Many concurrent clients and misbehaving clients against the real daemon. They delay nobody else."""
 
 import errno
 import resource
@@ -21,13 +21,13 @@ pytestmark = pytest.mark.process
 
 CROWD: Final = 500
 MOST: Final = 1000
-"""Connections of one uid, unless configured."""
+"""The default limit on connections of one uid."""
 MEGABYTES: Final = 48
-"""How much the daemon may grow under all of this: far below what a leak for each record would come to."""
+"""How much the daemon may grow in these tests, which is far less than a leak for each record would cause."""
 
 
 class Peer:
-    """A client that speaks in bytes."""
+    """A client on a raw socket."""
 
     def __init__(self, node: Node) -> None:
         self.socket = socket.socket(socket.AF_UNIX)
@@ -67,13 +67,13 @@ class Peer:
                 return found
 
     def served(self) -> None:
-        """Ask for something, and be answered."""
+        """Send a request, and check that it is answered."""
         assert self.items(client.ListClusters()) == (CLUSTER,)
 
 
 @contextmanager
 def crowd(node: Node, size: int) -> Iterator[list[Peer]]:
-    """So many clients at once."""
+    """This many concurrent clients."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, size + 512)), hard))
     with ExitStack() as stack:
@@ -99,12 +99,12 @@ def empty(node: Node) -> None:
 
 
 def resident(node: Node) -> int:
-    """Bytes that the daemon has in memory."""
+    """The daemon's resident memory, in bytes."""
     pages = Path(f"/proc/{node.process(OCFS2).pid}/statm").read_text().split()[1]
     return int(pages) * resource.getpagesize()
 
 
-def test_five_hundred_clients_at_once_on_one_filesystem_and_on_a_hundred(up: Up) -> None:
+def test_500_concurrent_clients_are_served_on_one_filesystem_and_on_100(up: Up) -> None:
     lab: Lab = up(1)
     n1, one, many = lab["n1"], lab.volume("one"), [lab.volume(f"v{i}") for i in range(100)]
     before = resident(n1)
@@ -143,7 +143,7 @@ GARBAGE: Final[Sequence[bytes]] = (
 )
 
 
-def test_whoever_breaks_the_rules_is_answered_counted_and_in_nobodys_way(up: Up) -> None:
+def test_misbehaving_clients_are_answered_counted_and_delay_nobody(up: Up) -> None:
     lab: Lab = up(1)
     n1, volume = lab["n1"], lab.volume("vm")
     before = resident(n1)
@@ -155,7 +155,7 @@ def test_whoever_breaks_the_rules_is_answered_counted_and_in_nobodys_way(up: Up)
         for i, peer in enumerate(halves):
             peer.socket.sendall(b"M" * (1 + i % (RECORD - 1)))
         for flood in floods:
-            # It asks and does not read: the daemon stops to read it before its own memory fills.
+            # It sends without reading, and the daemon must stop reading it before its own memory fills.
             flood.socket.setblocking(False)
             with suppress(BlockingIOError):
                 while True:
@@ -176,7 +176,9 @@ def test_whoever_breaks_the_rules_is_answered_counted_and_in_nobodys_way(up: Up)
     assert bystander.code() == 0
     dump = "".join(bystander.items(client.Dump()))
     assert dump.endswith("\n")
-    assert all(line.startswith("20") for line in dump.splitlines()), "whole lines, each with its time"
+    assert all(line.startswith("20") for line in dump.splitlines()), (
+        "each line should be complete and start with its time"
+    )
     bystander.socket.close()
     empty(n1)
     report = n1.until_ocfs2("halves are counted", lambda r: r.violations.get("half_record", 0) >= len(halves))
@@ -192,13 +194,13 @@ def test_whoever_breaks_the_rules_is_answered_counted_and_in_nobodys_way(up: Up)
     assert resident(n1) - before < MEGABYTES << 20
 
 
-def test_closing_at_every_possible_place_leaves_nothing(up: Up) -> None:
+def test_client_closing_at_any_point_leaves_nothing_behind(up: Up) -> None:
     lab: Lab = up(1)
     n1, volume = lab["n1"], lab.volume("vm")
     bystander = Peer(n1)
 
     def mounting(peer: Peer) -> None:
-        """Its MOUNT is answered as soon as the group of the client before it is left."""
+        """Its MOUNT is answered as soon as the previous client's group has been left."""
 
         def told() -> bool:
             peer.say(mount(volume))

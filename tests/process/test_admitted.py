@@ -1,4 +1,4 @@
-"""What a boot waits with before systemd mounts a volume."""
+"""The command that a boot waits for before systemd mounts a volume."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.process
 
 
-def test_it_outlasts_absent_daemons_and_refusals_until_an_unseen_node_is_fenced(up: Up) -> None:
+def test_wait_survives_absent_daemons_and_refusals_until_an_unseen_node_is_fenced(up: Up) -> None:
     lab = up(3, NodeSettings(driver="dlm", fencing="manual", mount=1, join_delay=0), daemons=False)
     lab.power_off("n3")
     waiter = lab["n1"].tool("admitted")

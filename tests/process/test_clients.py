@@ -1,4 +1,4 @@
-"""Clients that end where they should not: between MOUNT and MRESULT, and while they wait."""
+"""Clients that exit at a bad moment: between MOUNT and MRESULT, or while they wait."""
 
 import os
 import signal
@@ -18,7 +18,7 @@ PAUSED: Final = {PAUSE: "after-status"}
 
 
 def left(node: Node, volume: Volume) -> None:
-    """Wait until a group is left, with nothing behind."""
+    """Wait until the group has been left, and nothing remains of it."""
     node.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
     assert node.links(volume) == []
     assert not node.mounts.mounts()
@@ -33,7 +33,7 @@ def paused_mount(lab: Lab) -> tuple[Node, Volume, Tool]:
     return node, volume, mount
 
 
-def test_a_client_dies_before_its_mount(up: Up) -> None:
+def test_group_is_left_when_the_client_dies_before_mounting(up: Up) -> None:
     lab = up(1)
     n1, vm, mount = paused_mount(lab)
     assert n1.links(vm) == ["n1"]
@@ -42,11 +42,10 @@ def test_a_client_dies_before_its_mount(up: Up) -> None:
     left(n1, vm)
 
 
-def test_a_client_dies_after_its_mount_and_before_its_result(up: Up) -> None:
+def test_group_is_kept_when_the_client_dies_between_mount_and_result(up: Up) -> None:
     lab = up(1)
     n1, vm, mount = paused_mount(lab)
-    # What it would do next, done in its place: there is no moment at which mount(2) has worked and MRESULT is not sent
-    # that a test could catch from outside.
+    # Enter the mount in its place: a test cannot catch the client between mount(2) and MRESULT from outside.
     n1.mounts.enter(str(vm.path), "/vm", vm.uuid)
     os.killpg(mount.process.pid, signal.SIGKILL)
     n1.event(OCFS2, "client_lost", fs=vm.uuid)
@@ -56,7 +55,7 @@ def test_a_client_dies_after_its_mount_and_before_its_result(up: Up) -> None:
     left(n1, vm)
 
 
-def test_an_interrupt_after_the_answer_is_told(up: Up) -> None:
+def test_interrupt_after_the_reply_is_reported_to_the_daemon(up: Up) -> None:
     lab = up(1)
     n1, vm, mount = paused_mount(lab)
     os.killpg(mount.process.pid, signal.SIGINT)
@@ -68,7 +67,7 @@ def test_an_interrupt_after_the_answer_is_told(up: Up) -> None:
 
 
 def test_an_interrupt_of_a_waiting_mount_leaves_nothing(up: Up) -> None:
-    """n2 is dead and nobody says so: a mount on n1 of what n2 had mounted waits, and is given up."""
+    """n2 is dead and not acknowledged, so a mount of its volume on n1 waits, and is interrupted."""
     lab = up(2, NodeSettings(fencing="manual"))
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n2.mount(vm, "/vm")
@@ -88,8 +87,7 @@ def test_an_interrupt_of_a_waiting_mount_leaves_nothing(up: Up) -> None:
     n1.group(vm, members=["n1"], links=[1])
 
 
-def test_clients_that_talk_to_the_socket_themselves(up: Up) -> None:
-    """Two joins at once, each on its own connection: one is told to mount, the other that it goes on already."""
+def test_direct_clients_can_join_after_a_failed_mount_and_beside_a_mount(up: Up) -> None:
     lab = up(1)
     n1, vm = lab["n1"], lab.volume("vm")
 

@@ -1,4 +1,4 @@
-"""The demo as a user starts it, and what it says of a record in which a law is broken."""
+"""The demo as a user starts it, and its output for a history that violates an invariant."""
 
 import errno
 import io
@@ -60,7 +60,7 @@ def played() -> Iterator[tuple[list[str], Path]]:
 
 
 def verbs(lines: list[str], title: str, who: str) -> list[str]:
-    """What a daemon, "n1 o2cb_controld", does in a scene."""
+    """The actions of a daemon, such as "n1 o2cb_controld", in a scenario."""
     begin = next(i for i, line in enumerate(lines) if title in line and line.startswith("== "))
     end = next((i for i, line in enumerate(lines) if i > begin and line.startswith("== ")), len(lines))
     steps = (STEP.match(line) for line in lines[begin:end])
@@ -73,7 +73,7 @@ def in_order(found: list[str], wanted: list[str]) -> bool:
     return all(word in rest for word in wanted)
 
 
-def test_all_scenes_are_played_in_order_and_no_law_is_broken(played: tuple[list[str], Path]) -> None:
+def test_all_scenarios_run_in_order_and_violate_no_invariant(played: tuple[list[str], Path]) -> None:
     lines, _ = played
     titles = [m[1] for line in lines if (m := re.fullmatch(r"== \d+\. (.*?) =+", line))]
     assert titles == list(SCENES)
@@ -115,7 +115,7 @@ def test_the_short_demo_leads_with_dlm_and_ends_with_the_original_race() -> None
     assert in_order([step["verb"] for step in map(STEP.match, lines) if step], [*recovery, *rest])
 
 
-def test_a_broken_law_is_named(played: tuple[list[str], Path], tmp_path: Path) -> None:
+def test_violated_invariant_is_named(played: tuple[list[str], Path], tmp_path: Path) -> None:
     _, home = played
     copy = tmp_path / "home"
     for record in home.rglob("*.jsonl"):
@@ -134,7 +134,7 @@ def test_a_broken_law_is_named(played: tuple[list[str], Path], tmp_path: Path) -
 
 
 def test_an_interrupted_demo_leaves_nothing_behind() -> None:
-    # Who starts the tests in the background may have them ignore SIGINT, and that is inherited.
+    # Tests that run in the background may ignore SIGINT, which children inherit.
     listen = ("env", "--default-signal=INT")
     process = subprocess.Popen([*listen, *COMMAND], cwd=ROOT, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None

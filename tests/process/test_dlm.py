@@ -1,4 +1,4 @@
-"""Both real daemons on the sandbox's fs/dlm, with our tools. The laws are judged after each test."""
+"""Both real daemons on the sandbox's fs/dlm, with our tools. The invariants are checked after each test."""
 
 import fcntl
 import json
@@ -37,25 +37,25 @@ def everywhere(lab: Lab, label: str) -> Volume:
 
 
 def members(node: Node, lockspace: str) -> list[int]:
-    """With whom the kernel runs a lockspace; with nobody while it is stopped, or does not stand."""
+    """The members with which the kernel runs a lockspace; none if it is stopped or does not exist."""
     space = node.dlm.spaces.get(lockspace)
     return [member.number for member in space.members] if space and space.running else []
 
 
 def changes(node: Node) -> list[str]:
-    """What was done to fs/dlm."""
+    """The changes to fs/dlm so far."""
     done = journal.effects(journal.read(node.home.log / "dlm.jsonl"))
     return [f"{e['call']} {e['path']}" for e in done if e["call"] != "open_monitor"]
 
 
 def ends(tool: Tool, code: int) -> str:
-    """What a command has said that ends with this code, with single blanks."""
+    """Check a command's exit code, and return its output with whitespace collapsed."""
     assert tool.wait() == code, tool.said()
     return " ".join(tool.said().split())
 
 
 def broken_without(lab: Lab, copy: Path, words: str) -> set[int]:
-    """The laws that the run had broken, had n1 not made its last call with these words."""
+    """The invariants that would be violated without n1's last call that contains these words."""
     for record in lab.sandbox.root.rglob("*.jsonl"):
         (to := copy / record.relative_to(lab.sandbox.root)).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(record, to)
@@ -65,7 +65,7 @@ def broken_without(lab: Lab, copy: Path, words: str) -> set[int]:
     return {verdict.law for verdict in judge(load(copy, at_rest=True)) if not verdict.kept}
 
 
-def test_restarts_are_not_felt_and_a_dead_node_is_forgotten_before_the_start(up: Up, tmp_path: Path) -> None:
+def test_restarts_do_not_touch_the_kernel_and_a_dead_node_is_removed_before_the_start(up: Up, tmp_path: Path) -> None:
     lab = up(2, DLM)
     n1, n2 = lab["n1"], lab["n2"]
     vm = everywhere(lab, "vm")
@@ -100,7 +100,7 @@ def test_restarts_are_not_felt_and_a_dead_node_is_forgotten_before_the_start(up:
 
 
 @pytest.mark.long
-def test_labels_slots_and_whose_a_lockspace_is(up: Up) -> None:
+def test_cluster_stack_and_slots_are_enforced_and_lockspace_owners_reported(up: Up) -> None:
     lab = up(2, DLM)
     n1, n2 = lab["n1"], lab["n2"]
     suse, ours = lab.volume("suse", stack="pcmk", slots=1), lab.volume("ours")
@@ -144,7 +144,7 @@ def test_without_quorum_a_join_is_refused_a_mount_waits_outside_and_a_leave_is_a
 
 
 @pytest.mark.long
-def test_beside_dlm_controld_asked_to_end_and_at_a_new_address(up: Up) -> None:
+def test_daemons_yield_to_dlm_controld_block_mounts_at_a_new_address_and_exit_cleanly(up: Up) -> None:
     lab = up(1, DLM, daemons=False)
     n1 = lab["n1"]
     with (n1.home.run / "dlm_controld.pid").open("w") as theirs:
@@ -178,7 +178,7 @@ def test_beside_dlm_controld_asked_to_end_and_at_a_new_address(up: Up) -> None:
 
 
 @pytest.mark.long
-def test_without_a_store_the_kernel_stops_and_all_start_again(up: Up) -> None:
+def test_without_a_descriptor_store_lockspaces_stop_and_are_restarted(up: Up) -> None:
     lab = up(2, DLM, daemons=False)
     for node in lab.nodes.values():
         for daemon in DAEMONS:
@@ -192,7 +192,7 @@ def test_without_a_store_the_kernel_stops_and_all_start_again(up: Up) -> None:
 
 
 @pytest.mark.long
-def test_the_judges_see_a_lost_store_and_a_call_that_crashes_the_kernel() -> None:
+def test_checkers_detect_a_lost_store_and_a_call_that_crashes_the_kernel() -> None:
     with Lab.up(1, DLM) as lab:
         n1, vm = lab["n1"], everywhere(lab, "vm")
         power.end(process for program, process in power.live_processes(n1.home) if program in {"store", OCFS2})
@@ -205,7 +205,7 @@ def test_the_judges_see_a_lost_store_and_a_call_that_crashes_the_kernel() -> Non
 
 @contextmanager
 def killed_after(node: Node, daemon: Daemon, call: str, path: str) -> Iterator[None]:
-    """What is begun within leads a daemon to this call. It is killed before it learns the result, and started again."""
+    """Kill a daemon right after the block makes it do this call, before it sees the result, and restart it."""
     set_stop(node.home.root, call, path)
     yield
     node.frozen(daemon)
@@ -220,7 +220,7 @@ LEAVE = (("write", "*/control"), ("rmdir", "*/nodes/1"), ("rmdir", "*/nodes/2"),
 
 @pytest.mark.long
 @pytest.mark.parametrize(("name", "joins", "leaves"), [("n2", JOIN, LEAVE), ("n1", JOIN[1:3], LEAVE[::2])])
-def test_the_daemon_of_joiner_or_member_is_killed_at_each_step(
+def test_join_and_leave_survive_a_daemon_kill_at_each_step(
     up: Up, name: str, joins: tuple[tuple[str, str], ...], leaves: tuple[tuple[str, str], ...]
 ) -> None:
     lab = up(2, DLM)
@@ -242,7 +242,7 @@ def test_the_daemon_of_joiner_or_member_is_killed_at_each_step(
 
 
 @pytest.mark.long
-def test_either_daemon_is_killed_at_each_step_of_a_recovery(up: Up) -> None:
+def test_recovery_survives_a_kill_of_either_daemon_at_each_step(up: Up) -> None:
     lab = up(2, DLM)
     n1, n2 = lab["n1"], lab["n2"]
     volumes = [everywhere(lab, label) for label in ("vm", "backup")]
@@ -250,14 +250,14 @@ def test_either_daemon_is_killed_at_each_step_of_a_recovery(up: Up) -> None:
         lab.power_off("n2")
     n1.group(volumes[0], "stopped")
     with killed_after(n1, O2CB, "rmdir", "*/comms/2"), killed_after(n1, OCFS2, "rmdir", "*/nodes/2"):
-        lab.power_on("n2")  # its new life proves that the old one is over
+        lab.power_on("n2")  # its new boot proves that the old one has ended
     lab.rest()
     assert [members(n1, volume.uuid) for volume in volumes] == [[1], [1]]
     n2.mount(volumes[0], "/vm")
 
 
 @pytest.mark.long
-def test_a_mount_that_is_killed_inside_the_kernel_is_left_again(up: Up) -> None:
+def test_mount_killed_inside_the_kernel_leaves_the_lockspace(up: Up) -> None:
     lab = up(2, DLM)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -273,7 +273,7 @@ def test_a_mount_that_is_killed_inside_the_kernel_is_left_again(up: Up) -> None:
     assert (members(n1, vm.uuid), len(n2.dlm.spaces)) == ([1], 0)
 
 
-def test_a_withdraw_of_gfs2_has_its_journal_replayed_and_an_unmount_has_not(up: Up) -> None:
+def test_gfs2_journal_is_replayed_after_a_withdraw_but_not_after_an_unmount(up: Up) -> None:
     lab = up(2, DLM)
     n1, n2 = lab["n1"], lab["n2"]
     programs.join(n1.home.root, "shop", gfs2=True)

@@ -30,7 +30,7 @@ NOBODY_THERE = os.strerror(errno.EUNATCH)
 
 
 class Ocfs2:
-    """The asker's end of the ordering socket."""
+    """The client end of the ordering socket."""
 
     def __init__(self, node: Node) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
@@ -47,7 +47,7 @@ class Ocfs2:
         return ordering.parse(text), got
 
     def hear_of(self, *kinds: type) -> tuple[ordering.OrderingMessage, Received]:
-        """The next of these kinds."""
+        """The next message of one of these types."""
         while not isinstance((heard := self.hear())[0], kinds):
             pass
         return heard
@@ -58,7 +58,7 @@ class Ocfs2:
 
 
 class Dlm:
-    """n1 of a cluster of two, with fs/dlm; n2 has an engine alone."""
+    """Node n1 of a two-node cluster, with fs/dlm. On n2 only the engine runs."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab, self.n1 = lab, lab["n1"]
@@ -75,7 +75,7 @@ class Dlm:
         return {node.number: node.addresses[0] for node in self.nodes.nodes() if node.complete}
 
     def join(self, lockspace: str, *numbers: int) -> None:
-        """A program of n1 makes a lockspace, and ocfs2_controld lets it join these nodes."""
+        """A program on n1 creates a lockspace, and the test starts it with these nodes."""
         program = threading.Thread(target=programs.join, args=(self.n1.home.root, lockspace), daemon=True)
         program.start()
         until("a join", lambda: any(s.waits is Waits.JOIN for s in self.spaces.lockspaces()))
@@ -97,7 +97,7 @@ class Dlm:
         program.join()
 
     def calls(self) -> list[str]:
-        """What was done to comms, in order."""
+        """The changes to comms, in order."""
         entries = read(self.n1.home.root / "log" / "dlm.jsonl")
         return [
             f"{e['call']} {e['path'].rpartition('/')[2]}"
@@ -106,7 +106,7 @@ class Dlm:
         ]
 
     def broken(self) -> list[str]:
-        """What a real kernel would have obeyed, and the cluster been broken by."""
+        """The calls that a real kernel would have accepted, but that would have broken the cluster."""
         return [e["breaks"] for e in read(self.n1.home.root / "log" / "dlm.jsonl") if "breaks" in e]
 
 
@@ -121,7 +121,7 @@ def dlm() -> Iterator[Dlm]:
         assert it.broken() == []
 
 
-def test_a_dead_member_is_forgotten_before_the_start(dlm: Dlm) -> None:
+def test_dead_members_entry_is_removed_before_the_start(dlm: Dlm) -> None:
     address = {n: f"127.0.0.{n}" for n in (1, 2)}
     assert set(dlm.entries()) == set(address)
     assert dlm.nodes.stack() == "cman"
@@ -134,7 +134,7 @@ def test_a_dead_member_is_forgotten_before_the_start(dlm: Dlm) -> None:
     until("n2 has left", lambda: (r := dlm.n1.o2cb()) and any("removal of n2" in (n.queue or "") for n in r.nodes))
     life = Life(2, "its-first-boot")
     ocfs2.say(Forget(life, F))
-    assert 2 in dlm.entries(), "F runs with it"
+    assert 2 in dlm.entries(), "F still runs with this node"
 
     dlm.spaces.stop(F)
     dlm.spaces.unlink(F, 2)
@@ -143,7 +143,7 @@ def test_a_dead_member_is_forgotten_before_the_start(dlm: Dlm) -> None:
     assert 2 not in dlm.entries()
     dlm.spaces.start(F)
 
-    # Back at the same address, and asked for by somebody who has heard more of the engine.
+    # It returns at the same address, and is requested by a client that has seen a newer ring.
     dlm.lab.power_on("n2", daemons=False)
     until("n2 is made", lambda: 2 in dlm.entries())
     report = dlm.n1.o2cb()
@@ -165,7 +165,7 @@ def test_a_dead_member_is_forgotten_before_the_start(dlm: Dlm) -> None:
     ocfs2.close()
 
 
-def test_a_restart_makes_entries_anew_but_for_those_that_are_linked(dlm: Dlm) -> None:
+def test_restart_recreates_all_entries_except_linked_ones(dlm: Dlm) -> None:
     dlm.spaces.hold_monitor()
     dlm.join(F, 1, 2)
     dlm.n1.kill(O2CB)
@@ -177,7 +177,7 @@ def test_a_restart_makes_entries_anew_but_for_those_that_are_linked(dlm: Dlm) ->
         ("n1", "ok", None, (F,)),
         ("n2", "ok", None, (F,)),
     ]
-    assert dlm.calls() == before, "F runs with it"
+    assert dlm.calls() == before, "F still runs with this node"
 
     # n2 wants another lockspace, too: its entry is good, since it is linked.
     ocfs2 = Ocfs2(dlm.n1)
@@ -211,7 +211,7 @@ def test_the_local_entry_goes_last_and_never_under_a_lockspace(dlm: Dlm) -> None
 
 
 def test_without_ocfs2_controld_a_mount_fails_at_once(dlm: Dlm) -> None:
-    """The kernel would else take this node's entry for a sign that somebody answers, and wait for good."""
+    """Otherwise the kernel would take this node's entry as a sign of a daemon, and wait forever."""
     with pytest.raises(OSError, match=NOBODY_THERE):
         programs.join(dlm.n1.home.root, F)
     with pytest.raises(KernelRefusal):

@@ -1,7 +1,6 @@
 """A daemon is killed before its system calls, one call site after the other (killpoints.py).
 
-As often as some minutes allow: of each scene's sites a share, by a hash of the site. All of them:
-python -m tests.process.killpoints.
+Each scenario runs for a sample of its sites, chosen by a hash. To run all: python -m tests.process.killpoints.
 """
 
 import shutil
@@ -23,9 +22,9 @@ from tests.support.waiting import DEADLINE
 needs_strace = pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 
 QUICK: Final = {"death"}
-"""Of `make test`; `make long` has the other scenes."""
+"""The scenarios of `make test`; `make long` runs the others."""
 SHARE: Final = 3
-"""Kills of each scene: two to three minutes for all of them on two slow cores."""
+"""Kills for each scenario. All together take two to three minutes on two slow cores."""
 _THREADS: Final = """
 import threading, time
 for _ in range(4):
@@ -40,7 +39,9 @@ time.sleep(600)
 @pytest.mark.parametrize(
     "scene", [pytest.param(each, id=each.name, marks=() if each.name in QUICK else pytest.mark.long) for each in SCENES]
 )
-def test_a_daemon_is_killed_before_a_call(scene: Scene, record_property: Callable[[str, object], None]) -> None:
+def test_cluster_recovers_from_a_kill_before_a_system_call(
+    scene: Scene, record_property: Callable[[str, object], None]
+) -> None:
     kills, sites = run(scene, SHARE)
     told = f"{scene.name}: killed before {len(kills)} of {sites} call sites"
     record_property("kills", told)
@@ -51,8 +52,7 @@ def test_a_daemon_is_killed_before_a_call(scene: Scene, record_property: Callabl
 @needs_strace
 @pytest.mark.process
 @pytest.mark.short
-def test_a_kill_that_comes_and_one_that_does_not() -> None:
-    """Before a call that is made the daemon dies, and all is well again; one that is never made is no kill."""
+def test_kill_at_a_real_site_succeeds_and_at_a_missing_site_is_reported() -> None:
     mount = SCENES[0]
     never = Shot(Site(mount.name, O2CB, "rmdir", "kernel/tree/never"), "{home}/kernel/tree/never", 1)
     with Range.open(mount) as it:
@@ -86,8 +86,8 @@ LINES: Final = f"""\
 """.splitlines()
 
 
-def test_the_calls_of_a_recording() -> None:
-    """Children that became another program are left out, so is what is none of ours; numbers are folded."""
+def test_recording_is_parsed_into_calls() -> None:
+    """Children that executed another program and unrelated calls are left out, and numbers are normalized."""
     seen = [(c.thread, c.name, c.about, c.path, c.nth) for c in calls(LINES[:-5], PLACES)]
     num, new = "{home}/kernel/tree/demo/node/n2/num", "{home}/kernel/aside/new"
     assert seen == [
@@ -111,7 +111,7 @@ def test_one_shot_for_each_site_or_for_each_count() -> None:
     assert [(s.path, s.when) for s in sent] == [("hub.sock", 1)]
 
 
-def test_where_a_daemon_died() -> None:
+def test_kill_site_is_found_in_the_recording() -> None:
     assert [(c.name, c.about) for c in killed_at(LINES, PLACES)] == [
         ("sendto", "hub.sock send"),
         ("rename", "kernel/tree/demo/node/nN/num"),
@@ -119,19 +119,19 @@ def test_where_a_daemon_died() -> None:
     assert killed_at(LINES[:-2], PLACES) == []
 
 
-def test_a_share_is_the_same_whatever_the_order() -> None:
+def test_sample_does_not_depend_on_the_order() -> None:
     many = [Shot(Site("s", O2CB, "read", f"kernel/{name}"), "", 1) for name in "abcdefgh"]
     chosen = share(many, 3)
     assert share(reversed(many), 3) == chosen
     assert len(chosen) == 3
-    # A site that comes or goes moves at most one other.
+    # Adding or removing a site changes at most one other.
     assert len(set(share(many[1:], 3)) & set(chosen)) >= 2
 
 
 @needs_strace
 @pytest.mark.process
-def test_a_daemon_that_dies_while_strace_lets_go_holds_up_nobody(tmp_path: Path) -> None:
-    """Strace waits for ever for a process of several threads that is killed while it is let go (seen in one of ten)."""
+def test_daemon_dying_while_strace_detaches_does_not_hang_the_test(tmp_path: Path) -> None:
+    """If a threaded process is killed while strace detaches, strace waits forever (in about one run of ten)."""
     for number in range(10):
         with subprocess.Popen((sys.executable, "-c", _THREADS), stdout=subprocess.PIPE) as victim:
             assert victim.stdout is not None

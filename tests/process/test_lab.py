@@ -1,4 +1,4 @@
-"""The lab itself: what it starts ends with it, whatever happens, and its judges can find a law broken."""
+"""The lab itself: whatever it starts ends with it, and its checkers can detect a violation."""
 
 import os
 import signal
@@ -47,12 +47,12 @@ def test_nothing_is_left_of_a_lab_whose_test_fails() -> None:
     assert not any(process.alive() for process in known)
 
 
-def test_a_process_that_escaped_its_power_off_is_ended_and_told_of() -> None:
+def test_process_that_escaped_its_power_off_is_killed_and_reported() -> None:
     known: list[Process] = []
 
     def escapes() -> None:
         with Lab.up(1, daemons=False) as lab:
-            # Its parent ends at once, and no node has a record of it: it is ours by the subreaper alone.
+            # Its parent exits at once, and no node has a record of it, so only the subreaper finds it.
             command = ("/bin/sh", "-c", "sleep 600 >/dev/null & echo $!")
             environ = {**os.environ, "HOME": str(lab.sandbox.root)}
             shell = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, env=environ)
@@ -79,8 +79,8 @@ def test_nothing_is_left_of_a_lab_whose_process_is_killed() -> None:
     until("the home is gone", lambda: not home.exists())
 
 
-def test_the_judges_see_a_law_broken() -> None:
-    """Somebody takes the link of a live member away, behind the daemon's back."""
+def test_checkers_detect_a_violation() -> None:
+    """The link of a live member is removed behind the daemon's back."""
     with Lab.up(1) as it:
         n1, vm = it["n1"], it.volume("vm")
         n1.mount(vm, "/vm")

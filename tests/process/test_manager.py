@@ -1,4 +1,4 @@
-"""External managers: nodes are put up and down in a region by command, through the locks and laws of everybody."""
+"""External cluster managers bring nodes up and down in a region by command, under the usual locks and invariants."""
 
 from typing import Final
 
@@ -16,7 +16,7 @@ DOWN: Final = "--node-down"
 
 
 def manage(node: Node, what: str, name: str, volume: Volume, code: int = 0) -> str:
-    """Say on a node that another, or itself, is up or down; what the command says."""
+    """Declare on a node that it or another node is up or down, and return the command's output."""
     where = ("-d", str(volume.path)) if what == UP else ("-u", volume.uuid)
     tool: Tool = node.tool("hb_ctl", what, name, *where)
     assert tool.wait() == code, tool.said()
@@ -24,7 +24,7 @@ def manage(node: Node, what: str, name: str, volume: Volume, code: int = 0) -> s
 
 
 def holders(node: Node, volume: Volume) -> list[str]:
-    """Who holds the region here besides mounts."""
+    """The services that hold the region here, other than mounts."""
     return [h.service for h in node.group(volume).holders]
 
 
@@ -39,7 +39,7 @@ def test_nodes_come_up_and_go_down_by_command(up: Up) -> None:
 
     assert "n2 is up in vm" in manage(n2, UP, "2", vm)
     assert n1.links(vm) == n2.links(vm) == ["n1", "n2"]
-    n1.group(vm, members=["n1", "n2"])  # n2 was told as soon as n2 itself had heard that all is done
+    n1.group(vm, members=["n1", "n2"])  # n2 replied as soon as it had seen the join finish itself
     assert "n2 is up in vm" in manage(n1, UP, "n2", vm)
     assert ", held by a manager" in manage(n2, UP, "n2", vm, code=1)
     assert holders(n2, vm) == [MANAGER]
@@ -80,9 +80,9 @@ def test_a_dead_node_is_down_when_it_is_fenced_and_not_before(up: Up) -> None:
     assert "it has failed and is not yet fenced" in said
     assert "fence ack n2" in said
     assert "n2 is not up in vm: it has failed and is not yet fenced" in manage(n1, UP, "n2", vm, code=1), (
-        "its link stands"
+        "it should still be linked"
     )
-    assert n1.links(vm) == ["n1", "n2"], "a manager's word is no fence (law 11)"
+    assert n1.links(vm) == ["n1", "n2"], "a manager's command is not a fence (invariant 11)"
     n1.fenced("n2")
     n1.group(vm, members=["n1"], links=[1])
     assert "n2 is not up in" in manage(n1, DOWN, "n2", vm)

@@ -1,4 +1,4 @@
-"""Law 15 with real processes: while a group is live neither daemon ends, by a signal or by the engine's question."""
+"""Invariant 15 with real processes: while a group is live, no signal or shutdown request ends a daemon."""
 
 import signal
 from typing import Final
@@ -23,7 +23,7 @@ def mounted(lab: Lab) -> Volume:
 
 
 def refuses(node: Node, daemon: Daemon, number: signal.Signals) -> None:
-    """A signal is sent, and refused with a reason; the process goes on."""
+    """Send a signal, and check that it is refused with a reason and the process keeps running."""
     before = node.process(daemon)
     node.signal(daemon, number)
     line = node.event(daemon, "signal_refused", signal=number.name)
@@ -40,7 +40,7 @@ def test_signals_are_refused_while_a_group_is_live(up: Up) -> None:
     n1.until_o2cb("all were counted", lambda r: r.signals_refused == NAMES)
     n1.until_ocfs2("all were counted", lambda r: r.signals_refused == NAMES)
 
-    # Nobody holds the service lock any more: o2cb_controld looks for itself, and finds the link and the mount.
+    # Nobody holds the service lock any more, so o2cb_controld checks for itself, and finds the link and the mount.
     n1.kill(OCFS2)
     n1.mark()
     for number in SIGNALS:
@@ -50,7 +50,7 @@ def test_signals_are_refused_while_a_group_is_live(up: Up) -> None:
     n1.ready()
     n1.group(vm, mount_points=["/vm"])
 
-    # None of them was remembered: the daemons go on when the mount is gone, and end when they are asked anew.
+    # No signal was remembered: the daemons keep running after the unmount, and exit on a new one.
     n1.umount("/vm")
     n1.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
     lab.rest()
@@ -60,7 +60,7 @@ def test_signals_are_refused_while_a_group_is_live(up: Up) -> None:
     assert n1.is_empty()
 
 
-def test_the_service_managers_stop_leaves_all_to_a_successor(up: Up) -> None:
+def test_systemd_stop_leaves_the_kernel_state_to_a_successor(up: Up) -> None:
     lab = up(1)
     n1, vm = lab["n1"], mounted(lab)
     before = n1.calls()
@@ -84,7 +84,7 @@ def test_the_service_managers_stop_leaves_all_to_a_successor(up: Up) -> None:
 
 
 @pytest.mark.parametrize("first", DAEMONS)
-def test_both_end_with_nothing_mounted(up: Up, first: Daemon) -> None:
+def test_both_daemons_exit_when_nothing_is_mounted(up: Up, first: Daemon) -> None:
     lab = up(1)
     n1 = lab["n1"]
     n1.signal(first, signal.SIGTERM)
@@ -95,7 +95,7 @@ def test_both_end_with_nothing_mounted(up: Up, first: Daemon) -> None:
     assert n1.is_empty()
 
 
-def test_the_engine_is_told_why_it_may_not_stop(up: Up) -> None:
+def test_engine_shutdown_is_vetoed_with_a_reason(up: Up) -> None:
     lab = up(1)
     n1 = lab["n1"]
     mounted(lab)
@@ -111,7 +111,7 @@ def test_the_engine_is_told_why_it_may_not_stop(up: Up) -> None:
     n1.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
 
     def allowed() -> bool:
-        """The lock that says that a group is here goes a moment after the group."""
+        """The service lock is released a moment after the group is left."""
         asked = lab.command("ask-shutdown", "n1")
         return asked.wait() == 0 and "allowed" in asked.said()
 
@@ -123,7 +123,7 @@ def test_the_engine_is_told_why_it_may_not_stop(up: Up) -> None:
     n1.ready()
 
 
-def test_replaced_under_a_live_mount(up: Up) -> None:
+def test_daemons_are_replaced_under_a_live_mount_without_kernel_changes(up: Up) -> None:
     lab = up(1)
     n1, vm = lab["n1"], mounted(lab)
     before = n1.calls()

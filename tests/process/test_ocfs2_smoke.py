@@ -1,4 +1,4 @@
-"""First real runs: nodes of a sandbox with both daemons, as processes on real sockets."""
+"""Smoke tests: sandbox nodes with both daemons, as processes on real sockets."""
 
 import contextlib
 import fcntl
@@ -88,11 +88,11 @@ class Node:
         return [json.loads(line) for line in lines if line.startswith("{")]
 
     def journal(self) -> list[dict[str, object]]:
-        """What its kernel was told to do."""
+        """The calls in its kernel's journal."""
         return [json.loads(line) for line in (self.home.log / "kernel.jsonl").read_text().splitlines()]
 
     def mount(self, point: str) -> None:
-        """What mount.ocfs2 does: ask, mount, tell."""
+        """Do what mount.ocfs2 does: join, mount, and report the result."""
         uuid, cluster = self.superblock.uuid, self.superblock.cluster
         socket_name = str(self.home.clients)
         join = begin_group_join(
@@ -151,7 +151,7 @@ def running(node: Node) -> Node:
     return node
 
 
-def test_a_mount_from_its_join_to_its_leave(running: Node) -> None:
+def test_mount_joins_the_group_and_unmount_leaves_it(running: Node) -> None:
     node = running
     daemon = node.process("ocfs2_controld")
     node.mount("/mnt/a")
@@ -166,7 +166,7 @@ def test_a_mount_from_its_join_to_its_leave(running: Node) -> None:
     assert report.o2cb
     assert node.links() == {node.superblock.uuid: ["n1"]}
 
-    # Law 15: while it is mounted, no signal ends the daemon, and none is remembered.
+    # Invariant 15: while it is mounted, no signal ends the daemon, and none is remembered.
     daemon.kill(signal.SIGTERM)
     node.wait_for("the signal was refused", lambda r: r.signals_refused == {"SIGTERM": 1})
     assert daemon.alive()
@@ -194,13 +194,13 @@ def test_a_group_outlives_its_daemon(running: Node) -> None:
     assert report.groups[0].mount_points == ("/mnt/a",)
     assert [c["call"] for c in node.journal() if c["call"] in {"symlink", "unlink"}] == ["symlink"]
 
-    # Unmounted and said by nobody: the kernel's word is enough (law 12).
+    # An unmount without UNMOUNT: the mount table is enough (invariant 12).
     node.mounts.leave("/mnt/a")
     node.wait_for("the group is left", lambda r: not r.groups)
     assert node.links() == {}
 
 
-def test_a_client_that_ends_without_a_word_has_mounted_if_the_kernel_says_so(running: Node) -> None:
+def test_mount_table_decides_when_a_client_exits_without_a_result(running: Node) -> None:
     node = running
     for mounts in (False, True):
         uuid, cluster = node.superblock.uuid, node.superblock.cluster
@@ -243,19 +243,19 @@ def test_a_held_device_keeps_the_group_until_it_is_free(running: Node) -> None:
     node.wait_for("the group is left", lambda r: not r.groups)
 
 
-def test_a_taken_name_ends_the_daemon_and_names_the_taker(node: Node) -> None:
+def test_daemon_exits_and_names_the_holder_when_its_socket_is_in_use(node: Node) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as thief:
         thief.bind(str(node.home.clients))
         thief.listen()
         assert exit_code(node.spawn("ocfs2_controld")) == 1
     (taken,) = [line for line in node.logged("ocfs2_controld") if line["event"] == "name_taken"]
     assert taken["pid"] == os.getpid()
-    # Nobody on the channel has heard of the second daemon.
+    # The second daemon never joined the CPG group.
     assert all(json.loads(line)["op"] != "attach" for line in node.sandbox.history.read_text().splitlines())
 
 
-def test_a_report_is_given_while_the_kernel_gives_no_answer(running: Node) -> None:
-    """Who holds the sandbox kernel's lock holds up every call: the daemon's thread waits, its loop does not."""
+def test_report_is_answered_while_a_kernel_call_hangs(running: Node) -> None:
+    """Holding the sandbox kernel's lock blocks every call. The daemon's worker thread waits, but its loop does not."""
     node = running
     join = GroupJoin(
         node.superblock.uuid,
@@ -291,7 +291,7 @@ def runs_on(report: Ocfs2Report, *names: str) -> bool:
     return any(g.state == "running" and tuple(m.name for m in g.members) == names for g in report.groups)
 
 
-def test_a_node_that_is_cut_off_is_fenced_by_the_command(tmp_path: Path) -> None:
+def test_partitioned_node_is_fenced_by_the_command(tmp_path: Path) -> None:
     with sandbox_of(3, tmp_path, NodeSettings(join_delay=60.0)) as nodes:
         n1, n2, n3 = nodes
         for node in nodes:
@@ -317,8 +317,11 @@ def test_a_node_that_is_cut_off_is_fenced_by_the_command(tmp_path: Path) -> None
         assert "n3 is off" in str(answered["output"])
 
 
-def test_a_life_that_others_have_recovered_resets_itself(tmp_path: Path) -> None:
-    """With fencing "none" n3 is only assumed to be off. It comes back over the healed network, and goes (law 9)."""
+def test_node_that_others_have_recovered_resets_itself(tmp_path: Path) -> None:
+    """With fencing "none", n3 is only assumed to be off.
+
+    It returns when the network heals, and resets (invariant 9).
+    """
     with sandbox_of(3, tmp_path, NodeSettings(fencing="none", join_delay=60.0)) as nodes:
         n1, _, n3 = nodes
         for node in nodes:
@@ -338,7 +341,7 @@ def test_a_life_that_others_have_recovered_resets_itself(tmp_path: Path) -> None
         assert "power_off" in [call["call"] for call in n3.journal()]
 
 
-def test_at_rest_nothing_wakes_the_daemon(running: Node) -> None:
+def test_idle_daemon_does_not_wake_up(running: Node) -> None:
     node = running
     node.mount("/mnt/a")
     node.wait_for("the group runs", lambda r: any(g.state == "running" and g.mount_points for g in r.groups))
@@ -348,10 +351,10 @@ def test_at_rest_nothing_wakes_the_daemon(running: Node) -> None:
         status = Path(f"/proc/{pid}/status").read_text()
         return sum(int(line.split()[1]) for line in status.splitlines() if "ctxt_switches" in line)
 
-    # Two seconds of quiet: no timer of ours is longer than that in this state, and none may be armed at all.
+    # Two seconds without a wake-up: no timer in this state is longer than that, and none should be armed.
     for _ in range(30):
         before = switches()
         time.sleep(2.0)
         if switches() == before:
             return
-    raise AssertionError("the daemon never rests")
+    raise AssertionError("the daemon keeps waking up")

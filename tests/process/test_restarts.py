@@ -1,4 +1,4 @@
-"""Daemons that are killed at chosen moments and started anew, and daemons that are started twice."""
+"""Daemons that are killed at chosen moments and restarted, and daemons that are started twice."""
 
 import os
 import signal
@@ -18,7 +18,7 @@ from tests.simulation.older import NoHistory, unpack
 pytestmark = pytest.mark.process
 
 
-def test_nobody_stops_for_a_daemon_that_is_killed_and_started_again(up: Up) -> None:
+def test_killed_and_restarted_daemon_stops_no_group(up: Up) -> None:
     lab = up(3)
     n1, n2, n3, vm = lab["n1"], lab["n2"], lab["n3"], lab.volume("vm")
     for node in (n1, n2):
@@ -50,7 +50,7 @@ def test_nobody_stops_for_a_daemon_that_is_killed_and_started_again(up: Up) -> N
     lab.rest()
 
 
-def test_nobody_stops_for_a_daemon_that_is_replaced(up: Up) -> None:
+def test_replaced_daemon_stops_no_group(up: Up) -> None:
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     for node in (n1, n2):
@@ -69,11 +69,11 @@ def test_nobody_stops_for_a_daemon_that_is_replaced(up: Up) -> None:
 
 
 def test_a_cluster_is_updated_node_by_node(up: Up, tmp_path: Path) -> None:
-    """From the first version of the group protocol, by its own daemons, under the mounts of all."""
+    """The update starts from the real daemons of the first group protocol version, while all nodes are mounted."""
     try:
         unpack(tmp_path)
     except NoHistory as why:
-        pytest.skip(f"the old version is in the repository's history, which is not here: {why}")
+        pytest.skip(f"this checkout lacks the history with the old version: {why}")
     lab = up(3)
     vm = lab.volume("vm")
     nodes = [lab[name] for name in ("n1", "n2", "n3")]
@@ -88,7 +88,7 @@ def test_a_cluster_is_updated_node_by_node(up: Up, tmp_path: Path) -> None:
         lab.rest()
         node.kill(OCFS2)
         for other in nodes:
-            if other is not node:  # one was old until now, so all go by its rules
+            if other is not node:  # one node was old until now, so all follow its rules
                 other.event(OCFS2, "group_stopped", fs=vm.uuid)
         node.start(OCFS2)
         for other in nodes:
@@ -105,7 +105,7 @@ def test_a_cluster_is_updated_node_by_node(up: Up, tmp_path: Path) -> None:
 
 
 def start_old(lab: Lab, node: Node, tree: Path) -> None:
-    """End ocfs2_controld on a node that has nothing mounted, and start that of another source tree in its place."""
+    """Replace ocfs2_controld on a node without mounts by that of another source tree."""
     node.signal(OCFS2, signal.SIGTERM)
     assert node.exit_code(OCFS2) == 0
     node.mark()
@@ -115,8 +115,8 @@ def start_old(lab: Lab, node: Node, tree: Path) -> None:
     node.ready()
 
 
-def test_a_joiner_is_killed_before_its_start(up: Up) -> None:
-    """n1 hears nothing after n2's join, so no START can come; n2's daemon dies and forgets that it wanted to join."""
+def test_joiner_killed_before_its_start_leaves_nothing_behind(up: Up) -> None:
+    """n1 receives nothing after n2's join, so no START can happen. n2's daemon dies and forgets the join."""
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -139,8 +139,8 @@ def test_a_joiner_is_killed_before_its_start(up: Up) -> None:
     n1.group(vm, members=["n1", "n2"], links=[1, 2])
 
 
-def test_a_member_is_killed_before_a_joiners_start(up: Up) -> None:
-    """n2 hears nothing after its own join was sent, so no START can come; n1's daemon dies under its mount."""
+def test_join_completes_after_a_member_is_killed_before_the_start(up: Up) -> None:
+    """n2 receives nothing after it has sent its join, so no START can happen. n1's daemon dies while mounted."""
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -161,8 +161,8 @@ def test_a_member_is_killed_before_a_joiners_start(up: Up) -> None:
     assert n1.calls("unlink", "rmdir") == []
 
 
-def test_a_joiner_is_killed_with_its_region_half_made(up: Up) -> None:
-    """The region stands and bears no link, and nothing is mounted: the successor takes it away."""
+def test_half_created_region_of_a_killed_joiner_is_removed(up: Up) -> None:
+    """The region exists without a link, and nothing is mounted, so the successor removes it."""
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -181,8 +181,8 @@ def test_a_joiner_is_killed_with_its_region_half_made(up: Up) -> None:
     n1.group(vm, members=["n1", "n2"], links=[1, 2])
 
 
-def test_a_joiner_is_killed_with_its_links_made(up: Up) -> None:
-    """It has linked, and its MOUNT was never answered: with nothing mounted, the group is dropped again."""
+def test_linked_group_of_a_killed_joiner_is_dropped(up: Up) -> None:
+    """It has made its links but never answered the MOUNT. With nothing mounted, the successor drops the group."""
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -199,8 +199,8 @@ def test_a_joiner_is_killed_with_its_links_made(up: Up) -> None:
     n1.group(vm, members=["n1"], links=[1])
 
 
-def test_a_mount_goes_on_while_its_daemon_is_dead(up: Up) -> None:
-    """Its MOUNT is answered 0, and nobody is there to take its MRESULT: the successor believes the mount table."""
+def test_mount_completes_while_its_daemon_is_dead(up: Up) -> None:
+    """The MOUNT was answered with 0, but no daemon takes the MRESULT. The successor trusts the mount table."""
     lab = up(2)
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n2.mount(vm, "/vm")
@@ -217,8 +217,8 @@ def test_a_mount_goes_on_while_its_daemon_is_dead(up: Up) -> None:
     n2.group(vm, members=["n2"], links=[2])
 
 
-def test_a_mount_comes_too_late_for_the_daemon_that_answered_it(up: Up) -> None:
-    """The successor finds a region whose device nobody uses, and leaves. Then mount(2) comes, and no region stands."""
+def test_late_mount_fails_after_the_successor_has_left_the_group(up: Up) -> None:
+    """The successor finds a region whose device is unused, and leaves. Then mount(2) finds no region."""
     lab = up(1)
     n1, vm = lab["n1"], lab.volume("vm")
     mount = n1.begin_mount(vm, "/vm", {PAUSE: "after-status"})
@@ -237,7 +237,7 @@ def test_a_mount_comes_too_late_for_the_daemon_that_answered_it(up: Up) -> None:
 
 
 @pytest.mark.parametrize("first", DAEMONS)
-def test_both_are_killed_under_a_mount(up: Up, first: Daemon) -> None:
+def test_mount_survives_a_kill_of_both_daemons(up: Up, first: Daemon) -> None:
     lab = up(1)
     n1, vm = lab["n1"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -252,14 +252,14 @@ def test_both_are_killed_under_a_mount(up: Up, first: Daemon) -> None:
     n1.start(second)
     n1.ready()
     found = n1.group(vm, mount_points=["/vm"], links=[1])
-    assert (found.label, found.device) == (vm.label, str(vm.path)), "what the clients of the first run had said"
+    assert (found.label, found.device) == (vm.label, str(vm.path)), "label and device should survive the restart"
     assert n1.calls() == before
     n1.umount("/vm")
     n1.until_ocfs2("the group is left", lambda r: not r.groups and r.live_regions == 0)
 
 
-def test_a_restart_with_a_change_queued(up: Up) -> None:
-    """A live member is given another address: its change waits for its unmount, also over a restart of both."""
+def test_queued_change_survives_a_restart(up: Up) -> None:
+    """A live member gets another address. The change waits for its unmount, even across a restart of both daemons."""
     lab = up(2, NodeSettings(fencing="manual"))
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     n1.mount(vm, "/vm")
@@ -295,7 +295,7 @@ def test_a_second_start_names_the_first(up: Up, daemon: Daemon) -> None:
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_a_taken_socket_is_named(up: Up, daemon: Daemon) -> None:
+def test_holder_of_a_socket_in_use_is_named(up: Up, daemon: Daemon) -> None:
     lab = up(1, daemons=False)
     n1 = lab["n1"]
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as thief:

@@ -1,4 +1,4 @@
-"""What the service manager hears of two real daemons: READY once and truly, and a status line that is kept."""
+"""What two real daemons send to the service manager: one truthful READY, and a current status line."""
 
 import socket
 from collections.abc import Iterator
@@ -74,15 +74,15 @@ def managed(node: Node, daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> Iter
 
 
 def shown(node: Node) -> tuple[str, str]:
-    """Line one of the status by each daemon's own report."""
+    """The first line of status, according to each daemon's own report."""
     o2cb, ocfs2 = node.o2cb(), node.ocfs2()
     assert o2cb is not None
     assert ocfs2 is not None
     return headline(Facts(o2cb=o2cb)), headline(Facts(ocfs2=ocfs2))
 
 
-def test_ready_comes_once_and_again_after_a_crash_with_a_queue(monkeypatch: pytest.MonkeyPatch) -> None:
-    """n2 dies, and nobody says that it is off: its removal stays queued behind the link, whoever restarts."""
+def test_ready_is_sent_once_per_run_even_with_a_queued_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    """n2 dies and is not acknowledged, so its link keeps its removal queued across restarts."""
     with Lab.up(2, NodeSettings(fencing="manual"), daemons=False) as lab:
         n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
         for daemon in DAEMONS:

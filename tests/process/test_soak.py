@@ -1,4 +1,4 @@
-"""The soak: how it judges, a few rounds of it, and minutes of it."""
+"""The soak test: its checks, a few rounds of it, and a run of several minutes."""
 
 import pytest
 
@@ -28,8 +28,8 @@ def test_memory_is_compared_by_the_medians_of_its_fifths() -> None:
 
 @pytest.mark.process
 @pytest.mark.short
-def test_a_few_rounds_of_the_soak() -> None:
-    """Of its memory nothing can be said so soon."""
+def test_short_soak_finds_no_leak_or_violation() -> None:
+    """It is too short to say anything about memory."""
     result = soak(0.3, seed=1, nodes=3)
     print(result.text())
     assert result.rounds >= 1
@@ -39,7 +39,7 @@ def test_a_few_rounds_of_the_soak() -> None:
 
 @pytest.mark.process
 @pytest.mark.apart
-def test_five_minutes_of_the_soak() -> None:
-    """Memory does not grow, descriptors are equal at rest, no law is broken."""
+def test_five_minute_soak_finds_no_leak_or_violation() -> None:
+    """Memory does not grow, the idle descriptor count stays equal, and no invariant is violated."""
     result = soak(5.0, seed=2, nodes=3)
     assert result.kept(), result.text()

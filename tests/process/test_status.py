@@ -1,4 +1,4 @@
-"""What an operator is told of real daemons: REPORT as the schema says, and the exit codes of ocfs2_ctl status."""
+"""Status of real daemons: REPORT follows the schema, and ocfs2_ctl status has the right exit codes."""
 
 import json
 import signal
@@ -21,7 +21,7 @@ def status(node: Node) -> tuple[int, str]:
     return tool.wait(), tool.said()
 
 
-def test_healthy_then_stopped_then_silent(up: Up) -> None:
+def test_status_follows_healthy_stopped_and_unreachable_states(up: Up) -> None:
     lab = up(2, NodeSettings(fencing="manual"))
     n1, n2, vm = lab["n1"], lab["n2"], lab.volume("vm")
     for node in (n1, n2):
@@ -95,19 +95,19 @@ def test_a_live_members_new_address_asks_for_its_unmount(up: Up) -> None:
     assert n1.status() == 0
 
 
-def test_status_names_why_a_daemon_has_ended_until_it_is_ready_again(up: Up) -> None:
+def test_status_names_why_a_daemon_exited_until_it_is_ready_again(up: Up) -> None:
     lab = up(1)
     n1 = lab["n1"]
     right = n1.home.config.read_text()
     for daemon in DAEMONS:
         n1.signal(daemon, signal.SIGTERM)
     assert [n1.exit_code(daemon) for daemon in DAEMONS] == [0, 0]
-    assert "exited at" not in status(n1)[1], "it was asked to"
+    assert "exited at" not in status(n1)[1], "a requested exit should not be reported"
 
     n1.home.config.write_text(right.replace("[cluster]", '[cluster]\nname = "other"'))
     n1.start(O2CB)
     assert n1.exit_code(O2CB) == 1
-    for _ in range(2):  # whoever starts it once more is told the same
+    for _ in range(2):  # a second start gives the same message
         code, text = status(n1)
         assert code == 3
         assert "the membership layer reports cluster demo, but cluster.name in the configuration is other" in text
@@ -125,7 +125,7 @@ def test_status_names_why_a_daemon_has_ended_until_it_is_ready_again(up: Up) -> 
     n1.ready()
 
 
-def test_a_daemon_that_hangs_is_silent(up: Up) -> None:
+def test_hung_daemon_is_reported_as_not_answering(up: Up) -> None:
     lab = up(1)
     n1 = lab["n1"]
     n1.freeze(OCFS2)

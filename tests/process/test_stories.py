@@ -1,4 +1,4 @@
-"""The stories of lock and queue, with real processes on the sandbox."""
+"""The scenarios for node locks and the queue, with real processes on the sandbox."""
 
 import pytest
 
@@ -9,5 +9,5 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.parametrize("name", STORIES)
-def test_story(up: Up, name: str) -> None:
+def test_scenario_makes_the_expected_kernel_calls(up: Up, name: str) -> None:
     STORIES[name](up(NODES.get(name, 2), SETTINGS), lambda: None)

@@ -1,6 +1,6 @@
 """A sandbox node's ocfs2_controld with the plugins for POSIX locks and dlm_tool, which the sandbox leaves out.
 
-A socket stands for /dev/dlm_plock, and dlm_tool's socket is a path in the node's home.
+A socket stands in for /dev/dlm_plock, and dlm_tool's socket is a path in the node's directory.
 """
 
 import os

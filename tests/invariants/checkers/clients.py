@@ -14,13 +14,13 @@ _MOUNT_SERVICES = ("", "ocfs2")
 
 
 class KernelDecides(Rule):
-    """Invariant 12, from the mount table and the kernel's regions; who holds a group without a mount, from the log.
+    """Invariant 12, checked on the mount table and the kernel's regions. Holders without a mount come from the log.
 
-    No LEFT while the mount table shows the filesystem (a daemon speaks here of its own leave). UNMOUNT of a service
-    that was mounted, while the table still shows it, is answered 0. At rest and with quorum a region that nothing is
-    mounted on and nobody holds is gone: after a client that ended silently, a failed mount, a mount that went without
-    an UNMOUNT. A daemon that was killed has lost its unresolved clients: the kernel alone resolves them. Judged
-    elsewhere: the exclusive open, and when it is tried (process tests).
+    A daemon never logs its own LEFT while the filesystem is in the mount table. An UNMOUNT from a service that had
+    mounted is answered with 0 while the table still shows the mount. Once the cluster has settled with quorum, no
+    region remains without a mount or a holder, even after a client that exited silently, a failed mount, or an unmount
+    without UNMOUNT. A killed daemon has lost its unresolved clients, so only the kernel decides about them. The process
+    tests check the exclusive open, and when it is tried.
     """
 
     law = 12
@@ -47,7 +47,7 @@ class KernelDecides(Rule):
         return iter(())
 
     def _of(self, fact: Fact) -> dict[str, bool]:
-        """Services that hold the group, and whether their outcome is known."""
+        """The services that hold the group, and whether their outcome is known."""
         return self._holders.setdefault((fact.node or "", fact.fs), {})
 
     def answered(self, fact: Fact) -> Iterator[Breach]:
@@ -126,12 +126,12 @@ class KernelDecides(Rule):
 
 
 class NoInputHurts(Rule):
-    """Invariant 13: a violation does not end the daemon, and every question gets its answer.
+    """Invariant 13: a protocol violation does not end the daemon, and every request gets a reply.
 
-    An exit is laid to a violation when its cause names the violation's cause or peer, or when the process ends by
-    itself without saying EXITING. Who was never ready may go: it cannot talk to the running cluster, and says so. At
-    rest no MOUNT and no LOCK is unanswered; questions to an incarnation that is over died with its socket. Judged
-    elsewhere: bounded memory and service to others meanwhile (fuzz and process tests).
+    An exit is blamed on a violation if its cause names the violation's cause or peer, or if the process exits without
+    logging EXITING. A daemon that was never ready may exit, with the message that it cannot talk to the running
+    cluster. Once the cluster has settled, no MOUNT or LOCK is unanswered, except those sent to a run that has ended.
+    The fuzz and process tests check bounded memory, and service to other clients meanwhile.
     """
 
     law = 13
@@ -170,7 +170,7 @@ class NoInputHurts(Rule):
         at = (fact.node or "", fact.daemon)
         self._exiting.add(at)
         if at not in self._ready:
-            return  # it cannot talk to the running cluster, says so, and has never served anybody
+            return  # it reports that it cannot talk to the cluster, and has served nobody
         cause = fact.text("cause")
         for violation in self._violations.get(at, ()):
             if any(word and word in cause for word in (violation.text("cause"), violation.text("peer"))):
@@ -241,11 +241,11 @@ class NoInputHurts(Rule):
 
 
 class OnlyRoot(Rule):
-    """Invariant 14: nothing is granted to another uid than root's (in a sandbox: its owner's).
+    """Invariant 14: nothing is granted to any uid but root (in a sandbox: its owner).
 
-    An answer does not name its client; it is laid to another uid only when no root client waits for the same. A name
-    taken is told with its holder, and the incarnation that found it so is never ready. Judged elsewhere: that our tools
-    check the server's uid (tests of the tools).
+    A reply does not name its client, so it is attributed to another uid only if no root client has the same request
+    pending. A socket name that is in use is reported with its holder, and that run never becomes ready. The tests of
+    the tools check that they verify the server's uid.
     """
 
     law = 14

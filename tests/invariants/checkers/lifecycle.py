@@ -16,19 +16,19 @@ Resets = dict[Life, tuple[str, int]]
 _LARGEST = 254
 
 PATIENCE = 5_000_000_000
-"""ns that something may wait without a word (invariant 17)."""
+"""Nanoseconds that something may wait before the wait must be logged (invariant 17)."""
 
 SLACK = 5_000_000_000
-"""ns more that the word may take on a busy machine: a check must not fail because the machine was slow."""
+"""Extra nanoseconds for that log line, so that a slow machine does not fail the check."""
 
 
 class NoQuietExit(Rule):
-    """Invariant 15: from EXITING and processes seen to end, against the kernel's regions and the mount table.
+    """Invariant 15: EXITING lines and observed exits, against the kernel's regions and the mount table.
 
-    A node is in use while a filesystem is mounted or a region stands, whatever a daemon believes. Then neither daemon
-    ends by itself, unless it was replaced by command, or it never served because its name was taken; and the engine's
-    shutdown question is answered no, with the reason. Being killed from outside is no exit. At rest each signal has an
-    answer (several at once may get one), and each shutdown question.
+    A node is in use while a filesystem is mounted or a region exists, whatever a daemon believes. Then neither daemon
+    exits, unless it is replaced by command, or never served because its socket name was in use; and a shutdown request
+    is vetoed with a reason. Being killed does not count as an exit. Once the cluster has settled, each shutdown request
+    and each signal has an answer (simultaneous signals may share one).
     """
 
     law = 15
@@ -129,13 +129,13 @@ class NoQuietExit(Rule):
 
 
 class ReadinessIsTruth(Rule):
-    """Invariant 16: READY of o2cb_controld against the kernel's tree and the membership that this incarnation has read.
+    """Invariant 16: READY of o2cb_controld, against the kernel's tree and the membership that this run has read.
 
-    With the classic driver it is the configuration in place of the membership.
+    With the classic driver, the configuration takes the place of the membership.
 
-    A difference passes when this incarnation has named it before (CHANGE_QUEUED, NODE_REFUSED, NODE_UNFIT). Addresses
-    are those that NODE_WANTED names, where it does. Judged elsewhere: what READY of ocfs2_controld means, and that the
-    service manager hears it (process tests).
+    A difference is allowed if this run has already reported it (CHANGE_QUEUED, NODE_REFUSED, NODE_UNFIT). Addresses
+    come from NODE_WANTED, where it has them. The process tests check READY of ocfs2_controld, and that the service
+    manager receives it.
     """
 
     law = 16
@@ -185,11 +185,11 @@ class _Wait:
 
 
 class StuckSaysWhy(Rule):
-    """Invariant 17, where times are recorded: a wait beyond PATIENCE and SLACK is logged as WAITING meanwhile.
+    """Invariant 17, if times are recorded: a wait longer than PATIENCE plus SLACK is logged as WAITING.
 
-    Waits: a MOUNT for its answer, a queued change of a node, a stopped group. A daemon that was killed or whose node
-    was paused meanwhile owes nothing. Each WAITING names what and why. Judged elsewhere: that status says the same, and
-    that the sentence helps a tired operator (golden files, and people).
+    The waits are an unanswered MOUNT, a queued node change and a stopped group. A daemon is exempt if it was killed or
+    its node was paused meanwhile. Each WAITING says what waits, and why. That status agrees and that the text is
+    helpful is checked by the expected-output files and by review.
     """
 
     law = 17
@@ -280,11 +280,11 @@ class StuckSaysWhy(Rule):
 
 
 class LeavingIsPossible(Rule):
-    """Invariant 18: what was asked to leave has left at rest, or somebody said why not; without regard to quorum.
+    """Invariant 18: a requested leave completes, or its delay is reported, with or without quorum.
 
-    UNMOUNT has its answer. After an UNMOUNT answered 0, with nothing mounted and no MOUNT since, the region is gone,
-    unless WAITING or DEADLINE was said since then, or the engine is down. A daemon that is down, or has come since,
-    owes nothing: invariant 12 has its region resolved by the kernel.
+    Every UNMOUNT is answered. After one that was answered with 0, with nothing mounted and no later MOUNT, the region
+    is gone, unless WAITING or DEADLINE was logged since or the engine is down. A daemon that is down or has restarted
+    since is exempt: invariant 12 covers its region.
     """
 
     law = 18
@@ -340,10 +340,10 @@ class LeavingIsPossible(Rule):
 
 
 class OwnResetOnly(Rule):
-    """Invariant 21: no call that fs/dlm is known not to survive; a node's own reset is of its own home, and it works.
+    """Invariant 21: no call that is known to harm fs/dlm; a node resets only itself, and the reset works.
 
-    From the kernel's journal and the engine's history. A reset may be the last thing that a journal has of a life.
-    Which calls do harm, the sandbox's fs/dlm knows. No driver opens /dev/ocfs2_control, so none can say DOWN.
+    Checked on the kernel's journal and the engine's history. A reset may be the last journal line of a boot. The
+    sandbox's fs/dlm marks the harmful calls. No driver opens /dev/ocfs2_control, so none can send DOWN.
     """
 
     law = 21
@@ -379,9 +379,9 @@ _IMPORTED = re.compile(r"\bimport(ed|s|ing)?\b.*\bafter ready\b", re.IGNORECASE)
 class LoopNeverBlocks(Rule):
     """Invariant 22, as far as a log shows it: the event loop never blocks, and a ready daemon imports nothing.
 
-    Lines of asyncio's debug mode ("Executing ... took 0.3 seconds") count; a log line that is none of the daemons'
-    events is a SURPRISE with its text as the cause. Judged elsewhere: answers while the engine hangs, and sys.modules
-    of a ready daemon (process tests).
+    Warnings from asyncio's debug mode ("Executing ... took 0.3 seconds") count. A log line that is not a daemon event
+    becomes a SURPRISE with its text as the cause. The process tests check replies while the engine hangs, and
+    sys.modules of a ready daemon.
     """
 
     law = 22

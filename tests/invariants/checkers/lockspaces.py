@@ -13,11 +13,11 @@ _K = Source.KERNEL
 
 
 class DeathBeforeLocks(Rule):
-    """Invariant 19: stop, unlink the dead, remove its entry, start; and no member starts before all have stopped.
+    """Invariant 19: stop, unlink the failed node, remove its entry, start; and no start before all have stopped.
 
-    A life that ended inside a lockspace has a journal to replay: the first START without it needs its entry gone, or
-    made anew. A life that had asked to leave has none. A joiner counts as one who has just stopped, and a closed
-    monitor as a STOP of every lockspace.
+    A boot that ended inside a lockspace has a journal to replay, so its entry must be removed or recreated before the
+    first START without it. A boot that had asked to leave has none. A joiner counts as having just stopped, and closing
+    the monitor counts as a STOP of every lockspace.
     """
 
     law = 19
@@ -81,10 +81,10 @@ class DeathBeforeLocks(Rule):
 
 
 class KernelNeverWaits(Rule):
-    """Invariant 20: each join and leave has exactly one answer, and a join is let in only after a START.
+    """Invariant 20: each join and leave gets exactly one answer, and a join is accepted only after a START.
 
-    At rest none waits on a node whose ocfs2_controld is up. Judged elsewhere: requests for POSIX locks, of which the
-    sandbox's kernel has none (their simulation and search).
+    Once the cluster has settled, none is pending on a node whose ocfs2_controld runs. The sandbox's kernel has no POSIX
+    lock requests; their simulation and search check those.
     """
 
     law = 20

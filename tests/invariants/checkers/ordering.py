@@ -13,13 +13,12 @@ _LARGEST = 254
 
 
 class Pin(Rule):
-    """Invariant 1, from the kernel's journal alone, so that no missing line matters; a refused attempt counts as well.
+    """Invariant 1, from the kernel's journal alone, so that lost log lines do not matter. Refused attempts count too.
 
-    With the classic driver, of which the daemon's first line tells, there are no links: a node goes only when it has
-    left the configuration (unless the daemon ends, and takes all away), and is not seen to beat on disk. A removal that
-    was begun may be overtaken by the node's return into the configuration: the rmdir of a node that was outside of it
-    while it stood is let pass, until the daemon, which wants the node again, says that it was made or its change
-    cancelled.
+    The classic driver, which the daemon's first log line names, has no links. A node is then removed only if it has
+    left the configuration (or the daemon exits and removes all), and has no disk heartbeat. The node may return to the
+    configuration while its removal is in progress. So the rmdir of an entry that was once unconfigured is allowed,
+    until the daemon, wanting the node again, logs that it was created or that its change was cancelled.
     """
 
     law = 1
@@ -54,9 +53,9 @@ class Pin(Rule):
 class AddBeforeLink(Rule):
     """Invariant 2, from the kernel's journal alone.
 
-    An attempt that the kernel refuses is a breach too: a link is made under a lock that is granted for a complete node,
-    so no race can lead to one. The kernel's order: num after address and port, local after num; the local node is not
-    complete before it is marked local.
+    An attempt that the kernel refuses is a violation too: links are made under a lock that is granted only for a
+    complete node, so no race can cause one. The kernel requires num after address and port, and local after num. The
+    local node is not complete until it is marked local.
     """
 
     law = 2
@@ -82,11 +81,11 @@ class AddBeforeLink(Rule):
 
 
 class NothingForgotten(Rule):
-    """Invariant 3: the difference between wanted and standing, at rest; EBUSY by its name, at any time.
+    """Invariant 3: wanted and existing entries agree once the cluster has settled, and EBUSY is always reported.
 
-    Wanted is the membership that the engine told the node last, or what o2cb_controld logged of it where the engine's
-    history does not say. At rest a difference stands only behind a pin: a link, something held, or a last EBUSY where
-    holds are not recorded.
+    The wanted nodes are the last membership that the engine delivered or, if its history lacks that, the one that
+    o2cb_controld logged. A difference may remain only for a pinned entry: one with a link or a hold or, where holds are
+    not recorded, whose last rmdir gave EBUSY.
     """
 
     law = 3
@@ -146,10 +145,10 @@ class NothingForgotten(Rule):
 
 
 class ReturningIsNew(Rule):
-    """Invariant 4: from the kernel's links, the addresses of lives, and the life that LINKED names.
+    """Invariant 4: from the kernel's links, the address of each boot, and the boot that LINKED names.
 
-    A link bears no life in the kernel. While the line LINKED is missing, a link may stand for any life that its node
-    has had; the line, where it is, says for which. At rest no link stands on another address than the live node has.
+    The kernel does not record a link's boot. Without a LINKED line, a link may be for any boot of its node. Once the
+    cluster has settled, every link has the address of the running node.
     """
 
     law = 4
@@ -176,7 +175,7 @@ class ReturningIsNew(Rule):
         if not fact.text("life"):
             return
         life = self.world.life(fact.text("life"))
-        # The directory may have the name that the node had before, and its new name may be another's directory.
+        # The directory may have the node's former name, and another node's directory may have its new name.
         name = node.named(life.node) or fact.text("name")
         true = self.world.addresses.get(life)
         links = node.regions.get(fact.fs, {})
@@ -214,20 +213,22 @@ class ReturningIsNew(Rule):
 
 
 class KernelIsRecord(Rule):
-    """Invariant 5: nothing that live members or mounts need is torn down, by either daemon, in any incarnation.
+    """Invariant 5: no run of either daemon removes anything that live members or mounts need.
 
-    From trees, mount tables and lives alone. A link is needed while both ends have the filesystem in their mount table
-    and the linked life goes on and is not said to be fenced (a false word about that is invariant 11's). A node is
-    needed while it is a member of the node's last told membership, at the address that its life has, and something is
-    mounted or a region stands. An rmdir that was under way when the membership came is let pass: it began with
-    NODE_UNWANTED, and has met no queue since, nor was the node made while it was wanted. Or it had met one, and the
-    last link, or the lock for it, went while the node was away: it begins with that, and no line says so. Nor does the
-    local node go
-    while a region stands. Judged by invariant 8: the same, when it is the other end's daemon that is down. Judged
-    elsewhere: that no state file is written (process tests).
+    Checked on trees, mount tables and boots alone. A link is needed while both nodes have the filesystem mounted, and
+    the linked boot is running and not reported as fenced (invariant 11 covers false reports). A node entry is needed
+    while the node is in the last delivered membership, at its boot's address, and something is mounted or a region
+    exists. The local node is never removed while a region exists.
 
-    With the dlm driver a live member's entry that nothing links may be made anew (invariant 3 sees that it is); and
-    where a service manager keeps descriptors, /dev/dlm-monitor is never closed under a running lockspace.
+    An rmdir that was already in progress when the membership arrived is allowed. Either it began with NODE_UNWANTED,
+    and since then was not queued and the node was not created while wanted. Or it was queued, and the last link or its
+    lock went while the node was absent, which starts the rmdir without a log line.
+
+    Invariant 8 covers the case where the other node's daemon is down. The process tests check that no state file is
+    written.
+
+    With the dlm driver, the unlinked entry of a live member may be recreated (invariant 3 checks that it is). Where a
+    service manager stores descriptors, /dev/dlm-monitor is never closed while a lockspace runs.
     """
 
     law = 5
@@ -282,7 +283,7 @@ class KernelIsRecord(Rule):
         return iter(())
 
     def members(self, fact: Fact) -> Iterator[Breach]:
-        """Who is back behind a pin is not removed any more."""
+        """A node that returns while it is pinned is no longer being removed."""
         if fact.daemon == O2CB:
             back = set(fact.numbers("members"))
             self._queued = {key for key in self._queued if key[0] != fact.node or key[1] not in back}
@@ -295,7 +296,7 @@ class KernelIsRecord(Rule):
     def made(self, fact: Fact) -> Iterator[Breach]:
         daemon = self.world.node(fact.node or "").daemons.get(O2CB)
         wanted = daemon is not None and fact.number("number") in daemon.wanted
-        # Unwanted while its mkdir ran: what comes next is its rmdir.
+        # It became unwanted during its mkdir, so its rmdir comes next.
         return self.settled(fact) if wanted else iter(())
 
     def starting(self, fact: Fact) -> Iterator[Breach]:
@@ -336,7 +337,7 @@ class KernelIsRecord(Rule):
         if node.dlm or told is None or not node.in_use or peer is None or it.number not in told.members:
             return
         if node.told is not None and it.number not in node.told.members:
-            return  # the engine has told more than the lines of a killed daemon show
+            return  # the engine delivered more than a killed daemon's log shows
         if peer.life is not None and it.address == peer.address == self.world.addresses.get(peer.life):
             yield self.breach(
                 f"{node.name} removes node {name} ({_shown(it)}), a live member, while it has filesystems in use",
@@ -346,16 +347,15 @@ class KernelIsRecord(Rule):
 
 
 def daemon_down(node: Node) -> bool:
-    """Whether the node's ocfs2_controld is known to have run and to be dead."""
+    """Whether the node's ocfs2_controld is known to have run and exited."""
     daemon = node.daemons.get(OCFS2)
     return daemon is not None and not daemon.up
 
 
 def needed_link(rule: Rule, fact: Fact) -> Node | None:
-    """The peer whose link an unlink takes away although it is needed; None when it is not.
+    """The peer whose needed link this unlink removes, or None.
 
-    Needed: both ends have the filesystem mounted, and the peer's life, for which the link was made, goes on and is not
-    fenced.
+    A link is needed if both nodes have the filesystem mounted, and the linked boot is running and not fenced.
     """
     world, name = rule.world, fact.text("name")
     node = world.node(fact.node or "")

@@ -15,9 +15,9 @@ _D = Source.DAEMON
 At = tuple[str, str]
 """A group on a node: name of the node, UUID."""
 Away = dict[tuple[str, Life], int]
-"""By node and life that is away for it: where it was said."""
+"""For each node and boot whose daemon it reported as away, the position of that line."""
 Recovered = dict[Life, dict[Life, int]]
-"""By life, who has recovered it, and where."""
+"""For each boot, the boots that have recovered it, and the position of that line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,17 +30,19 @@ class Owed:
 
 
 class StopAndStart(Rule):
-    """Invariant 6, from the log of each node's present ocfs2_controld, with lives from the engine.
+    """Invariant 6, from the log of each node's current ocfs2_controld, with boots from the engine.
 
-    STOP: after a loss that this daemon has heard (LIFE_LOST, a member among those who left in MEMBERS, quorum or engine
-    gone) the next START or FINISH of the group needs a STOP before it. What a killed daemon had heard is void: its
-    successor begins stopped. A membership event that the channel has not yet confirmed forbids only a START.
+    STOP: after this daemon has learned of a loss (LIFE_LOST, a member that left in MEMBERS, loss of quorum or of the
+    engine), it must STOP the group before its next START or FINISH. What a killed daemon knew does not count, because
+    its successor begins stopped. A membership event that the CPG group has not yet confirmed forbids only a START.
 
-    START: quorum as told last, for the ring in the START's name (a name without a ring is not compared); each life in
-    `lost` fenced in somebody's log or over in the engine's history; each surviving member stopped, or in this same
-    START. A survivor whose daemon is down is not asked; what hangs on a line that it owes is a Doubt first.
+    START requires: quorum in the last event for the ring in the START's name (a name without a ring is not compared);
+    each boot in `lost` fenced in some log, or ended in the engine's history; and each surviving member stopped, or in
+    this same START. A survivor whose daemon is down is skipped. A result that depends on a line that it may have lost
+    is first a Doubt.
 
-    Where MEMBERS has `excused_by`, quorum went by clean shutdowns: groups may run on, and START if they lost nobody.
+    If MEMBERS has `excused_by`, quorum was lost by clean shutdowns: groups may keep running, and may START if they lost
+    no member.
     """
 
     law = 6
@@ -92,7 +94,7 @@ class StopAndStart(Rule):
             self._owed[at] = Owed(fact.order, why, at_once)
 
     def _standing(self, at: At) -> Owed | None:
-        """What is owed, unless the group has stopped, or the incarnation that owed it is over."""
+        """The STOP that is still owed, unless the group has stopped or that run of the daemon has ended."""
         owed = self._owed.get(at)
         group = self.world.node(at[0]).groups.get(at[1])
         return owed if owed and group and group.running and group.started < owed.order else None
@@ -120,7 +122,7 @@ class StopAndStart(Rule):
     def _quorum(self, node: Node, fact: Fact, start: str) -> Iterator[Breach]:
         daemon = node.daemons.get(OCFS2)
         told = daemon.told if daemon else None
-        # A START may be made in a later ring than it was named in: what counts is the ring at the time.
+        # A START may be performed in a later ring than the one in its name. The current ring counts.
         ring = fact.text("ring") or fact.text("start").rpartition("#")[0]
         if told is None:
             yield self.breach(f"{start} without having been told of any quorum since the engine came up", fact.order)
@@ -152,14 +154,13 @@ class StopAndStart(Rule):
 
 
 class Overtaken(Rule):
-    """Invariant 7, from the log of each node's present ocfs2_controld.
+    """Invariant 7, from the log of each node's current ocfs2_controld.
 
-    A FINISH belongs to the START that this daemon made last, with no STOP and no loss of a member since, and to one
-    that all living members have made: one whose daemon is down or was started since, or who has left since, is not
-    asked, and what hangs on a line that it owes is a Doubt first. Names of a START that read RING#COUNT ascend while
-    the daemon stays in the group; one that a STOP has overtaken before its answer counted is made again under its name.
-    Judged elsewhere: that each message of an older change is dropped (tests of
-    ocfs2_controld's mind; MESSAGE_DROPPED counts them).
+    A FINISH belongs to this daemon's last START, with no STOP or member loss since, and all running members have
+    performed that START. A member is skipped if its daemon is down or has restarted, or if it has left; a result that
+    depends on a line that it may have lost is first a Doubt. START names of the form RING#COUNT ascend while the daemon
+    stays in the group. A START that a STOP overtook before its answer counted is repeated under the same name. The
+    controller's tests check that messages of an older change are dropped (MESSAGE_DROPPED counts them).
     """
 
     law = 7
@@ -193,7 +194,7 @@ class Overtaken(Rule):
         self._made.add((fact.node or "", fact.fs, name))
         if group and group.started >= 0:
             before, now = start_key(group.start), start_key(name)
-            # A makes START 3 and says so; C is lost, and that word with the change. C is back: START 3 is still due.
+            # A performs START 3 and announces it. C fails, and that message is lost. C returns: START 3 is still due.
             if now and before and (now < before or (now == before and group.running)):
                 yield self.breach(
                     f"{fact.node} makes START {name} of {fact.fs} after START {group.start}", group.started, fact.order
@@ -213,7 +214,7 @@ class Overtaken(Rule):
         lost = self._lost.get((node.name, fact.fs), -1)
         if lost > group.started:
             yield self.breach(f"{finish} although a further member was lost since", group.started, lost, fact.order)
-        # Who has left in the midst of it is not in the FINISH any more, and owes it nothing.
+        # A node that left meanwhile is not part of the FINISH.
         members = group.members & self.world.lives(fact, "members")
         asked = [
             peer for peer in self.world.nodes.values() if peer is not node and self._is_asked(peer, fact.fs, group)
@@ -229,11 +230,11 @@ class Overtaken(Rule):
 
 
 class DeadDaemon(Rule):
-    """Invariant 8: from the kernel's links, the mount tables, lives, and what is known of daemons' processes.
+    """Invariant 8: from the kernel's links, the mount tables, boots, and what is known of the daemons' processes.
 
-    A link to a node whose daemon alone died stays, until that life is over or fenced. After AWAY its groups are not
-    started with that life before its daemon is up again. Judged elsewhere: that the fence comes after the grace time
-    (tests of the mind); that an expulsion is no fence is invariant 11.
+    If only a node's daemon has died, links to it stay until that boot ends or is fenced. After AWAY, its groups are not
+    started with that boot until its daemon is back. The controller's tests check that the fence follows the grace time,
+    and invariant 11 that an expulsion is not a fence.
     """
 
     law = 8
@@ -284,12 +285,12 @@ class DeadDaemon(Rule):
 
 
 class NoWayBack(Rule):
-    """Invariant 9: from GROUP_STARTED and PUT_OUT lines, with lives from the engine.
+    """Invariant 9: from GROUP_STARTED and PUT_OUT lines, with boots from the engine.
 
-    A recovery counts while a life that made it goes on; when all who made it are dead, nobody knows of it. Nor does it
-    count of a life that goes on with nothing mounted: a join was taken back. A missing line hides a recovery, and never
-    makes one up. Whoever was PUT_OUT with a region in its kernel does nothing more
-    with groups or links in that life, a leave included: it would flush stale data.
+    A recovery counts while a boot that performed it is running; after that nobody knows of it. It does not count for a
+    running boot that has nothing mounted, which only withdrew a join. A lost line can hide a recovery, but never invent
+    one. A node that logged PUT_OUT while it had a region does nothing more with groups or links in that boot. It does
+    not even leave, because that would flush stale data.
     """
 
     law = 9
@@ -325,7 +326,7 @@ class NoWayBack(Rule):
 
     def put_out(self, fact: Fact) -> Iterator[Breach]:
         node = self.world.node(fact.node or "")
-        # Without a region there is nothing stale to flush: its daemon ends, and the next one begins anew.
+        # Without a region there is nothing stale to flush: the daemon exits, and the next one starts afresh.
         if node.life is not None and node.regions:
             self._out[node.name] = (node.life, fact.order)
         return iter(())
@@ -342,7 +343,7 @@ class NoWayBack(Rule):
 
 
 def start_key(name: str) -> tuple[int, ...]:
-    """What orders names of STARTs, "REPRESENTATIVE.SEQUENCE#COUNT": sequence, count; empty for another form."""
+    """The sort key (sequence, count) of a START named "REPRESENTATIVE.SEQUENCE#COUNT"; empty for another form."""
     ring, _, count = name.rpartition("#")
     _, _, sequence = ring.rpartition(".")
     return (int(sequence), int(count)) if sequence.isdigit() and count.isdigit() else ()

@@ -16,13 +16,13 @@ Lives = set[Life]
 class MounterHearsLast(Rule):
     """Invariant 10: links from the kernels' journals, members from the mounter's own log and from the mount tables.
 
-    When a MOUNT is answered 0, the mounter's own START has been made; it links every living member, itself too; every
-    living member links it. A member that has left meanwhile (not mounted there, and it did link this life before) owes
-    no link any more. When a filesystem is seen mounted, any two living nodes that have it mounted link each other.
-    A life that an operator has acknowledged as off is left out: a false word is the operator's.
-    With the dlm driver the answer to MOUNT is an admission, and the mount table alone counts.
+    When a MOUNT is answered with 0, the mounter has performed its START, it links every running member including
+    itself, and every running member links it. A member that has left meanwhile (it is unmounted, and linked this boot
+    earlier) needs no link. When a mount appears, any two running nodes with that mount link each other. A boot that an
+    operator has acknowledged as off is exempt: a false acknowledgement is the operator's fault. With the dlm driver the
+    reply to MOUNT is only an admission, so the mount table alone counts.
 
-    UNMOUNT by order alone: asked while the group is stopped, it is not answered only after that group's FINISH.
+    UNMOUNT is checked by order alone: a request during a stop must not have to wait for the group's FINISH.
     """
 
     law = 10
@@ -60,7 +60,7 @@ class MounterHearsLast(Rule):
         inside = set(group.members) if group else set()
         order, finished = self._finished.get((node.name, fs), (-1, inside))
         if group and order > group.started:
-            inside &= finished  # who has left in the midst of the START is not in its FINISH any more
+            inside &= finished  # a node that left during the START is not part of its FINISH
         members = {peer.name: peer for life in inside if (peer := self.world.alive(life))}
         members |= {z.name: z for z in self.world.nodes.values() if fs in z.mounts and self._counts(z)}
         members[node.name] = node
@@ -117,14 +117,14 @@ class MounterHearsLast(Rule):
 class OnlyAFenceFences(Rule):
     """Invariant 11, and the safety of data.
 
-    The first LIFE_FENCED of a life needs a proof before it: the life is over in the engine's history (power-off, or a
-    newer life of that node), an operator acknowledged it, or the node itself has nothing mounted, linked or held as a
-    region ("not live in my kernel"). So fencing of kind "assumed" passes only where the power really went. The life of
-    a node that nobody had seen is also proved by what its present life has stated.
+    The first LIFE_FENCED of a boot needs an earlier proof: the boot has ended in the engine's history (a power-off, or
+    a newer boot of the node), an operator acknowledged it, or the node itself has no mount, link or region ("not live
+    in my kernel"). So "assumed" fencing passes only if the power really went off. For a node that nobody had seen, the
+    state message of its current boot is a proof too.
 
-    Data safety, from the mount tables and lives: no START leaves out a life that goes on with the filesystem mounted.
-    The line of a START may be missing; one that is there tells the truth. A life acknowledged as off by an operator is
-    left out: a false word is the operator's.
+    Data safety, from the mount tables and boots: no START leaves out a running boot that has the filesystem mounted. A
+    START's line may be lost, but one that exists is true. A boot that an operator has acknowledged as off is exempt: a
+    false acknowledgement is the operator's fault.
     """
 
     law = 11

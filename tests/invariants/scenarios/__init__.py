@@ -11,7 +11,7 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
     **clients.BREAKS,
     **lifecycle.BREAKS,
 }
-"""By law: stories that break it."""
+"""For each invariant, the scenarios that violate it."""
 BREAKS |= {law: (*BREAKS.get(law, ()), *stories) for law, stories in lockspaces.BREAKS.items()}
 
 __all__ = ["BREAKS", "KEEPS", "Story", "Telling"]

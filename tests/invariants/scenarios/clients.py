@@ -120,4 +120,4 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
     13: (violation_ends_daemon, violation_crashes_daemon, silent_mount, silent_lock),
     14: (stranger_mounts, stranger_gets_a_mount, stranger_acknowledges, ready_without_name, taken_by_nobody),
 }
-"""By law: stories that break it."""
+"""For each invariant, the scenarios that violate it."""

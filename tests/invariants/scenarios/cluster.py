@@ -14,12 +14,12 @@ G = uuid("G")
 SHORT = {F: "F", G: "G"}
 SECOND = 1_000_000_000
 Mounts = tuple[tuple[str, int], ...]
-"""Filesystems, each with the number of a node that mounts it, in their order."""
+"""Mounts in order, each as a filesystem and a node number."""
 
 
 @lru_cache
 def recorded(size: int, mounts: Mounts) -> tuple[tuple[Fact, ...], str]:
-    """What a cluster with the daemons' real minds records until it is up and has these mounts; and its ring."""
+    """The history of a cluster of real controllers until it is up with these mounts, and its ring."""
     world = Judged(size, recorded=True)
     world.engine.cut([[n] for n in world.nodes])
     for n in world.nodes:
@@ -34,7 +34,7 @@ def recorded(size: int, mounts: Mounts) -> tuple[tuple[Fact, ...], str]:
 
 
 class Story(HistoryBuilder):
-    """What n1, n2, n3 have recorded, and what is added or left out by hand; each method is one thing that happens."""
+    """A recorded history of n1, n2 and n3, edited by hand. Each method adds one event."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -73,7 +73,7 @@ class Story(HistoryBuilder):
             self.say(f"n{n}", daemon, Event.MEMBERS, **fields)
 
     def configured(self, n: int, *numbers: int) -> None:
-        """The engine tells n the configuration."""
+        """The engine delivers the configuration to node n."""
         self.engine(f"n{n}", Engine.CONFIGURED, nodes=[f"{m}=10.0.0.{m}" for m in numbers])
 
     def attribute(self, n: int, name: str, attribute: str, value: object, errno: int = 0) -> None:
@@ -124,22 +124,22 @@ class Story(HistoryBuilder):
         self.client(f"n{n}", Client.UNMOUNTED, fs, f"/mnt/{SHORT[fs]}")
 
     def cluster(self, *numbers: int) -> None:
-        """All nodes up, their trees complete, the daemons ready: recorded."""
+        """Record a start: all nodes are up, their trees complete, and the daemons ready."""
         self._size = len(numbers)
         self._play()
 
     def mount_all(self, *numbers: int, fs: str = F) -> None:
-        """These nodes mount a filesystem, one after the other: recorded."""
+        """Record that these nodes mount a filesystem, one after the other."""
         self._mounts += tuple((fs, n) for n in numbers)
         self._play()
 
     def _play(self) -> None:
-        assert len(self.facts) == self._played, "what follows an edit cannot be recorded"
+        assert len(self.facts) == self._played, "nothing can be recorded after a manual edit"
         facts, self.ring = recorded(self._size, self._mounts)
         self.facts, self._played = list(facts), len(facts)
 
     def leave_out(self, n: int, event: Event) -> None:
-        """Take all lines of this kind that a node has said out of the record."""
+        """Remove all of a node's log lines of this kind."""
         kept = [f for f in self.facts if (f.node, f.kind) != (f"n{n}", event)]
         self.facts = [replace(f, order=order) for order, f in enumerate(kept)]
 
@@ -154,7 +154,7 @@ class Story(HistoryBuilder):
         self.ring = f"1.{int(self.ring.split('.')[1]) + 4}"
 
     def joins_alone(self) -> None:
-        """n1, the only node, joins and tells its client to go on."""
+        """n1, the only node, joins and tells its client to mount."""
         self.ask(1, Event.MOUNT_ASKED, uid=0)
         self.kernel("n1", Kernel.MAKE_REGION, fs=F, errno=0)
         self.link(1, 1)
@@ -163,7 +163,7 @@ class Story(HistoryBuilder):
         self.ask(1, Event.MOUNT_ANSWERED, code=0)
 
     def lose(self, n: int, *survivors: int) -> None:
-        """Node n loses its power; the survivors hear of it and stop."""
+        """Node n loses power; the survivors notice and stop."""
         self.off(n)
         self.next_ring()
         for s in survivors:
@@ -198,7 +198,7 @@ def mounted_three() -> Story:
 
 
 def joining_pair() -> Story:
-    """n1 has the filesystem, and n2 has asked for it and made its region; nothing is stopped or linked for it yet."""
+    """n1 has the filesystem. n2 has requested it and created its region, but nothing is stopped or linked yet."""
     s = Story()
     s.cluster(1, 2)
     s.mount_all(1)
@@ -208,7 +208,7 @@ def joining_pair() -> Story:
 
 
 def answered_alone() -> Story:
-    """The only node has joined and told its client to go on."""
+    """The only node has joined and told its client to mount."""
     s = Story()
     s.cluster(1)
     s.joins_alone()

@@ -227,4 +227,4 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
     21: (resets_another, reset_that_does_nothing),
     22: (loop_blocked, blocked_by_a_wait, slow_callback, imports_late),
 }
-"""By law: stories that break it."""
+"""For each invariant, the scenarios that violate it."""

@@ -35,7 +35,7 @@ def classic_pair() -> Story:
 
 
 def classic_removal_of_a_beating_node() -> Story:
-    """n2 has left the configuration, and its connection is cut; on the disk it is seen to write on."""
+    """n2 has left the configuration and lost its connection, but its disk heartbeat continues."""
     s = classic_pair()
     s.configured(1, 1)
     s.rmdir(1, 2)
@@ -67,7 +67,7 @@ def classic_mkdir_overtaken() -> Story:
 
 
 def classic_unwanted_while_made() -> Story:
-    """And n2 is back while its rmdir, the next call, runs."""
+    """In addition, n2 returns during its rmdir, which is the next call."""
     s = classic_mkdir_overtaken()
     s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
     s.configured(1, 1, 2)
@@ -76,7 +76,7 @@ def classic_unwanted_while_made() -> Story:
 
 
 def classic_second_removal_of_a_returned_node() -> Story:
-    """The rmdir that n2's return overtook is let pass; n2 is made again, and nothing is under way any more."""
+    """The rmdir that n2's return overtook is allowed. A second one, after n2 was recreated, is not."""
     s = classic_unwanted_while_made()
     s.rmdir(1, 2)
     s.say("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
@@ -87,7 +87,7 @@ def classic_second_removal_of_a_returned_node() -> Story:
 
 
 def classic_removal_after_it_was_made_and_wanted() -> Story:
-    """n2 is back before its mkdir is answered, so no rmdir of it is handed out; one comes all the same."""
+    """n2 returns before its mkdir completes, so no rmdir is due, but one is made."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.configured(1, 1)
@@ -101,7 +101,7 @@ def classic_removal_after_it_was_made_and_wanted() -> Story:
 
 
 def classic_removal_after_its_change_was_cancelled() -> Story:
-    """n2 is back before it falls silent; what was queued is cancelled, and its rmdir comes all the same."""
+    """n2 returns before its heartbeat stops. The queued change is cancelled, but the rmdir is still made."""
     s = classic_pair()
     s.configured(1, 1)
     s.say("n1", O2CB, Event.NODE_UNWANTED, number=2)
@@ -115,7 +115,7 @@ def classic_removal_after_its_change_was_cancelled() -> Story:
 
 
 def classic_forgotten_removal() -> Story:
-    """n2 has left the configuration and is silent, and its node stays."""
+    """n2 has left the configuration and has no heartbeat, but its entry stays."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.configured(1, 1)
@@ -182,7 +182,7 @@ def forgotten_addition() -> Story:
 
 
 def held_by_something_else() -> Story:
-    """n2 is off, and something that no link shows keeps its node."""
+    """n2 is off, and something other than a link pins its entry."""
     s = Story()
     s.cluster(1, 2)
     s.off(2)
@@ -270,7 +270,7 @@ def removes_itself() -> Story:
 
 
 def removes_a_member_whose_removal_was_queued() -> Story:
-    """n3 leaves, its removal is queued, and it is back: nothing is under way any more that could be excused."""
+    """n3 leaves, its removal is queued, and it returns. No rmdir is in progress that could be excused."""
     s = Story()
     s.cluster(1, 2, 3)
     s.mount_all(1, 2)
@@ -291,7 +291,7 @@ def removes_a_member_twice() -> Story:
 
 
 def removes_a_member_that_was_made_anew() -> Story:
-    """n1's rmdir was under way, and cannot be the one that comes after n3 was made."""
+    """n1 had an rmdir in progress, but that cannot excuse one after n3 was recreated."""
     s = Story()
     s.cluster(1, 2)
     s.mount_all(1, 2)
@@ -306,7 +306,7 @@ def removes_a_member_that_was_made_anew() -> Story:
 
 
 def _unpinned_and_back() -> Story:
-    """n3 dies, and its removal is queued behind its link. START takes that away, and n3 is back."""
+    """n3 dies, and its link delays its removal. A START removes the link, and n3 returns."""
     s = mounted_three()
     s.lose(3, 1, 2)
     s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
@@ -323,7 +323,7 @@ def _unpinned_and_back() -> Story:
 
 
 def back_while_its_queued_rmdir_is_under_way() -> Story:
-    """The rmdir had begun when its node came back. No law is broken."""
+    """The rmdir had begun when its node returned. No invariant is violated."""
     s = _unpinned_and_back()
     s.say("n1", O2CB, Event.NODE_WANTED, number=3, name="n3", address="10.0.0.3", port=7777)
     s.rmdir(1, 3)
@@ -337,7 +337,7 @@ def back_while_its_queued_rmdir_is_under_way() -> Story:
 
 
 def removes_a_member_whose_change_was_cancelled() -> Story:
-    """The rmdir had not begun, and is not to be made: that is said."""
+    """The rmdir had not begun, and its cancellation was logged."""
     s = _unpinned_and_back()
     s.say("n1", O2CB, Event.CHANGE_CANCELLED, number=3)
     s.rmdir(1, 3)
@@ -345,7 +345,7 @@ def removes_a_member_whose_change_was_cancelled() -> Story:
 
 
 def removes_a_member_that_was_back_before_its_unlink() -> Story:
-    """n3 is back while its link still stands: its change is off, and the unlink begins no rmdir."""
+    """n3 returns while it is still linked. Its change is cancelled, so the unlink must start no rmdir."""
     s = mounted_three()
     s.lose(3, 1, 2)
     s.say("n1", O2CB, Event.NODE_UNWANTED, number=3)
@@ -363,7 +363,7 @@ def removes_a_member_that_was_back_before_its_unlink() -> Story:
 
 
 def back_while_its_rmdir_is_under_way() -> Story:
-    """n3 leaves, and is back while n1's rmdir runs: that goes through, and n3 is made again. No law is broken."""
+    """n3 leaves, and returns during n1's rmdir, which completes; n3 is then recreated. No invariant is violated."""
     s = Story()
     s.cluster(1, 2, 3)
     s.mount_all(1, 2)
@@ -410,4 +410,4 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         removes_a_member_that_was_made_anew,
     ),
 }
-"""By law: stories that break it."""
+"""For each invariant, the scenarios that violate it."""

@@ -25,7 +25,7 @@ from tests.invariants.scenarios.ordering import (
 
 
 def death_and_recovery() -> Story:
-    """The story that LAWS and ORDERING are about: n3 dies, is fenced, recovered, and removed."""
+    """The basic case: n3 dies, and is fenced, recovered and removed."""
     s = mounted_three()
     s.lose(3, 1, 2)
     for survivor in (1, 2):
@@ -106,7 +106,7 @@ def killed_before_the_stop_line() -> Story:
 
 
 def killed_before_the_start_line() -> Story:
-    """n2 makes the START, says so, and is killed before its line is written; n1 finishes."""
+    """n2 performs the START, announces it, and is killed before its line is written; n1 finishes."""
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -117,7 +117,7 @@ def killed_before_the_start_line() -> Story:
 
 
 def late_lines_of_the_dead() -> Story:
-    """A last call and a last line of n2 come after its power went: they concern nobody."""
+    """A last call and a last line of n2 are recorded after its power-off, and are ignored."""
     s = mounted_pair()
     s.off(2)
     s.kernel("n2", Kernel.REMOVE_NODE, name="n1", errno=16)
@@ -127,7 +127,7 @@ def late_lines_of_the_dead() -> Story:
 
 
 def pinned_at_rest() -> Story:
-    """n2 is off and nobody has fenced it by hand yet: its link and its node stand, and that is the state of rest."""
+    """n2 is off and waits for a manual fence. Its link and entry remain, and the cluster counts as settled."""
     s = mounted_pair()
     s.off(2)
     s.told(1, 1, left=(2,))
@@ -206,7 +206,7 @@ def stranger_refused() -> Story:
 
 
 def leaver_while_answering() -> Story:
-    """n1 has linked n2, answered for it, and left before n2 tells its client: it owes no link any more."""
+    """n1 links n2, answers, and leaves before n2 replies to its client, so n1 needs no link any more."""
     s = joining_pair()
     s.link(2, 1)
     s.link(2, 2)
@@ -227,7 +227,7 @@ def leaver_while_answering() -> Story:
 
 
 def leaver_before_the_finish() -> Story:
-    """n1 leaves in the midst of n2's join: it is not in the FINISH, and n2 takes its link down before it answers."""
+    """n1 leaves during n2's join. It is not in the FINISH, and n2 unlinks it before it replies."""
     s = joining_pair()
     s.link(2, 1)
     s.link(2, 2)
@@ -266,7 +266,7 @@ def all_asked_is_answered() -> Story:
 
 
 def questions_to_the_dead() -> Story:
-    """Both daemons are killed with everything open, and what they owed is void."""
+    """Both daemons are killed with requests pending, which then need no reply."""
     s = Story()
     s.mono = 0
     s.cluster(1)
@@ -287,7 +287,7 @@ def questions_to_the_dead() -> Story:
 
 
 def two_daemons_of_one_kind() -> Story:
-    """A second daemon is started by mistake: it finds the name taken, and ends."""
+    """A second daemon is started by mistake. It finds the socket name in use, and exits."""
     s = mounted_pair()
     s.say("n1", OCFS2, Event.NAME_TAKEN, socket="@ocfs2_controld_sock", pid=101, program="ocfs2_controld")
     s.say("n1", OCFS2, Event.EXITING, cause="its name is taken")
@@ -295,7 +295,7 @@ def two_daemons_of_one_kind() -> Story:
 
 
 def unknown_life_is_stated_away() -> Story:
-    """Nobody knows what n2 was before; its present life says who it is, and mounts."""
+    """n2's previous boot is unknown. Its current boot announces itself, and mounts."""
     s = mounted_pair()
     s.say("n2", OCFS2, Event.STATED, ring=s.ring, life=s.life(2))
     s.say("n1", OCFS2, Event.LIFE_FENCED, life="2/unknown", cause="a newer life")
@@ -303,7 +303,7 @@ def unknown_life_is_stated_away() -> Story:
 
 
 def unmounted_and_still_in_use() -> Story:
-    """`umount -l` with a file still open: the group stays, and the daemon says for what it waits."""
+    """`umount -l` with a file still open: the group stays, and the daemon logs what it waits for."""
     s = mounted_pair()
     s.unmounted(1)
     s.ask(1, Event.UNMOUNT_ASKED, uid=0)
@@ -323,7 +323,7 @@ def unmounted_and_mounted_again() -> Story:
 
 
 def waits_that_end_in_time() -> Story:
-    """Everything that waits gets on at once; a minute later nothing is owed."""
+    """Every wait ends at once, so a minute later no WAITING line is due."""
     s = Story()
     s.mono = 0
     s.cluster(1, 2)
@@ -351,7 +351,7 @@ def waits_that_end_in_time() -> Story:
 
 
 def paused_while_it_waits() -> Story:
-    """A node that stands still says nothing, and owes nothing."""
+    """A paused node logs nothing, and does not have to."""
     s = Story()
     s.mono = 0
     s.cluster(1)
@@ -364,7 +364,7 @@ def paused_while_it_waits() -> Story:
 
 
 def leaver_without_the_start() -> Story:
-    """n2 leaves in the middle of a START, which it never makes: nobody waits for it."""
+    """n2 leaves during a START without performing it, and nobody waits for it."""
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -392,7 +392,7 @@ def leave_that_missed_its_deadline() -> Story:
 
 
 def classic_removal() -> Story:
-    """n2 dies and stays; it leaves the configuration while it beats, falls silent, and is removed."""
+    """n2 dies and keeps its entry. It leaves the configuration, its heartbeat stops, and it is removed."""
     s = classic_pair()
     s.told(1, 1, left=(2,))
     s.configured(1, 1)
@@ -415,7 +415,7 @@ def classic_dead_at_rest() -> Story:
 
 
 def classic_back_while_its_second_rmdir_is_under_way() -> Story:
-    """The rmdir that begins once n2's overtaken mkdir is done cannot be recalled either; n2 is made again."""
+    """The rmdir that follows n2's obsolete mkdir cannot be cancelled either; n2 is recreated."""
     s = classic_unwanted_while_made()
     s.rmdir(1, 2)
     s.say("n1", O2CB, Event.NODE_REMOVED, number=2, name="n2", address="10.0.0.2", port=7777)
@@ -425,7 +425,7 @@ def classic_back_while_its_second_rmdir_is_under_way() -> Story:
 
 
 def classic_back_before_the_daemon_hears_of_it() -> Story:
-    """n1 says that n2 is made, and begins to remove it, before it hears that n2 is configured again."""
+    """n1 logs that n2 is created and begins to remove it, before it learns that n2 is configured again."""
     s = classic_mkdir_overtaken()
     s.configured(1, 1, 2)
     s.say("n1", O2CB, Event.NODE_MADE, number=2, name="n2", address="10.0.0.2", port=7777)
@@ -435,7 +435,7 @@ def classic_back_before_the_daemon_hears_of_it() -> Story:
 
 
 def classic_gone_before_the_daemon_hears_of_it() -> Story:
-    """n1 says that n2 is made, and wanted, before it hears that n2 is not; its rmdir is overtaken by n2's return."""
+    """n1 logs n2 as created and wanted before it learns otherwise. n2's return then overtakes the rmdir."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.say("n1", O2CB, Event.NODE_WANTED, number=2, name="n2", address="10.0.0.2", port=7777)
@@ -450,7 +450,7 @@ def classic_gone_before_the_daemon_hears_of_it() -> Story:
 
 
 def classic_end() -> Story:
-    """Nothing needs it any more, and it takes its tree away."""
+    """Nothing needs the daemon any more, and it removes its tree."""
     s = classic_pair()
     s.kernel("n1", Kernel.SILENT, fs=F, number=2)
     s.unmounted(1)
@@ -464,7 +464,7 @@ def classic_end() -> Story:
 
 
 def start_made_again() -> Story:
-    """n1's answer to a START is lost with its change; the same START is still due when n2 is back, and made again."""
+    """n1's answer to a START is lost in a membership change. When n2 is back, the same START is repeated."""
     s = mounted_pair()
     for n in (1, 2):
         s.stop(n)
@@ -478,7 +478,7 @@ def start_made_again() -> Story:
 
 
 def joiner_behind() -> Story:
-    """n3 joins and withdraws. n1 and n2 have started without it already when it makes the START that it was in."""
+    """n3 joins and withdraws. When it performs its START, n1 and n2 have already started without it."""
     s = mounted_pair()
     s.mono = 0
     s.boot(3)
@@ -515,7 +515,7 @@ def joiner_behind() -> Story:
 
 
 def put_out_with_nothing_mounted() -> Story:
-    """n1's daemon hung, is expelled, and ends. There is nothing in its kernel: the next one may mount."""
+    """n1's daemon hangs, is expelled, and exits. Its kernel has nothing, so the next daemon may mount."""
     s = Story()
     s.cluster(1)
     s.say("n1", OCFS2, Event.READY, cause="this node's mount groups are known")
@@ -531,7 +531,7 @@ def put_out_with_nothing_mounted() -> Story:
 
 
 def newcomer_that_fits_nobody() -> Story:
-    """n3's daemon understands nothing that the others say: it says so, and ends before it was ever ready."""
+    """n3's daemon cannot decode the others' messages. It logs that, and exits without ever being ready."""
     s = mounted_pair()
     s.boot(3)
     s.up(3)

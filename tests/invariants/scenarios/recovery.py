@@ -240,4 +240,4 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
         put_out_answers,
     ),
 }
-"""By law: stories that break it."""
+"""For each invariant, the scenarios that violate it."""

@@ -62,7 +62,7 @@ def fenced_alive() -> Story:
 
 
 def expelled_counts_as_fenced() -> Story:
-    """n2 was never heard to state its life, so the unseen one may be the one that goes on."""
+    """n2 never announced its boot, so the unknown boot may be the one that is still running."""
     s = mounted_pair()
     s.leave_out(2, Event.STATED)
     s.say("n1", OCFS2, Event.EXPELLED, peer="n2", cause="owes an answer")
@@ -89,4 +89,4 @@ BREAKS: dict[int, tuple[Telling, ...]] = {
     ),
     11: (fenced_alive, expelled_counts_as_fenced, writer_left_out),
 }
-"""By law: stories that break it."""
+"""For each invariant, the scenarios that violate it."""
