@@ -1,4 +1,4 @@
-"""A lab with Debian's clients for each module, judged at its end; each test leaves it as it found it."""
+"""A lab with Debian's clients for each module, checked at its end. Each test leaves it as it found it."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -31,7 +31,7 @@ def lab(request: pytest.FixtureRequest, shim: Path) -> Iterator[ClientLab]:
 
 @pytest.fixture
 def node(lab: ClientLab) -> Iterator[ClientNode]:
-    """Node n1, as a cman cluster on a kernel without DLM callbacks. Whoever uses it leaves every group at its end."""
+    """Node n1, as a cman cluster on a kernel without DLM callbacks. A test must leave every group before it ends."""
     n1 = lab["n1"]
     n1.stack("cman")
     n1.callbacks(None)

@@ -23,13 +23,13 @@ mkdir -p "$1/.dlm/upper/misc" "$1/.dlm/work" && cp "$2" "$1/.dlm/upper/misc/dlm-
 
 
 class DlmDevice:
-    """Within, the clients of a node find a DLM of this version: two plain files in the place of a device and its entry.
+    """Makes a node's clients see a DLM of this version, through plain files for the device and its entry.
 
     libdlm compares the device's minor number with the entry, and a plain file's is 0.
 
     Args:
-        node: whose clients.
-        major: of the version.
+        node: the node whose clients see it.
+        major: the major version.
     """
 
     def __init__(self, node: "ClientNode", major: int) -> None:

@@ -1,7 +1,7 @@
 """The kernel as the clients see it through the shim: mount(2) and umount(2) on the node's mount table, and the tap.
 
-One packet of the shim is one thing that a client does. It stands still until it is answered, so a test can stop it at
-each of them (`stop`) and knows that nothing has happened yet behind it.
+Each packet from the shim is one action of a client, which blocks until it is answered. So a test can stop a client at
+any action (`stop`), and knows that nothing after it has happened.
 """
 
 import os
@@ -29,13 +29,13 @@ SHIM: Final = Path(__file__).with_name("shim.c")
 
 @dataclass(frozen=True, slots=True)
 class Deed:
-    """One thing that a client did.
+    """One action of a client.
 
     Attributes:
         word: connect, close, write, read or mount.
         data: the bytes of write and read.
         words: the arguments of mount.
-        errno: the answer to mount.
+        errno: the result of mount.
     """
 
     word: str
@@ -46,14 +46,14 @@ class Deed:
 
 @dataclass(slots=True)
 class Stop:
-    """A client that shall stand still, or does.
+    """A breakpoint for a client.
 
     Attributes:
-        word: at which of its deeds.
-        needle: what the deed's bytes or arguments hold.
-        mount: for a mount, let it take effect before it stands still.
-        reached: set once it stands there.
-        go: set to let it go on.
+        word: the kind of action.
+        needle: text that the action's bytes or arguments must contain.
+        mount: for a mount, stop after it has taken effect.
+        reached: set once a client has stopped there.
+        go: set to resume it.
     """
 
     word: str
@@ -63,8 +63,8 @@ class Stop:
     go: threading.Event = field(default_factory=threading.Event)
 
     def wait(self) -> None:
-        """Wait until it stands there."""
-        assert self.reached.wait(DEADLINE), f"no client comes to {self.word} {self.needle!r}"
+        """Wait until a client has stopped there."""
+        assert self.reached.wait(DEADLINE), f"no client reached {self.word} {self.needle!r}"
 
 
 class Kernel:
@@ -89,7 +89,7 @@ class Kernel:
         self._threads[0].start()
 
     def close(self) -> None:
-        """Serve nobody any more; whoever stands still fails."""
+        """Stop serving. Clients that are stopped fail."""
         for stop in self._stops:
             stop.go.set()
         self._listener.shutdown(socket.SHUT_RDWR)
@@ -98,12 +98,12 @@ class Kernel:
         self._listener.close()
 
     def deeds(self, pid: int) -> list[Deed]:
-        """What a process has done, in order."""
+        """The actions of a process, in order."""
         return list(self._deeds.get(pid, ()))
 
     @contextmanager
     def stop(self, word: str, needle: str = "", *, mount: bool = False) -> Iterator[Stop]:
-        """Within, the first client that comes to this deed stands still before it, until `go`, or the end."""
+        """Within the block, stop the first client before this action, until `go` is set or the block ends."""
         stop = Stop(word, needle.encode(), mount)
         self._stops.append(stop)
         try:
@@ -114,7 +114,7 @@ class Kernel:
 
     @contextmanager
     def refusing(self, code: int) -> Iterator[None]:
-        """Within, each mount(2) fails with this errno."""
+        """Within the block, every mount(2) fails with this errno."""
         self.outcome = code
         try:
             yield
@@ -148,7 +148,7 @@ class Kernel:
             stop.reached.set()
             stop.go.wait()
             if _has_ended(client):
-                return 0  # killed while it stood there: it does nothing more
+                return 0  # killed while stopped, so the action does not happen
         answer = 0
         if word == "mount":
             words = tuple(os.fsdecode(w) for w in rest.split(b"\0")[:-1])
@@ -174,7 +174,7 @@ class Kernel:
 
 
 def _has_ended(client: socket.socket) -> bool:
-    """Whether a client that waits for its answer has ended instead."""
+    """Whether a client that waits for its answer has exited."""
     try:
         return not client.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
     except BlockingIOError:

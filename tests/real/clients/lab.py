@@ -4,9 +4,9 @@
         node, vm = lab["n1"], lab.volume("vm")
         ran = node.run("mount.ocfs2", vm.path, node.point("a"))
 
-Each node has private network, IPC and mount namespaces. In the network's stands its real ocfs2_controld, on the name
-that the clients know, @ocfs2_controld_sock. The clients run in all three, with the shim (shim.c) that stands for the
-kernel which this machine lacks. Engine and kernel tree are the sandbox's.
+Each node has private network, IPC and mount namespaces. Its real ocfs2_controld listens there on the name that the
+clients use, @ocfs2_controld_sock. The clients run in all three, with a shim (shim.c) in place of the OCFS2 kernel that
+this machine lacks. The engine and the kernel tree are the sandbox's.
 """
 
 import os
@@ -46,12 +46,12 @@ def missing() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """A client that has run.
+    """The result of a client.
 
     Attributes:
-        code: its exit code; below zero for a signal.
-        said: what it wrote, both streams.
-        deeds: what it did with the daemon and with mount(2).
+        code: its exit code; negative for a signal.
+        said: its stdout and stderr.
+        deeds: its exchange with the daemon, and its mount(2) calls.
         pid: its process.
     """
 
@@ -62,7 +62,7 @@ class Ran:
 
 
 class Client:
-    """A client that runs."""
+    """A running client."""
 
     def __init__(self, node: "ClientNode", tool: "Tool", command: list[str]) -> None:
         self.node = node
@@ -71,7 +71,7 @@ class Client:
 
     @property
     def pid(self) -> int:
-        """Its process: setpriv, nsenter and chroot each become the next."""
+        """Its pid, which setpriv, nsenter and chroot keep, because each execs the next."""
         return self.tool.process.pid
 
     def kill(self) -> Ran:
@@ -82,7 +82,7 @@ class Client:
         return self.wait()
 
     def wait(self) -> Ran:
-        """Wait for its end."""
+        """Wait until it exits."""
         code = self.tool.wait()
         return Ran(code, self.tool.said(), tuple(self.node.shim.deeds(self.pid)), self.pid)
 
@@ -105,7 +105,7 @@ class ClientNode(Node):
             return super().start_again(daemon)
 
     def ocfs2(self) -> Ocfs2Report | None:
-        """ocfs2_controld's report; None while it gives none."""
+        """ocfs2_controld's report; None if it does not answer."""
         with self.spaces.entered(), suppress(Unanswered):
             return ask_report(Ocfs2Report, SOCKET, TRUSTED)
         return None
@@ -139,7 +139,7 @@ class ClientNode(Node):
     # Clients.
 
     def begin(self, program: str, *arguments: str | Path) -> Client:
-        """Begin one of Debian's clients."""
+        """Start one of Debian's clients."""
         assert isinstance(self.lab, ClientLab)
         command = [program, *map(str, arguments)]
         environ = {"LD_PRELOAD": str(self.lab.shim), "OCFS2_LAB_KERNEL": str(self.shim.path), "LC_ALL": "C.UTF-8"}
@@ -155,7 +155,7 @@ class ClientNode(Node):
     def unmount(self, point: str) -> Ran | None:
         """umount(2), as the kernel does it: with the last mount of a volume it runs ocfs2_hb_ctl, and waits for it.
 
-        Until that has ended the device is held, although the table does not show the mount any more.
+        Until the helper exits, the device is held, although the mount is no longer in the table.
         """
         gone = self.mounts.leave(point, hold=True)
         try:
@@ -170,7 +170,7 @@ class ClientNode(Node):
         self.mounts.leave(point)
 
     def in_use(self, volume: Volume, points: Iterable[str] = (), holders: Iterable[str] = ()) -> None:
-        """Wait until a group runs here, mounted and held exactly so."""
+        """Wait until a group runs here with exactly these mount points and holders."""
         wanted = sorted(holders)
 
         def is_so(report: Ocfs2Report) -> bool:
@@ -186,7 +186,7 @@ class ClientNode(Node):
         self.until_ocfs2(f"{volume.label} is mounted on {points}, held by {wanted}", is_so)
 
     def unused(self) -> None:
-        """Wait until every group is left, with nothing behind."""
+        """Wait until every group has been left, and nothing remains."""
         self.until_ocfs2("every group is left", lambda r: not r.groups and r.live_regions == 0)
 
 
@@ -224,7 +224,7 @@ class ClientLab(Lab):
         return volumes.make(self.sandbox.root / f"{label}.img", label, stack=stack, cluster=cluster)
 
     def close(self) -> None:
-        """Switch everything off."""
+        """Power everything off."""
         try:
             super().close()
         finally:

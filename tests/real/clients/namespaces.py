@@ -1,7 +1,6 @@
 """Private namespaces for one node: network, System V IPC, and mounts, with the sysfs that the clients look for.
 
-A namespace lives as long as somebody holds it open, here this process and those that it starts. So nothing of it can be
-left behind, not even by kill -9.
+A namespace lives only while this process or its children hold it open, so not even kill -9 leaves one behind.
 """
 
 import ctypes
@@ -38,8 +37,8 @@ read -r go || :
 class Namespaces:
     """The namespaces of one node.
 
-    In its mounts a whole root stands in DIR/root: this machine's, with a /dlm, and with /sys/fs, /sys/kernel and
-    /sys/module from DIR/sys, which is plain files and the test's to change.
+    Its mount namespace has a whole root in DIR/root. That is this machine's root with a /dlm added, and with /sys/fs,
+    /sys/kernel and /sys/module taken from DIR/sys, which has plain files that the test may change.
 
     Args:
         home: DIR.
@@ -71,7 +70,7 @@ class Namespaces:
 
     @contextmanager
     def entered(self) -> Iterator[None]:
-        """Within, this thread is in the network and the IPC namespace, and what it starts and opens too."""
+        """Within the block, this thread and whatever it starts or opens are in the network and IPC namespaces."""
         kinds = ("net", "ipc")
         before = [os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY | os.O_CLOEXEC) for kind in kinds]
         try:
@@ -95,7 +94,7 @@ class Namespaces:
         return ["nsenter", f"--mount=/proc/{os.getpid()}/fd/{self._mnt}", *command]
 
     def close(self) -> None:
-        """Let go of them."""
+        """Release them."""
         for descriptor in (self._mnt, self._net, self._ipc):
             with suppress(OSError):
                 os.close(descriptor)

@@ -1,15 +1,15 @@
-"""What passed between clients, daemon and kernel, written down word for word, and compared with what is expected.
+"""A transcript of the exchange between clients, daemon and kernel, compared with an expected one.
 
     $ mount.ocfs2 /dev/LOOP MNT/a        a client, as it was called
         connect
-      > MOUNT ocfs2 UUID demo ...        a record to the daemon, without its NULs: exactly 256 bytes came
+      > MOUNT ocfs2 UUID demo ...        a record of exactly 256 bytes to the daemon, without its NULs
       < STATUS 0 OK                      a record from the daemon
-        mount(2) ...                     a system call, and its answer
-      | ...                              what the client wrote for people
+        mount(2) ...                     a system call, and its result
+      | ...                              the client's output
       exit 0
-    = vm: running, ...                   what the daemon's report says when it has come to rest
+    = vm: running, ...                   the daemon's report once it has settled
 
-Words that differ from run to run are folded.
+Values that differ between runs are normalized.
 """
 
 import os
@@ -30,12 +30,12 @@ EXPECTED: Final = Path(__file__).with_name("expected")
 
 
 class Scene:
-    """One node's story.
+    """The transcript of one node.
 
     Args:
         node: the node.
-        name: of the file with what is expected.
-        volumes: whose UUIDs are folded; the first to UUID, others to UUID2 and so on.
+        name: of the file with the expected transcript.
+        volumes: their UUIDs are replaced with UUID, UUID2 and so on.
     """
 
     def __init__(self, node: ClientNode, name: str, *volumes: Volume) -> None:
@@ -45,15 +45,15 @@ class Scene:
         self._lines: list[str] = []
 
     def run(self, program: str, *arguments: str | Path) -> Ran:
-        """Run a client, and write it down."""
+        """Run a client, and record it."""
         return self.ended(self.node.begin(program, *arguments))
 
     def ended(self, client: Client) -> Ran:
-        """Wait for the end of a client, and write it down."""
+        """Wait until a client exits, and record it."""
         return self.tell(client.command, client.wait())
 
     def tell(self, command: Iterable[str], ran: Ran) -> Ran:
-        """Write down what a client did."""
+        """Record what a client did."""
         self._lines += ["$ " + " ".join(map(_quoted, command)), *_deeds(ran.deeds)]
         self._lines += [f"  | {line}".rstrip() for line in ran.said.splitlines()]
         self._lines.append(f"  exit {ran.code}" if ran.code >= 0 else f"  killed by signal {-ran.code}")
@@ -67,11 +67,11 @@ class Scene:
             self.tell(["ocfs2_hb_ctl", "-K", "-u", "UUID"], ran)
 
     def note(self, text: str) -> None:
-        """A line of the story."""
+        """Add a comment to the transcript."""
         self._lines.append(f"# {text}")
 
     def in_use(self, volume: Volume, points: Iterable[str] = (), holders: Iterable[str] = ()) -> None:
-        """Wait until the group runs, mounted and held so, and write that down."""
+        """Wait until the group runs with these mount points and holders, and record that."""
         points, holders = sorted(points), sorted(holders)
         self.node.in_use(volume, points, holders)
         links = ", ".join(self.node.links(volume))
@@ -80,20 +80,20 @@ class Scene:
         self._lines.append(f"= {volume.label}: running, mounted on {on}{by}, linked: {links}")
 
     def unused(self) -> None:
-        """Wait until no group is left, and write that down."""
+        """Wait until no group is left, and record that."""
         self.node.unused()
         self._lines.append("= no group, no region")
 
     def unheard(self, point: str) -> None:
-        """Wait until the daemon warns of a mount that nobody has asked it for, and write that down."""
+        """Wait until the daemon warns of a mount that was not requested, and record that."""
         line = self.node.event(OCFS2, "waiting", what=f"the mount group of {point}")
         self._lines.append(f"= {line['level']}: {line['what']}: {line['cause']}")
 
     def check(self) -> None:
-        """Compare with what is expected.
+        """Compare with the expected transcript.
 
         Raises:
-            AssertionError: something else has passed; the text is the difference.
+            AssertionError: they differ; the text is the diff.
         """
         expected.check(self._path, self._folded("\n".join(self._lines) + "\n"))
 
@@ -103,7 +103,7 @@ class Scene:
             text = text.replace(volume.uuid, word).replace(volume.uuid.lower(), word.lower())
         text = text.replace(f"{self.node.home.root}/mnt", "MNT").replace(str(self.node.lab.sandbox.root), "DIR")
         text = re.sub(r"\bpid \d+", "pid N", re.sub(r"/dev/loop\d+", "/dev/LOOP", text))
-        # Columns are as wide as a device's name is long; what clients write for people is not compared to the blank.
+        # Column widths depend on the device's name, so runs of spaces in the clients' output are collapsed.
         return re.sub(r"^  \|.*$", lambda line: "  " + re.sub(r" +", " ", line[0].strip()), text, flags=re.MULTILINE)
 
 
@@ -119,7 +119,7 @@ def _quoted(word: str) -> str:
 
 
 def _deeds(deeds: Iterable[Deed]) -> Iterator[str]:
-    """The lines of what a client did. Bytes count, not the calls that they came in."""
+    """The transcript lines of a client's actions. They do not depend on how the bytes were split into calls."""
     for word, group in groupby(deeds, key=lambda deed: deed.word):
         match word:
             case "write" | "read":

@@ -1,7 +1,7 @@
-"""What was wrong with the daemons of 2007, through real clients: the numbers are those of test_ancestor_bugs.
+"""The bugs of the daemons of 2007, tested through real clients. The numbers are those of test_ancestor_bugs.
 
-Where a program of Debian can trigger a line it does, here or in the test that SHOWN names; else UNSHOWN says why not,
-and the line is tried below the clients, in tests/unit/test_ancestor_bugs.py.
+If a Debian program can trigger a bug, SHOWN names the test that does so. Otherwise UNSHOWN gives the reason, and the
+bug is tested without clients in tests/unit/test_ancestor_bugs.py.
 """
 
 import importlib
@@ -16,25 +16,25 @@ from tests.real.clients.lab import ClientLab, ClientNode
 from tests.real.clients.scene import Scene
 
 SHOWN: Final = {
-    1: "test_mount.test_a_second_mount_and_a_third_and_one_unmount_for_all",
-    2: "test_mount.test_the_first_mount",
-    5: "test_mount.test_a_mount_while_another_is_in_progress",
-    6: "test_mount.test_a_mount_while_another_is_in_progress",
-    7: "test_hb_ctl.test_a_device_path_with_blanks_is_told_by_its_volume",
-    8: "test_mount.test_a_second_mount_and_a_third_and_one_unmount_for_all",
-    9: "test_mount.test_a_mount_while_another_is_in_progress",
-    10: "test_quirk.test_mount_that_is_killed_or_mounts_and_is_killed",
-    11: "test_quirk.test_mount_that_is_killed_or_mounts_and_is_killed",
-    12: "test_mount.test_a_mount_while_another_is_in_progress",
-    13: "test_ancestors.test_13_a_region_that_cannot_be_made",
-    14: "test_ancestors.test_13_a_region_that_cannot_be_made",
-    15: "test_ancestors.test_15_a_failed_mount_whose_leave_fails",
-    16: "test_ancestors.test_16_an_unmount_whose_leave_fails",
-    22: "test_quirk.test_a_mount_that_fails_silently",
-    24: "test_identity.test_a_daemon_that_finds_its_name_taken_says_by_whom",
-    25: "test_ancestors.test_25_a_clean_end_is_exit_0_and_no_end_under_a_mount",
-    26: "test_ancestors.test_26_a_mount_waits_for_what_is_late",
-    27: "test_ancestors.test_27_a_lost_engine_tears_nothing_down_under_a_mount",
+    1: "test_mount.test_three_mounts_need_only_one_unmount_message",
+    2: "test_mount.test_first_mount_joins_and_unmount_leaves",
+    5: "test_mount.test_concurrent_mount_is_refused_with_ebusy",
+    6: "test_mount.test_concurrent_mount_is_refused_with_ebusy",
+    7: "test_hb_ctl.test_device_path_with_spaces_is_resolved_by_its_uuid",
+    8: "test_mount.test_three_mounts_need_only_one_unmount_message",
+    9: "test_mount.test_concurrent_mount_is_refused_with_ebusy",
+    10: "test_quirk.test_client_killed_before_or_after_mount2_is_resolved_by_the_table",
+    11: "test_quirk.test_client_killed_before_or_after_mount2_is_resolved_by_the_table",
+    12: "test_mount.test_concurrent_mount_is_refused_with_ebusy",
+    13: "test_ancestors.test_13_mount_waits_while_its_region_cannot_be_created",
+    14: "test_ancestors.test_13_mount_waits_while_its_region_cannot_be_created",
+    15: "test_ancestors.test_15_failed_leave_after_a_failed_mount_is_retried",
+    16: "test_ancestors.test_16_failed_leave_after_an_unmount_is_retried",
+    22: "test_quirk.test_failed_mount_without_a_result_leaves_the_group",
+    24: "test_identity.test_daemon_names_the_holder_of_its_socket_name",
+    25: "test_ancestors.test_25_daemon_exits_with_0_but_never_under_a_mount",
+    26: "test_ancestors.test_26_mount_waits_for_a_late_membership",
+    27: "test_ancestors.test_27_lost_engine_removes_nothing_under_a_mount",
 }
 UNSHOWN: Final = {
     3: "no client can make the daemon fault",
@@ -49,7 +49,7 @@ UNSHOWN: Final = {
 }
 
 
-def test_every_line_is_shown_or_said_not_to_be() -> None:
+def test_every_bug_has_a_test_or_a_reason() -> None:
     assert sorted([*SHOWN, *UNSHOWN]) == list(range(1, 36))
     for where in SHOWN.values():
         module, _, test = where.partition(".")
@@ -57,8 +57,11 @@ def test_every_line_is_shown_or_said_not_to_be() -> None:
 
 
 @pytest.mark.process
-def test_13_a_region_that_cannot_be_made(lab: ClientLab, node: ClientNode) -> None:
-    """Its mount waits, and says why in status; given up it leaves nothing, and when the kernel relents it works."""
+def test_13_mount_waits_while_its_region_cannot_be_created(lab: ClientLab, node: ClientNode) -> None:
+    """Status shows the reason.
+
+    An interrupted mount leaves nothing, and a waiting one succeeds once the kernel allows it.
+    """
     vm = lab.volume("noregion")
     scene, device, a = Scene(node, "ancestor_13", vm), node.device(vm), node.point("a")
     node.refuse("mkdir", f"heartbeat/{vm.uuid}", EIO)
@@ -80,8 +83,8 @@ def test_13_a_region_that_cannot_be_made(lab: ClientLab, node: ClientNode) -> No
 
 
 @pytest.mark.process
-def test_15_a_failed_mount_whose_leave_fails(lab: ClientLab, node: ClientNode) -> None:
-    """Its MRESULT is answered all the same, and the leave is tried again until the kernel takes it."""
+def test_15_failed_leave_after_a_failed_mount_is_retried(lab: ClientLab, node: ClientNode) -> None:
+    """Its MRESULT is still answered, and the leave is retried until the kernel accepts it."""
     vm = lab.volume("failedleave")
     scene, device = Scene(node, "ancestor_15", vm), node.device(vm)
     node.refuse("rmdir", f"heartbeat/{vm.uuid}", EBUSY)
@@ -94,8 +97,8 @@ def test_15_a_failed_mount_whose_leave_fails(lab: ClientLab, node: ClientNode) -
 
 
 @pytest.mark.process
-def test_16_an_unmount_whose_leave_fails(lab: ClientLab, node: ClientNode) -> None:
-    """It is answered, may be said again, and is finished later; a MOUNT meanwhile waits for it."""
+def test_16_failed_leave_after_an_unmount_is_retried(lab: ClientLab, node: ClientNode) -> None:
+    """The UNMOUNT is answered, may be repeated, and completes later. A MOUNT meanwhile waits for it."""
     vm = lab.volume("stuckleave")
     scene, device, a = Scene(node, "ancestor_16", vm), node.device(vm), node.point("a")
     scene.run("mount.ocfs2", device, a)
@@ -117,7 +120,7 @@ def test_16_an_unmount_whose_leave_fails(lab: ClientLab, node: ClientNode) -> No
 
 
 @pytest.mark.process
-def test_25_a_clean_end_is_exit_0_and_no_end_under_a_mount(lab: ClientLab, node: ClientNode) -> None:
+def test_25_daemon_exits_with_0_but_never_under_a_mount(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("term")
     device, a = node.device(vm), node.point("a")
     assert node.run("mount.ocfs2", device, a).code == 0
@@ -133,7 +136,7 @@ def test_25_a_clean_end_is_exit_0_and_no_end_under_a_mount(lab: ClientLab, node:
 
 
 @pytest.mark.process
-def test_26_a_mount_waits_for_what_is_late(lab: ClientLab, node: ClientNode) -> None:
+def test_26_mount_waits_for_a_late_membership(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("late")
     node.kill(OCFS2)
     lab.hold("n1", "ocfs2_controld.membership")
@@ -150,16 +153,16 @@ def test_26_a_mount_waits_for_what_is_late(lab: ClientLab, node: ClientNode) -> 
 
 
 @pytest.mark.process
-def test_27_a_lost_engine_tears_nothing_down_under_a_mount(lab: ClientLab, node: ClientNode) -> None:
+def test_27_lost_engine_removes_nothing_under_a_mount(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("lost")
     device, a, b = node.device(vm), node.point("a"), node.point("b")
     assert node.run("mount.ocfs2", device, a).code == 0
     lab.hub("engine", node="n1", do="hang")
-    assert node.run("mount.ocfs2", device, b).code == 0, "it is mounted already: nobody needs to be asked"
+    assert node.run("mount.ocfs2", device, b).code == 0, "a second mount needs no engine"
     assert node.links(vm) == ["n1"]
     assert node.unmount(b) is None
     umount = node.unmount(a)
     assert umount is not None
-    assert umount.code == 0, "an unmount waits for no engine"
+    assert umount.code == 0, "an unmount needs no engine"
     lab.hub("engine", node="n1", do="resume")
     node.unused()

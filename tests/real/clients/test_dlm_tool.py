@@ -65,7 +65,7 @@ def lab() -> Iterator[ToolLab]:
         yield lab
 
 
-def test_anybody_may_look(lab):
+def test_any_user_can_query(lab):
     lab.shows("ls", r"flags +0x0+ \n.*\nmembers +1 2 \n\n")
     assert "name          lvm_global\nid            0x12aabd2d\n" in lab.tool("ls", NOBODY)
     assert "nodeid 2 member 1 failed 0 start 1" in lab.tool("ls -n lvm_global")
@@ -78,7 +78,7 @@ def test_anybody_may_look(lab):
     assert "only root" in lab.tool("plocks lvm_global", NOBODY)
 
 
-def test_no_command_is_run(lab):
+def test_run_command_is_refused(lab):
     assert "failed" in lab.tool("run true")
     until("it is refused", lambda: any("not served" in it["cause"] for it in lab["n1"].lines(OCFS2, "violation")))
 
@@ -102,7 +102,7 @@ def test_garbage_and_silence_of_a_user_do_not_keep_root_out(lab):
     assert "lvm_global" in lab.inside(sys.executable, "-c", CROWD)
 
 
-def test_root_alone_acknowledges_a_fence_and_only_of_a_lost_node(lab):
+def test_only_root_can_acknowledge_a_fence_and_only_of_a_failed_node(lab):
     lab.tool("fence_ack 2")
     lab.tool("fence_ack two")
     until("it is refused", lambda: any('"two"' in it["cause"] for it in lab["n1"].lines(OCFS2, "violation")))

@@ -1,4 +1,4 @@
-"""ocfs2_hb_ctl of Debian: regions by hand, and the kernel's call form."""
+"""Debian's ocfs2_hb_ctl: manual regions, and the form in which the kernel calls it."""
 
 import pytest
 
@@ -43,7 +43,7 @@ def test_a_region_is_started_and_stopped_by_uuid(lab: ClientLab, node: ClientNod
     scene.check()
 
 
-def test_a_region_outlives_the_mounts_beside_it_and_they_it(lab: ClientLab, node: ClientNode) -> None:
+def test_manual_region_and_mounts_outlive_each_other(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("beside")
     scene, device, a = Scene(node, "hb_ctl_beside_mounts", vm), node.device(vm), node.point("a")
     scene.run("ocfs2_hb_ctl", "-S", "-d", device, "backup")
@@ -59,8 +59,8 @@ def test_a_region_outlives_the_mounts_beside_it_and_they_it(lab: ClientLab, node
     scene.check()
 
 
-def test_a_device_path_with_blanks_is_told_by_its_volume(lab: ClientLab, node: ClientNode) -> None:
-    """The wire cuts it at the first blank. Whose UUID the MOUNT names is the path that was meant."""
+def test_device_path_with_spaces_is_resolved_by_its_uuid(lab: ClientLab, node: ClientNode) -> None:
+    """The protocol splits it at the first space. The intended path is the one with the UUID from the MOUNT."""
     vm, named = lab.volume("blanks"), lab.sandbox.root / "my own disk"
     named.symlink_to(node.device(vm))
     scene = Scene(node, "hb_ctl_blanks", vm)
@@ -80,7 +80,7 @@ def test_references_are_shown_without_asking_the_daemon(lab: ClientLab, node: Cl
     scene.check()
 
 
-def test_calls_that_cannot_be_understood(lab: ClientLab, node: ClientNode) -> None:
+def test_invalid_calls_are_refused(lab: ClientLab, node: ClientNode) -> None:
     vm, other = lab.volume("usage"), lab.volume("usage2", cluster="elsewhere")
     scene, device = Scene(node, "hb_ctl_refused", vm, other), node.device(vm)
     scene.note("another stack runs than the volume is of")

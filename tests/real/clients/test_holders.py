@@ -1,4 +1,4 @@
-"""Holders that are no mounts: tools end with their process at the latest, and regions by hand outlive the daemon."""
+"""Holders other than mounts: a tool's hold ends with its process, and manual regions outlive the daemon."""
 
 import pytest
 
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.parametrize("tool", ["fsck.ocfs2", "tunefs.ocfs2", "mkfs.ocfs2"])
-def test_kill_9_of_a_tool_at_work_ends_its_hold(lab: ClientLab, node: ClientNode, tool: str) -> None:
+def test_killing_a_tool_ends_its_hold(lab: ClientLab, node: ClientNode, tool: str) -> None:
     vm = lab.volume(f"kill{tool[0]}")
     words = {"fsck.ocfs2": ("-y",), "tunefs.ocfs2": ("-L", "renamed"), "mkfs.ocfs2": formatting(vm)}[tool]
     scene, device = Scene(node, f"killed_{tool.partition('.')[0]}", vm), node.device(vm)
@@ -31,7 +31,7 @@ def test_kill_9_of_a_tool_at_work_ends_its_hold(lab: ClientLab, node: ClientNode
     scene.check()
 
 
-def test_a_tool_is_found_again_by_a_daemon_that_was_restarted_under_it(lab: ClientLab, node: ClientNode) -> None:
+def test_restarted_daemon_finds_a_running_tool_again(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("found")
     scene, device = Scene(node, "restart_under_fsck", vm), node.device(vm)
     with node.shim.stop("write", "UNMOUNT") as stop:
@@ -48,8 +48,8 @@ def test_a_tool_is_found_again_by_a_daemon_that_was_restarted_under_it(lab: Clie
     scene.check()
 
 
-def test_regions_by_hand_outlive_the_daemon(lab: ClientLab, node: ClientNode) -> None:
-    """The kernel counts two and knows no names: each UNMOUNT ends one."""
+def test_manual_regions_outlive_the_daemon(lab: ClientLab, node: ClientNode) -> None:
+    """The kernel counts two references without names, and each UNMOUNT ends one."""
     vm = lab.volume("byhand")
     scene, device = Scene(node, "restart_under_regions", vm), node.device(vm)
     for service in ("backup", "nightly backup of db"):

@@ -1,4 +1,4 @@
-"""Who is at the other end (law 14): SO_PEERCRED, both ways, with Debian's clients."""
+"""Peer identity (invariant 14): SO_PEERCRED in both directions, with Debian's clients."""
 
 import socket
 import subprocess
@@ -22,7 +22,7 @@ NOBODY = 65534
 AS_NOBODY = ("setpriv", "--reuid", str(NOBODY), "--clear-groups")
 
 
-def test_each_request_is_logged_with_who_made_it(lab: ClientLab, node: ClientNode) -> None:
+def test_each_request_is_logged_with_its_client(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("who")
     device, a = node.device(vm), node.point("a")
     mount = node.run("mount.ocfs2", device, a)
@@ -40,8 +40,8 @@ def test_each_request_is_logged_with_who_made_it(lab: ClientLab, node: ClientNod
     assert node.event(OCFS2, "mount_asked", fs=vm.uuid, program="mount.ocfs2")["device"] == device
 
 
-def test_only_root_changes_anything_and_anybody_may_ask(lab: ClientLab, node: ClientNode) -> None:
-    """As nobody the programs get no further than the device; so the words are said without them."""
+def test_only_root_can_change_anything_but_any_user_can_query(lab: ClientLab, node: ClientNode) -> None:
+    """Run as nobody, the programs fail at the device, so the test sends the messages itself."""
     vm = lab.volume("nobody")
     words: list[client.ClientMessage] = [
         client.Mount("ocfs2", vm.uuid, "demo", node.device(vm), "ocfs2"),
@@ -70,7 +70,7 @@ def test_only_root_changes_anything_and_anybody_may_ask(lab: ClientLab, node: Cl
     assert " ocfs2_controld " not in dump.said, "the log may hold a fence command's output"
 
 
-def test_a_daemon_that_finds_its_name_taken_says_by_whom(lab: ClientLab, node: ClientNode) -> None:
+def test_daemon_names_the_holder_of_its_socket_name(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("taken")
     node.kill(OCFS2)
     with node.spaces.entered():
@@ -105,7 +105,7 @@ print("taken", flush=True); sys.stdin.readline()
 """
 
 
-def test_our_own_tools_ask_who_listens(node: ClientNode) -> None:
+def test_peer_credentials_identify_the_daemon(node: ClientNode) -> None:
     with node.spaces.entered(), socket.socket(socket.AF_UNIX) as direct:
         direct.connect(socket_address(SOCKET))
         peer = direct.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)

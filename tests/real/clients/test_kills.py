@@ -1,4 +1,4 @@
-"""kill -9 of Debian's clients wherever they touch the daemon or the kernel: the mount table tells (law 12)."""
+"""kill -9 of Debian's clients at each contact with daemon or kernel: the mount table decides (invariant 12)."""
 
 import pytest
 
@@ -19,10 +19,10 @@ pytestmark = pytest.mark.process
         ("close", "", True),
     ],
 )
-def test_a_mount_that_is_killed_is_what_the_table_says(
+def test_mount_table_decides_the_outcome_of_a_killed_mount(
     lab: ClientLab, node: ClientNode, word: str, needle: str, mounted: bool
 ) -> None:
-    """Each stands still before the deed; a mount that shall be mounted stands behind it."""
+    """Each client is stopped before the action or, if its mount is to succeed, right after it."""
     vm = lab.volume(f"k{word}{needle}{mounted}")
     device, a, b = node.device(vm), node.point("a"), node.point("b")
     with node.shim.stop(word, needle, mount=word == "mount" and mounted) as stop:
@@ -34,7 +34,7 @@ def test_a_mount_that_is_killed_is_what_the_table_says(
         node.in_use(vm, [a], ["ocfs2"])
     else:
         node.unused()
-    assert node.run("mount.ocfs2", device, b).code == 0, "nobody after it is hurt"
+    assert node.run("mount.ocfs2", device, b).code == 0, "the next mount should work"
     node.in_use(vm, [*[a] * mounted, b], ["ocfs2"])
     for point in [a] * mounted:
         assert node.unmount(point) is None
@@ -45,9 +45,7 @@ def test_a_mount_that_is_killed_is_what_the_table_says(
 
 
 @pytest.mark.parametrize(("word", "needle"), [("connect", ""), ("write", "UNMOUNT"), ("read", "STATUS"), ("close", "")])
-def test_an_unmount_whose_helper_is_killed_is_one_all_the_same(
-    lab: ClientLab, node: ClientNode, word: str, needle: str
-) -> None:
+def test_unmount_counts_although_its_helper_is_killed(lab: ClientLab, node: ClientNode, word: str, needle: str) -> None:
     vm = lab.volume(f"u{word}")
     a = node.point("a")
     assert node.run("mount.ocfs2", node.device(vm), a).code == 0
@@ -61,7 +59,7 @@ def test_an_unmount_whose_helper_is_killed_is_one_all_the_same(
 
 
 @pytest.mark.parametrize(("word", "needle", "held"), [("write", "MRESULT", False), ("close", "", True)])
-def test_a_region_by_hand_stands_when_its_result_was_heard(
+def test_manual_region_stays_only_if_its_result_was_received(
     lab: ClientLab, node: ClientNode, word: str, needle: str, held: bool
 ) -> None:
     vm = lab.volume(f"r{word}")

@@ -1,4 +1,4 @@
-"""The lab with Debian's clients: nothing of it is left, whatever happens, and it tells when something is wrong."""
+"""The lab with Debian's clients: it leaves nothing behind, and it detects differences."""
 
 import signal
 import subprocess
@@ -34,7 +34,7 @@ with ClientLab.up(1) as lab:
 
 @pytest.mark.process
 def test_nothing_is_left_of_a_lab_whose_process_is_killed(shim: Path) -> None:
-    """Killed while a client stands in mount(2): hub, daemons, client, home, loop device and namespaces all go."""
+    """Killed while a client is in mount(2), it leaves no hub, daemon, client, directory, loop device or namespace."""
     command = (sys.executable, "-c", HAS_A_MOUNT, str(shim))
     with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
@@ -60,7 +60,7 @@ def _is_on(backing: Path, home: Path) -> bool:
 
 
 @pytest.mark.process
-def test_a_scene_that_differs_fails(
+def test_differing_transcript_fails(
     lab: ClientLab, node: ClientNode, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(scenes, "EXPECTED", tmp_path)
@@ -75,7 +75,7 @@ def test_a_scene_that_differs_fails(
     scene.check()
 
 
-def test_bytes_that_are_no_record_are_shown_as_such() -> None:
+def test_malformed_record_is_marked_in_the_transcript() -> None:
     whole = b"DUMP".ljust(256, b"\0")
 
     def written(*data: bytes) -> list[str]:

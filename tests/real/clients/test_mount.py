@@ -1,4 +1,4 @@
-"""mount.ocfs2 of Debian, and the kernel's umount(2): word for word, and what the daemon makes of it."""
+"""Debian's mount.ocfs2 and the kernel's umount(2): their exact messages, and the daemon's reactions."""
 
 import errno
 
@@ -12,7 +12,7 @@ from tests.real.clients.scene import Scene
 pytestmark = pytest.mark.process
 
 
-def test_the_first_mount(lab: ClientLab, node: ClientNode) -> None:
+def test_first_mount_joins_and_unmount_leaves(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("first")
     scene, device, a = Scene(node, "mount_first", vm), node.device(vm), node.point("a")
     assert scene.run("mount.ocfs2", device, a).code == 0
@@ -22,8 +22,8 @@ def test_the_first_mount(lab: ClientLab, node: ClientNode) -> None:
     scene.check()
 
 
-def test_a_second_mount_and_a_third_and_one_unmount_for_all(lab: ClientLab, node: ClientNode) -> None:
-    """Three MOUNTs, and in all one UNMOUNT, from inside the last umount(2): the table counts, not the words."""
+def test_three_mounts_need_only_one_unmount_message(lab: ClientLab, node: ClientNode) -> None:
+    """The only UNMOUNT comes from the last umount(2), so the daemon must count by the mount table."""
     vm = lab.volume("second")
     scene, device = Scene(node, "mount_second", vm), node.device(vm)
     a, b, c = (node.point(name) for name in "abc")
@@ -40,7 +40,7 @@ def test_a_second_mount_and_a_third_and_one_unmount_for_all(lab: ClientLab, node
     scene.check()
 
 
-def test_a_first_mount_that_the_kernel_refuses(lab: ClientLab, node: ClientNode) -> None:
+def test_first_mount_refused_by_the_kernel_leaves_the_group(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("failed")
     scene, device = Scene(node, "mount_failed", vm), node.device(vm)
     with node.shim.refusing(errno.ENODEV):
@@ -49,7 +49,7 @@ def test_a_first_mount_that_the_kernel_refuses(lab: ClientLab, node: ClientNode)
     scene.check()
 
 
-def test_an_additional_mount_that_the_kernel_refuses(lab: ClientLab, node: ClientNode) -> None:
+def test_additional_mount_refused_by_the_kernel_keeps_the_group(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("additional")
     scene, device, a = Scene(node, "mount_failed_additional", vm), node.device(vm), node.point("a")
     scene.run("mount.ocfs2", device, a)
@@ -64,7 +64,7 @@ def test_an_additional_mount_that_the_kernel_refuses(lab: ClientLab, node: Clien
     scene.check()
 
 
-def test_a_remount_asks_nobody(lab: ClientLab, node: ClientNode) -> None:
+def test_remount_sends_no_request(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("remount")
     scene, device, a = Scene(node, "mount_remount", vm), node.device(vm), node.point("a")
     scene.run("mount.ocfs2", device, a)
@@ -75,7 +75,7 @@ def test_a_remount_asks_nobody(lab: ClientLab, node: ClientNode) -> None:
     scene.check()
 
 
-def test_volumes_that_are_not_ours(lab: ClientLab, node: ClientNode) -> None:
+def test_foreign_and_local_volumes_join_no_group(lab: ClientLab, node: ClientNode) -> None:
     other, classic = lab.volume("other", cluster="elsewhere"), lab.volume("classic", stack="o2cb", cluster="demo")
     local = volumes.make(lab.sandbox.root / "local.img", "local", stack="")
     scene = Scene(node, "mount_not_ours", other, classic, local)
@@ -93,8 +93,8 @@ def test_volumes_that_are_not_ours(lab: ClientLab, node: ClientNode) -> None:
     scene.check()
 
 
-def test_a_mount_while_another_is_in_progress(lab: ClientLab, node: ClientNode) -> None:
-    """The second is told 16 at once, and the first goes on unhurt, as does what comes after (lines 5, 6, 9)."""
+def test_concurrent_mount_is_refused_with_ebusy(lab: ClientLab, node: ClientNode) -> None:
+    """The second gets 16 at once, which affects neither the first nor later mounts (bugs 5, 6 and 9)."""
     vm = lab.volume("busy")
     scene, device = Scene(node, "mount_busy", vm), node.device(vm)
     a, b = node.point("a"), node.point("b")
@@ -114,7 +114,7 @@ def test_a_mount_while_another_is_in_progress(lab: ClientLab, node: ClientNode) 
     scene.check()
 
 
-def test_a_copy_with_the_same_uuid_is_named(lab: ClientLab, node: ClientNode) -> None:
+def test_copy_with_the_same_uuid_is_refused_and_the_original_named(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("original")
     copy = lab.sandbox.root / "copy.img"
     copy.write_bytes(vm.path.read_bytes())
@@ -130,8 +130,8 @@ def test_a_copy_with_the_same_uuid_is_named(lab: ClientLab, node: ClientNode) ->
     assert "it is in use on /dev/loop" in answered["cause"]
 
 
-def test_a_device_path_with_blanks(lab: ClientLab, node: ClientNode) -> None:
-    """The wire cuts such a path in two; it is put together again, since the service "ocfs2" can be told apart."""
+def test_device_path_with_spaces_can_be_mounted(lab: ClientLab, node: ClientNode) -> None:
+    """The protocol splits such a path. The daemon can rejoin it, because it recognizes the service "ocfs2"."""
     vm, named = lab.volume("blanks"), lab.sandbox.root / "my own disk"
     named.symlink_to(node.device(vm))
     scene, a = Scene(node, "mount_blanks", vm), node.point("a")
@@ -143,8 +143,8 @@ def test_a_device_path_with_blanks(lab: ClientLab, node: ClientNode) -> None:
     assert node.event(OCFS2, "mount_asked", fs=vm.uuid)["device"] == str(named)
 
 
-def test_a_mount_without_a_daemon_and_one_that_loses_it(lab: ClientLab, node: ClientNode) -> None:
-    """A daemon that dies in the midst of a mount leaves it to its successor, which sees it in the mount table."""
+def test_mount_fails_without_a_daemon_but_survives_losing_it(lab: ClientLab, node: ClientNode) -> None:
+    """If the daemon dies during a mount, its successor finds that in the mount table."""
     vm = lab.volume("orphan")
     scene, device, a = Scene(node, "mount_daemon_gone", vm), node.device(vm), node.point("a")
     with node.shim.stop("mount") as stop:

@@ -1,18 +1,18 @@
-"""What the clients of 1.8.7 leave out where the kernel has dlm_recover_callback_support, row by row.
+"""The messages that the clients of 1.8.7 omit if the kernel has dlm_recover_callback_support.
 
-They read that file in /sys/fs/ocfs2: one byte in it is enough. As measured of Debian's programs:
+They read that file in /sys/fs/ocfs2, and one byte in it is enough. As measured with Debian's programs:
 
     stack  file            libdlm   MOUNT           MRESULT   UNMOUNT   here
-    cman   absent, empty   any      sent            sent      sent      test_nothing_is_left_out
-    cman   not empty       any      sent            left out  left out  test_mresult_and_unmount_are_left_out and after
-    pcmk   absent, empty   fails    refused         -         sent      test_pcmk_without_a_dlm
-    pcmk   not empty       fails    refused         -         left out  test_pcmk_without_a_dlm
-    pcmk   absent, empty   5, 6     sent            sent      sent      test_pcmk_with_a_dlm
-    pcmk   not empty       6        left out        left out  left out  test_pcmk_with_a_dlm
-    pcmk   not empty       5        internal error  -         left out  test_pcmk_with_a_dlm
+    cman   absent, empty   any      sent            sent      sent      test_all_messages_are_sent
+    cman   not empty       any      sent            left out  left out  test_mresult_and_unmount_are_omitted and after
+    pcmk   absent, empty   fails    refused         -         sent      test_pcmk_without_a_dlm_sends_no_mount
+    pcmk   not empty       fails    refused         -         left out  test_pcmk_without_a_dlm_sends_no_mount
+    pcmk   absent, empty   5, 6     sent            sent      sent      test_pcmk_messages_depend_on_the_dlm_version
+    pcmk   not empty       6        left out        left out  left out  test_pcmk_messages_depend_on_the_dlm_version
+    pcmk   not empty       5        internal error  -         left out  test_pcmk_messages_depend_on_the_dlm_version
 
-So the daemon hears a MOUNT, answers it, and then the connection ends, whether mount(2) has worked or not; and of an
-unmount it hears nothing. The mount table tells (law 12).
+So the daemon answers a MOUNT, and the connection then closes, whether mount(2) has worked or not. It gets no message
+about an unmount. The mount table decides (invariant 12).
 """
 
 import errno
@@ -31,7 +31,7 @@ ON = "1\n"
 
 
 @pytest.mark.parametrize("text", [None, ""], ids=["absent", "empty"])
-def test_nothing_is_left_out(lab: ClientLab, node: ClientNode, text: str | None) -> None:
+def test_all_messages_are_sent(lab: ClientLab, node: ClientNode, text: str | None) -> None:
     name = "absent" if text is None else "empty"
     vm = lab.volume(f"vm{name}")
     node.callbacks(text)
@@ -43,7 +43,7 @@ def test_nothing_is_left_out(lab: ClientLab, node: ClientNode, text: str | None)
     scene.check()
 
 
-def test_mresult_and_unmount_are_left_out(lab: ClientLab, node: ClientNode) -> None:
+def test_mresult_and_unmount_are_omitted(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("silent")
     node.callbacks(ON)
     scene, device = Scene(node, "quirk_cman", vm), node.device(vm)
@@ -63,7 +63,7 @@ def test_mresult_and_unmount_are_left_out(lab: ClientLab, node: ClientNode) -> N
     scene.check()
 
 
-def test_a_mount_that_fails_silently(lab: ClientLab, node: ClientNode) -> None:
+def test_failed_mount_without_a_result_leaves_the_group(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("silentfail")
     node.callbacks(ON)
     scene, device, a = Scene(node, "quirk_cman_failed", vm), node.device(vm), node.point("a")
@@ -80,8 +80,8 @@ def test_a_mount_that_fails_silently(lab: ClientLab, node: ClientNode) -> None:
     until("all three are lost", lambda: len(node.lines(OCFS2, "client_lost", fs=vm.uuid)) == 3)
 
 
-def test_tools_that_fall_silent(lab: ClientLab, node: ClientNode) -> None:
-    """fsck.ocfs2 keeps its one connection till it ends: the group is held by that, and nobody else is let in."""
+def test_tool_without_a_result_holds_the_group_while_connected(lab: ClientLab, node: ClientNode) -> None:
+    """fsck.ocfs2 keeps its connection until it exits. That holds the group, and keeps other clients out."""
     vm = lab.volume("silenttool")
     node.callbacks(ON)
     scene, device = Scene(node, "quirk_cman_tools", vm), node.device(vm)
@@ -99,8 +99,8 @@ def test_tools_that_fall_silent(lab: ClientLab, node: ClientNode) -> None:
     scene.check()
 
 
-def test_mount_that_is_killed_or_mounts_and_is_killed(lab: ClientLab, node: ClientNode) -> None:
-    """A living client's MRESULT is believed; of a dead one the mount table tells."""
+def test_client_killed_before_or_after_mount2_is_resolved_by_the_table(lab: ClientLab, node: ClientNode) -> None:
+    """A running client's MRESULT is trusted. For a dead one, the mount table decides."""
     vm = lab.volume("killed")
     scene, device, a = Scene(node, "mount_killed", vm), node.device(vm), node.point("a")
     with node.shim.stop("mount") as stop:
@@ -130,8 +130,8 @@ def test_mount_that_is_killed_or_mounts_and_is_killed(lab: ClientLab, node: Clie
 
 
 @pytest.mark.parametrize("text", [None, "", ON], ids=["absent", "empty", "on"])
-def test_pcmk_without_a_dlm(lab: ClientLab, node: ClientNode, text: str | None) -> None:
-    """No DLM in this kernel: libdlm fails, and mount.ocfs2 asks nobody."""
+def test_pcmk_without_a_dlm_sends_no_mount(lab: ClientLab, node: ClientNode, text: str | None) -> None:
+    """This kernel has no DLM, so libdlm fails, and mount.ocfs2 sends no request."""
     name = {None: "absent", "": "empty", ON: "on"}[text]
     vm = lab.volume(f"pcmk{name}", stack="pcmk")
     node.stack("pcmk")
@@ -145,7 +145,9 @@ def test_pcmk_without_a_dlm(lab: ClientLab, node: ClientNode, text: str | None) 
 
 @pytest.mark.parametrize("major", [5, 6])
 @pytest.mark.parametrize("text", [None, "", ON], ids=["absent", "empty", "on"])
-def test_pcmk_with_a_dlm(lab: ClientLab, node: ClientNode, text: str | None, major: int) -> None:
+def test_pcmk_messages_depend_on_the_dlm_version(
+    lab: ClientLab, node: ClientNode, text: str | None, major: int
+) -> None:
     name = {None: "absent", "": "empty", ON: "on"}[text]
     vm = lab.volume(f"pcmk{name}{major}", stack="pcmk")
     node.stack("pcmk")

@@ -30,7 +30,7 @@ def refs(node: ClientNode) -> Iterator[RegionSemaphores]:
 
 
 def sets() -> list[int]:
-    """The keys of all sets that stand."""
+    """The keys of all existing sets."""
     text = subprocess.run(("cat", "/proc/sysvipc/sem"), capture_output=True, text=True, check=True).stdout
     return [int(line.split()[0]) & 0xFFFFFFFF for line in text.splitlines()[1:]]
 
@@ -58,18 +58,18 @@ def in_a_child(*calls: str) -> None:
     assert os.waitpid(pid, 0)[1] == 0
 
 
-def test_the_key_is_that_of_the_originals() -> None:
+def test_key_matches_that_of_ocfs2_tools() -> None:
     assert key_of(REGION) == key_of(REGION.lower()) == 0xBC97D13C
 
 
-def test_a_set_is_made_for_the_first_reference_and_goes_with_the_last(refs: RegionSemaphores) -> None:
+def test_set_is_created_for_the_first_reference_and_removed_with_the_last(refs: RegionSemaphores) -> None:
     assert refs.count(REGION) == 0
-    assert sets() == [], "asking makes none"
+    assert sets() == [], "reading the count must not create a set"
     assert [refs.get(REGION), refs.get(REGION), refs.put(REGION)] == [1, 2, 1]
     assert sets() == [0xBC97D13C]
     assert refs.put(REGION) == 0
     assert sets() == []
-    assert refs.put(REGION) == 0, "the originals tolerate that as well"
+    assert refs.put(REGION) == 0, "ocfs2-tools tolerates an extra put too"
     assert sets() == []
 
 
@@ -81,7 +81,7 @@ def test_a_reference_that_does_not_persist_ends_with_its_process(refs: RegionSem
     assert refs.count(REGION) == 1
 
 
-def test_what_no_semaphore_holds_is_refused(refs: RegionSemaphores) -> None:
+def test_count_outside_the_semaphore_range_is_refused(refs: RegionSemaphores) -> None:
     refs.keep(REGION, MAX_VALUE)
     for wrong in (MAX_VALUE + 1, -1):
         with pytest.raises(BadSem, match=f"cannot be set to {wrong}"):
@@ -91,7 +91,7 @@ def test_what_no_semaphore_holds_is_refused(refs: RegionSemaphores) -> None:
     assert refs.count(REGION) == MAX_VALUE
 
 
-def test_a_set_that_somebody_removes_unlocked_is_an_error_and_then_made_anew(
+def test_set_removed_without_its_lock_is_an_error_and_then_recreated(
     refs: RegionSemaphores, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def removed(region: str, found: int, by: int, *, undo: bool) -> None:
@@ -108,7 +108,7 @@ def test_a_set_that_somebody_removes_unlocked_is_an_error_and_then_made_anew(
 
 @contextmanager
 def locked_elsewhere(node: ClientNode) -> Iterator[Event]:
-    """Another thread holds the mutex, until the event."""
+    """Another thread holds the mutex until the event is set."""
     held, go = Event(), Event()
 
     def hold() -> None:
@@ -126,7 +126,7 @@ def locked_elsewhere(node: ClientNode) -> Iterator[Event]:
         thread.join()
 
 
-def test_a_mutex_that_does_not_come_free_is_named(node: ClientNode, refs: RegionSemaphores) -> None:
+def test_mutex_that_stays_locked_is_reported(node: ClientNode, refs: RegionSemaphores) -> None:
     with locked_elsewhere(node):
         with pytest.raises(RegionInUse, match="locked by another program"):
             refs.get(REGION)
@@ -134,7 +134,7 @@ def test_a_mutex_that_does_not_come_free_is_named(node: ClientNode, refs: Region
     assert refs.get(REGION) == 1
 
 
-def test_who_waits_while_the_set_is_removed_looks_it_up_again(node: ClientNode, refs: RegionSemaphores) -> None:
+def test_waiter_looks_up_the_set_again_after_its_removal(node: ClientNode, refs: RegionSemaphores) -> None:
     got: list[int] = []
     with locked_elsewhere(node) as go:
 
@@ -163,7 +163,7 @@ def _semaphores(found: int) -> str:
 
 
 def _zero_waiters(text: str) -> int:
-    """The column zcount of semaphore 0 in what ipcs says."""
+    """The column zcount of semaphore 0 in the output of ipcs."""
     rows = [line.split() for line in text.splitlines()]
     header = next(n for n, row in enumerate(rows) if row[:1] == ["semnum"])
     return int(rows[header + 1][rows[header].index("zcount")])
@@ -172,7 +172,7 @@ def _zero_waiters(text: str) -> int:
 @settings(max_examples=12, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(st.sampled_from(["get", "put", "child"]) | st.integers(0, 5), max_size=8))
 @example(["get", "get", "put", "put", "put"])
-def test_debians_program_shows_what_we_keep(lab: ClientLab, node: ClientNode, steps: list[str | int]) -> None:
+def test_debians_program_shows_our_count(lab: ClientLab, node: ClientNode, steps: list[str | int]) -> None:
     path = lab.sandbox.root / "refs.img"
     vm = Volume(path, _UUIDS[path], "refs") if path in _UUIDS else lab.volume("refs")
     _UUIDS[path] = vm.uuid
@@ -201,11 +201,11 @@ def test_debians_program_shows_what_we_keep(lab: ClientLab, node: ClientNode, st
 _UUIDS: dict[object, str] = {}
 
 
-def test_debians_program_counts_on_where_we_stopped_and_we_where_it_did(lab: ClientLab, node: ClientNode) -> None:
-    """With the classic stack it takes references by itself, and removes the region with the last, whosever that was.
+def test_debians_program_and_ours_continue_each_others_count(lab: ClientLab, node: ClientNode) -> None:
+    """With the classic stack it takes references itself, and removes the region with the last one, whoever took that.
 
-    The region is a plain directory that stands already. A new one would need the kernel's attributes in it, one that
-    stands is used as it is, and its removal is one rmdir as everywhere.
+    The region is an existing plain directory. A new one would need the kernel's attributes, whereas an existing one is
+    used as it is, and removed with one rmdir.
     """
     vm = lab.volume("classicrefs", stack="o2cb")
     device, held = node.device(vm), "backup"
@@ -234,12 +234,12 @@ def test_debians_program_counts_on_where_we_stopped_and_we_where_it_did(lab: Cli
         region.mkdir()
         refs.keep(vm.uuid, 2)
         assert debians("-K", "-u", vm.uuid) == 0
-        assert refs.put(vm.uuid) == 0, "ours was the last; the region is left to who made it"
+        assert refs.put(vm.uuid) == 0, "ours was the last reference, but the region is left to its creator"
         assert region.exists()
         assert key_of(vm.uuid) not in sets()
         region.rmdir()
 
 
-def test_a_kernel_that_counts_nothing() -> None:
+def test_norefs_always_counts_zero() -> None:
     NoRefs().keep(REGION, 3)
     assert NoRefs().count(REGION) == 0

@@ -1,4 +1,4 @@
-"""The other programs of ocfs2-tools: those that hold a filesystem while they work, and those that ask nobody."""
+"""The other programs of ocfs2-tools: those that hold a filesystem while they work, and those that send nothing."""
 
 import re
 
@@ -27,7 +27,7 @@ def test_fsck_holds_the_filesystem_while_it_works(lab: ClientLab, node: ClientNo
     scene.check()
 
 
-def test_tunefs_holds_it_too(lab: ClientLab, node: ClientNode) -> None:
+def test_tunefs_holds_the_filesystem_while_it_works(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("tunefs")
     scene, device = Scene(node, "tunefs", vm), node.device(vm)
     scene.run("tunefs.ocfs2", "-L", "renamed", device)
@@ -37,7 +37,7 @@ def test_tunefs_holds_it_too(lab: ClientLab, node: ClientNode) -> None:
     scene.check()
 
 
-def test_mkfs_over_a_volume_asks_first(lab: ClientLab, node: ClientNode) -> None:
+def test_mkfs_over_a_volume_joins_its_group_first(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("mkfs")
     scene, device = Scene(node, "mkfs", vm), node.device(vm)
     scene.run("mkfs.ocfs2", *formatting(vm), device)
@@ -45,8 +45,8 @@ def test_mkfs_over_a_volume_asks_first(lab: ClientLab, node: ClientNode) -> None
     scene.check()
 
 
-def test_tools_on_what_is_mounted(lab: ClientLab, node: ClientNode) -> None:
-    """They are told 114 and go on to their own lock, which only a real DLM can refuse."""
+def test_tools_on_a_mounted_volume_are_told_it_is_mounted(lab: ClientLab, node: ClientNode) -> None:
+    """They get 114 and go on to take their own lock, which only a real DLM can refuse."""
     vm = lab.volume("both")
     scene, device, a = Scene(node, "fsck_mounted", vm), node.device(vm), node.point("a")
     scene.run("mount.ocfs2", device, a)
@@ -58,7 +58,7 @@ def test_tools_on_what_is_mounted(lab: ClientLab, node: ClientNode) -> None:
 
 
 def test_a_second_fsck_is_refused_and_a_mount_is_not(lab: ClientLab, node: ClientNode) -> None:
-    """One of a name at a time; who is refused hurts neither the first nor what comes after."""
+    """Only one holder of a name is allowed. A refusal affects neither the first nor later clients."""
     vm = lab.volume("twice")
     scene, device, a = Scene(node, "fsck_twice", vm), node.device(vm), node.point("a")
     with node.shim.stop("write", "UNMOUNT") as stop:
@@ -76,8 +76,8 @@ def test_a_second_fsck_is_refused_and_a_mount_is_not(lab: ClientLab, node: Clien
     scene.check()
 
 
-def test_without_a_daemon_each_says_so(lab: ClientLab, node: ClientNode) -> None:
-    """The kernel's call inside umount(2) fails then, and umount(2) does not: the successor finds nothing mounted."""
+def test_each_tool_reports_a_missing_daemon(lab: ClientLab, node: ClientNode) -> None:
+    """The kernel's helper in umount(2) fails then, but umount(2) does not, and the successor finds nothing mounted."""
     vm = lab.volume("nodaemon")
     scene, device, a = Scene(node, "no_daemon", vm), node.device(vm), node.point("a")
     assert node.run("mount.ocfs2", device, a).code == 0
@@ -97,7 +97,7 @@ def test_without_a_daemon_each_says_so(lab: ClientLab, node: ClientNode) -> None
     scene.check()
 
 
-def test_tools_whose_dlm_fails(lab: ClientLab, node: ClientNode) -> None:
+def test_tool_whose_dlm_fails_leaves_the_group(lab: ClientLab, node: ClientNode) -> None:
     """Without dlmfs, and no DLM in this kernel: MRESULT carries a com_err code, and that is an ordinary failure."""
     vm = lab.volume("nodlm")
     scene, device = Scene(node, "fsck_without_dlm", vm), node.device(vm)
@@ -113,7 +113,7 @@ def test_tools_whose_dlm_fails(lab: ClientLab, node: ClientNode) -> None:
     scene.check()
 
 
-def test_those_that_ask_nobody(lab: ClientLab, node: ClientNode) -> None:
+def test_read_only_tools_do_not_contact_the_daemon(lab: ClientLab, node: ClientNode) -> None:
     vm = lab.volume("quiet")
     scene, device = Scene(node, "no_contact", vm), node.device(vm)
     scene.run("mounted.ocfs2", "-d", device)

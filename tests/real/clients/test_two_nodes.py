@@ -1,4 +1,4 @@
-"""Debian's clients on two nodes: the mounter hears last, and a death is recovered under a live mount."""
+"""Debian's clients on two nodes: the mounter is answered last, and a failure is recovered under a live mount."""
 
 from typing import Final
 

@@ -32,14 +32,14 @@ def make(path: Path, label: str, *, stack: str = "cman", cluster: str = CLUSTER)
 
 
 def formatting(volume: Volume) -> tuple[str, ...]:
-    """The options with which mkfs.ocfs2 makes a volume anew as it is."""
+    """The options with which mkfs.ocfs2 recreates this volume."""
     which = ("--cluster-stack=cman", f"--cluster-name={CLUSTER}")
     return (*which, *_SMALL, "-U", volume.uuid, "-L", volume.label)
 
 
 @contextmanager
 def loop(image: Path) -> Iterator[str]:
-    """A loop device on an image: its path. It goes with its last descriptor, so with this process at the latest.
+    """Provide the path of a loop device on an image. It is detached with its last descriptor.
 
     Raises:
         OSError: there are no loop devices here.
@@ -63,7 +63,7 @@ def _attach(backing: int) -> tuple[str, int]:
                 fcntl.ioctl(descriptor, _CONFIGURE, _CONFIG.pack(backing, _AUTOCLEAR))
             except OSError as error:
                 os.close(descriptor)
-                if error.errno != errno.EBUSY:  # else somebody else was faster
+                if error.errno != errno.EBUSY:  # otherwise another process took it first
                     raise
                 continue
             return device, descriptor
@@ -72,7 +72,7 @@ def _attach(backing: int) -> tuple[str, int]:
 
 
 def loops_work() -> bool:
-    """Whether loop devices can be had here."""
+    """Whether loop devices are available."""
     try:
         control = os.open("/dev/loop-control", os.O_RDWR | os.O_CLOEXEC)
     except OSError:

@@ -1,11 +1,11 @@
-"""ocfs2_controld as another version would be: the same program, with other versions in what it says of itself.
+"""Runs ocfs2_controld so that it announces other protocol versions.
 
 python -m tests.real.corosync.build KIND [options of ocfs2_controld]
 
-minor    the next minor version of both protocols: runs with today's
-major    the next major version of what the daemons say to each other: does not
-words    the next major version of the words on the channel: nobody of today's even understands it
-block    one more block of a mode that must match: refuses, and is refused by, whoever has it not
+minor    the next minor version of both protocols, which is compatible
+major    the next major version of the protocol between the daemons, which is not
+words    the next major version of the CPG messages, which today's daemons cannot even decode
+block    an extra block that must match, so it refuses and is refused by nodes without it
 """
 
 import sys
@@ -18,7 +18,7 @@ from protocol.group import codec
 from protocol.handshake import Handshake, Subsystem, Version
 
 _CONSTANTS: Final = vars(handshake)
-"""What a version is made of; nothing of it is meant to be changed, but by another version."""
+"""The module's constants, which only another version would change."""
 
 
 def _minor() -> None:

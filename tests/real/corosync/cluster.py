@@ -2,14 +2,14 @@
 
     with Cluster.up(3) as cluster:                      machines 1, 2, 3 with corosync, which see each other
         cluster.run(1, ["corosync-quorumtool", "-s"])   a command on a machine
-        cluster.cut([1, 2], [3])                        both sides go on, and hear nothing of each other
-        cluster.until({1: [1, 2], 3: [3]})              what each corosync says of its ring
+        cluster.cut([1, 2], [3])                        both sides keep running, but cannot reach each other
+        cluster.until({1: [1, 2], 3: [3]})              wait for these rings
         cluster.heal()
 
-`kill` is a crash, `stop` a clean end (SIGTERM), `pause` a hang, `power_off` the end of all that runs on a machine, at
-once for the others. `configure` writes corosync.conf for all machines, `reload` has corosync read it.
+`kill` is a crash, `stop` a clean exit (SIGTERM), and `pause` a hang. `power_off` ends everything on a machine, at one
+instant for the others. `configure` writes corosync.conf on all machines, and `reload` makes corosync read it.
 
-Times are short: with a token of 300 ms a death is seen within 0.6 to 0.7 s. What a corosync says of its ring: said.py.
+Time-outs are short: with a token of 300 ms a failure is detected within 0.6 to 0.7 s. said.py reads a corosync's ring.
 """
 
 import shutil
@@ -33,7 +33,7 @@ Transport = Literal["udpu", "knet"]
 
 NETWORK: Final = "10.99.0"
 DEADLINE: Final = 60.0
-"""Seconds after which something is taken for never."""
+"""Seconds after which a wait fails."""
 _STEP: Final = 0.01
 _PATIENCE: Final = 20.0
 _ANSWERS: Final = 2.0
@@ -58,7 +58,7 @@ class Member:
 
     @property
     def all_addresses(self) -> tuple[str, ...]:
-        """Those that its machine has."""
+        """All addresses of its machine."""
         return (*self.addresses, self.dlm_address) if self.dlm_address else self.addresses
 
     @classmethod
@@ -69,12 +69,12 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What corosync.conf says beside the nodelist.
+    """The settings in corosync.conf other than the nodelist.
 
     Attributes:
         cluster: its name.
         transport: udpu forms a ring within 0.3 s, knet needs a second more.
-        token: milliseconds until a lost token is noticed; a death is seen about twice as late.
+        token: milliseconds until a lost token is noticed. A failure is detected after about twice that.
         two_node: two nodes, each a quorum alone, without waiting for the other at start.
         quorum, system, totem: further lines of these sections.
         nodeids: whether they are written. If not, each member's number has to be the one that corosync derives.
@@ -93,8 +93,8 @@ class Settings:
 def configuration(members: Iterable[Member], settings: Settings) -> str:
     """A corosync.conf.
 
-    The token gets no coefficient for the number of nodes, so that it is what it says. corosync runs in real time where
-    it may, as it does by default: other work on this machine then loses it no token.
+    The token coefficient is 0, so that the token does not depend on the number of nodes. corosync runs with real-time
+    priority where it may, as by default, so that other load on this machine does not cost it a token.
     """
     lines = ["totem {", "  version: 2", f"  cluster_name: {settings.cluster}", f"  transport: {settings.transport}"]
     if settings.transport == "knet":
@@ -124,7 +124,7 @@ def missing() -> str:
 
 
 class NotWithinError(AssertionError):
-    """Something that was waited for did not come."""
+    """A condition did not hold within its deadline."""
 
 
 @dataclass(slots=True)
@@ -132,13 +132,13 @@ class Seat:
     """A machine with its corosync.
 
     Attributes:
-        member: as it is configured.
+        member: its nodelist entry.
         machine: the machine.
-        directory: where its files lie.
+        directory: where its files are.
         corosync: the process, once it was started; it may have ended.
-        seen: the bytes of the log that are of former processes.
-        paused: whether it stands still.
-        answer: its last answer, once it was asked to read its configuration anew; until then its log has all.
+        seen: the bytes of the log that earlier processes wrote.
+        paused: whether it is suspended.
+        answer: its last reported ring, which is used after a reload, when its log may be incomplete.
     """
 
     member: Member
@@ -185,13 +185,13 @@ class Cluster:
         start: bool = True,
         directory: Path | None = None,
     ) -> Iterator[Self]:
-        """A cluster, ended when the context is left, and all that runs on its machines with it.
+        """A cluster that is ended, with everything on its machines, when the context is left.
 
         Args:
             count: machines, numbered from 1.
             settings: of corosync.
             start: start corosync on each, and wait until all see each other.
-            directory: where to keep files; a temporary one unless given. Removed should this process be killed.
+            directory: for its files; by default a temporary one. It is removed if this process is killed.
         """
         here = directory or Path(tempfile.mkdtemp(prefix="corosync"))
         try:
@@ -215,7 +215,7 @@ class Cluster:
     # Machines, and what is configured.
 
     def add(self, member: Member) -> Seat:
-        """One more machine. It is in nobody's configuration before `configure`, not in its own either."""
+        """Add a machine. It is in no configuration, not even its own, until `configure`."""
         directory = self.directory / "corosync" / member.name
         (directory / "etc" / "uidgid.d").mkdir(parents=True)
         machine = self.machines.add(member.number, member.name, member.all_addresses, directory)
@@ -223,7 +223,7 @@ class Cluster:
         return self.seats[member.number]
 
     def forget(self, number: int) -> None:
-        """A machine whose corosync does not run is in no configuration from the next `configure` on."""
+        """Leave a machine out from the next `configure` on. Its corosync must not be running."""
         assert not self.seats[number].lives()
         del self.seats[number]
 
@@ -245,7 +245,7 @@ class Cluster:
         return self.run(number, ("corosync-cfgtool", "-R"))
 
     def readdress(self, number: int, *addresses: str) -> None:
-        """Give a machine other addresses, and have all running corosyncs know.
+        """Give a machine other addresses, and reload all running corosyncs.
 
         Its own corosync must not run. corosync refuses to change the address of a node that it knows ("it must be
         deleted and recreated"), so two reloads it takes.
@@ -254,14 +254,17 @@ class Cluster:
             AssertionError: corosync refused to reload.
         """
         seat = self.seats[number]
-        assert not seat.lives(), "corosync of the machine itself can change its address only by a restart"
+        assert not seat.lives(), "stop the machine's corosync before changing its address"
         self._reload_with(it for it in self.members if it.number != number)
         seat.member = replace(seat.member, addresses=addresses)
         self.machines.address(number, addresses)
         self._reload_with(self.members)
 
     def _reload_with(self, members: Iterable[Member]) -> None:
-        """Have each corosync reload that lives. One of a ring is not enough: the network may just have been cut."""
+        """Reload on every running corosync.
+
+        One for each ring is not enough, because the network may just have split.
+        """
         self.configure(members)
         for number, seat in self.seats.items():
             end = time.monotonic() + _PATIENCE
@@ -272,22 +275,22 @@ class Cluster:
     # Commands.
 
     def prefix(self, number: int) -> tuple[str, ...]:
-        """What a command line begins with to run on a machine; the pid stays the command's own."""
+        """The command prefix for running on a machine. The command keeps the pid."""
         return self.machines.prefix(number)
 
     def run(self, number: int, command: Sequence[str], timeout: float = DEADLINE) -> "subprocess.CompletedProcess[str]":
-        """Run a command on a machine to its end; whatever its exit code is."""
+        """Run a command on a machine to its end, without checking its exit code."""
         whole = (*self.prefix(number), *command)
         return subprocess.run(
             whole, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=timeout, check=False
         )
 
-    # corosync's life.
+    # Starting and stopping corosync.
 
     def start(self, number: int) -> Process:
         """Start corosync, and return at once: it has its ring some 0.2 s later. An unplugged machine is plugged in."""
         seat = self.seats[number]
-        assert not seat.lives(), f"corosync runs already on {seat.member.name}"
+        assert not seat.lives(), f"corosync is already running on {seat.member.name}"
         if self.machines.side(number) is None:
             self.machines.move({number: 0})
         with suppress(FileNotFoundError):
@@ -311,7 +314,7 @@ class Cluster:
         self.until({number: list(self.seats) for number in self.seats})
 
     def process(self, number: int) -> Process:
-        """The process of corosync, which lives."""
+        """The running corosync process."""
         corosync = self.seats[number].corosync
         process = Process.of(corosync.pid) if corosync is not None else None
         assert process is not None, f"no corosync on {self.seats[number].member.name}"
@@ -322,7 +325,7 @@ class Cluster:
         self._end(number, signal.SIGKILL)
 
     def stop(self, number: int) -> int:
-        """Stop it cleanly, by SIGTERM, which nobody can refuse; its exit code."""
+        """Stop it cleanly by SIGTERM, which cannot be vetoed, and return its exit code."""
         return self._end(number, signal.SIGTERM)
 
     def _end(self, number: int, signal_: signal.Signals) -> int:
@@ -332,17 +335,17 @@ class Cluster:
         return corosync.wait(_PATIENCE)
 
     def restart(self, number: int) -> None:
-        """A crash and a new start, faster than the token: its ring loses and gets it in one step."""
+        """Kill and start it faster than the token, so that it leaves and joins the ring in one step."""
         self.kill(number)
         self.start(number)
 
     def pause(self, number: int) -> None:
-        """A hang: SIGSTOP. Longer than the token it looks like a death to the others."""
+        """Hang it by SIGSTOP. After the token time-out, the others take it for failed."""
         self.seats[number].paused = True
         self._signal(number, signal.SIGSTOP)
 
     def resume(self, number: int) -> None:
-        """Let it go on."""
+        """Resume it."""
         self._signal(number, signal.SIGCONT)
         self.seats[number].paused = False
 
@@ -353,7 +356,7 @@ class Cluster:
         corosync.send_signal(signal_)
 
     def power_off(self, number: int) -> None:
-        """End a machine for the others at once, and kill all that runs on it. It stays unplugged until `start`."""
+        """Unplug a machine, and kill everything on it. It stays unplugged until `start`."""
         self.machines.move({number: None})
         seat = self.seats[number]
         seat.machine.end()
@@ -363,30 +366,30 @@ class Cluster:
     # The network.
 
     def cut(self, *sides: Iterable[int]) -> None:
-        """Part the network. All packets between two sides are lost; machines that are not named are one more side."""
+        """Partition the network. All packets between sides are lost. Unnamed machines form one more side."""
         to = {number: side for side, numbers in enumerate(sides) for number in numbers}
         plugged = [number for number in self.seats if self.machines.side(number) is not None]
         self.machines.move({number: to.get(number, len(sides)) for number in plugged})
 
     def mute(self, number: int) -> None:
-        """Lose all packets that a machine sends to the others; it still hears them."""
+        """Drop all packets that a machine sends to the others. It still receives theirs."""
         self.machines.mute(number, self._peers(number))
 
     def unmute(self, number: int) -> None:
-        """Take `mute` back."""
+        """Undo `mute`."""
         self.machines.unmute(number, self._peers(number))
 
     def _peers(self, number: int) -> list[str]:
         return [address for it in self.members if it.number != number for address in it.addresses]
 
     def heal(self) -> None:
-        """Join the network again. A machine that is off stays off."""
+        """End the partition. A machine that is off stays off."""
         self.machines.move({number: 0 for number in self.seats if self.machines.side(number) is not None})
 
-    # What corosync says.
+    # Reading corosync's state.
 
     def ring(self, number: int) -> Ring:
-        """A corosync's ring, as it said last; nobody's before it said so."""
+        """The ring that a corosync last reported; an empty one before its first report."""
         seat = self.seats[number]
         if seat.answer is None:
             return logged(self._log(seat))
@@ -405,10 +408,10 @@ class Cluster:
             return ""
 
     def until(self, rings: Mapping[int, Iterable[int]], *, deadline: float = DEADLINE) -> None:
-        """Wait until each corosync that is named says that its ring has exactly these members.
+        """Wait until each of these corosyncs reports a ring with exactly these members.
 
         Raises:
-            NotWithinError: one does not within the deadline.
+            NotWithinError: the deadline has passed.
         """
         wanted = {number: sorted(members) for number, members in rings.items()}
         end = time.monotonic() + deadline

@@ -1,7 +1,7 @@
 """Labs for the tests. Without corosync, or where no namespaces can be made, all are skipped, with the reason.
 
-A lab takes seconds to come up, so the tests of one file share those with equal settings. After each test everything is
-put back as it was, and the laws are judged over all that was recorded so far. A lab whose test has failed is ended.
+A lab takes seconds to start, so the tests of one file share those with equal settings. After each test the lab is
+restored, and the invariants are checked on everything recorded so far. A lab whose test has failed is closed.
 """
 
 from collections.abc import Callable, Iterator
@@ -31,7 +31,7 @@ class Shelf:
         self._labs: dict[_Key, tuple[RealLab, ExitStack]] = {}
 
     def take(self, count: int, settings: Settings) -> RealLab:
-        """A lab with so many nodes and these settings."""
+        """A lab with this many nodes and these settings."""
         if (count, settings) not in self._labs:
             stack = ExitStack()
             self._labs[count, settings] = stack.enter_context(RealLab.of(count, settings)), stack
@@ -62,7 +62,7 @@ def shelf() -> Iterator[Shelf]:
 
 @pytest.fixture
 def shared(shelf: Shelf, request: pytest.FixtureRequest) -> Iterator[Shared]:
-    """Gives a lab: `shared(nodes, settings)`. Put back and judged at the end of the test."""
+    """A factory for labs: `shared(nodes, settings)`. Each is restored and checked after the test."""
     labs: list[RealLab] = []
 
     def take(count: int, settings: Settings | None = None) -> RealLab:
@@ -91,7 +91,7 @@ def shared(shelf: Shelf, request: pytest.FixtureRequest) -> Iterator[Shared]:
 
 
 def everywhere(lab: RealLab, label: str) -> Volume:
-    """A volume that all nodes have mounted; what was logged before is not looked at any more."""
+    """A volume that all nodes have mounted. Earlier log lines are ignored from now on."""
     volume = lab.volume(label)
     for mount in [node.begin_mount(volume, f"/{label}") for node in lab.nodes.values()]:
         mount.worked()
@@ -102,7 +102,7 @@ def everywhere(lab: RealLab, label: str) -> Volume:
 
 
 def runs_everywhere(lab: RealLab, volume: Volume) -> None:
-    """Wait until it runs on all nodes, with all of them."""
+    """Wait until the group runs on all nodes, with all of them as members."""
     numbers = sorted(lab.number(name) for name in lab.nodes)
     for node in lab.nodes.values():
         node.group(volume, members=sorted(lab.nodes), links=numbers, lost=[])

@@ -2,9 +2,9 @@
 
     python -m tests.real.corosync.crowd SOCKET DEVICE FIRST COUNT [--at-once 50]
 
-Run on a node. The groups are those of the UUIDs FIRST, FIRST + 1, ...; all nodes may use the same ones. DEVICE is any
-file. So many joins are under way at once. When all have joined it writes {"joined": [...]}: for each, in their order,
-nanoseconds from MOUNT to STATUS. It ends with its input.
+Run it on a node. The groups have the UUIDs FIRST, FIRST + 1, ...; all nodes may use the same ones. DEVICE is any file.
+--at-once limits the concurrent joins. When all have joined it writes {"joined": [...]}, with the nanoseconds from MOUNT
+to STATUS for each. It exits when its input ends.
 """
 
 import argparse

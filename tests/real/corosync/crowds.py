@@ -1,4 +1,4 @@
-"""Crowds on the nodes of a lab (crowd.py), as their test sees them."""
+"""Starts crowd.py on the nodes of a lab."""
 
 import json
 import subprocess
@@ -27,7 +27,7 @@ class Crowd:
     @classmethod
     @contextmanager
     def on(cls, lab: RealLab, name: str, count: int, first: int = 1, at_once: int = AT_ONCE) -> Iterator[Self]:
-        """A crowd that has joined so many groups; it leaves them when the context is left."""
+        """A process that has joined this many groups, and leaves them when the context is left."""
         device = lab.sandbox.root / "crowd.img"
         device.touch()
         clients = str(lab[name].home.clients)

@@ -1,19 +1,19 @@
-"""A bare member of a process group: what corosync itself tells, and when, without any daemon in between.
+"""A bare CPG member that reports corosync's own events and their times, without any daemon.
 
     python -m tests.real.corosync.ear GROUP [--talk] [--rounds N SIZE]
 
 Run on a machine of a cluster; writes one JSON object a line, times are CLOCK_MONOTONIC in ns:
 
-    {"joined": 1}                                       it is a member; said first, with its own node
+    {"joined": 1}                                       the first line: it has joined, as this node
     {"mono": ..., "members": [1, 2, 3], "left": [[3, 3]], "came": [], "heard": {"1": 17}, "own": [[17, ...], ...]}
 
     left, came   node and corosync's reason: 1 JOIN, 2 LEAVE, 3 NODEDOWN, 4 NODEUP, 5 PROCDOWN
     heard        for each sender the number of its last message that was delivered here before this change
     own          the last of our own messages that were delivered to us before it, each with its time
 
-With --talk it says messages without a pause, numbered from 1. With --rounds it sends that many messages, each
-when the one before has come back, writes how long each took in ns as {"rounds": [...]}, and ends. It also ends with
-its corosync.
+With --talk it sends messages without a pause, numbered from 1. With --rounds it sends that many messages, each after
+the previous one was delivered, writes their round trips in ns as {"rounds": [...]}, and exits. It also exits with its
+corosync.
 """
 
 import argparse
@@ -39,7 +39,7 @@ class Ear:
     """One member.
 
     Args:
-        group: whose.
+        group: the CPG group.
     """
 
     def __init__(self, group: str) -> None:
@@ -54,7 +54,7 @@ class Ear:
         self._poll.register(self.cpg.fileno(), select.POLLIN)
 
     def listen(self, seconds: float | None) -> None:
-        """Hear what comes, waiting for it so long; None: without end."""
+        """Receive events, waiting up to this long; forever with None."""
         self._poll.poll(None if seconds is None else seconds * 1000)
         for event in self.cpg.take(_BATCH):
             now = time.monotonic_ns()
@@ -81,21 +81,21 @@ class Ear:
                     pass
 
     def say(self, size: int = 16) -> bool:
-        """Send the next message; False when corosync takes none just now."""
+        """Send the next message; False if corosync cannot accept it now."""
         if self.cpg.mcast(f"{self.said + 1:016d}".encode().ljust(size, b".")):
             self.said += 1
             return True
         return False
 
     def talk(self) -> None:
-        """Always have so many messages on the way that each visit of the token finds some."""
+        """Keep enough messages in flight that every visit of the token finds some."""
         while True:
             while self.said - self.heard.get(self.node, 0) < _ON_THE_WAY and self.say(_TALK_SIZE):
                 pass
             self.listen(0.001)
 
     def rounds(self, count: int, size: int) -> list[int]:
-        """How long each of so many messages takes to come back, in ns."""
+        """The round-trip times of this many messages, in ns."""
         found = []
         for _ in range(count):
             began = time.monotonic_ns()

@@ -1,4 +1,4 @@
-"""Bare listeners on the machines of a cluster (ear.py), as their test sees them."""
+"""Starts ear.py on the machines of a cluster, and reads its output."""
 
 import json
 import os
@@ -18,7 +18,7 @@ NODEDOWN: Final = 3
 
 
 class Hearing:
-    """One ear, and what it has said so far.
+    """One listener, and its output so far.
 
     Attributes:
         said: its lines, in order.
@@ -32,7 +32,7 @@ class Hearing:
     @classmethod
     @contextmanager
     def on(cls, cluster: Cluster, number: int, group: str, *options: str) -> Iterator[Self]:
-        """An ear on a machine that has joined a group; ended when the context is left."""
+        """A listener on a machine that has joined a group. It is killed when the context is left."""
         command = (*cluster.prefix(number), sys.executable, "-m", "tests.real.corosync.ear", group, *options)
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=environment()) as process:
             try:
@@ -43,10 +43,10 @@ class Hearing:
                 process.kill()
 
     def until(self, what: str, holds: Callable[[Said], bool], since: int = 0) -> Said:
-        """Wait until it says, or has said since that line, something that is so.
+        """Wait for a line that satisfies the condition, from line `since` on.
 
         Raises:
-            NotWithinError: it does not within the deadline.
+            NotWithinError: the deadline has passed.
         """
         end, looked = time.monotonic() + DEADLINE, since
         while True:
@@ -57,12 +57,12 @@ class Hearing:
             self._read(what, end)
 
     def members(self, *numbers: int, since: int = 0) -> Said:
-        """Wait until the group has exactly these members; what was said then."""
+        """Wait until the group has exactly these members, and return that line."""
         wanted = sorted(numbers)
         return self.until(f"the members are {wanted}", lambda s: sorted(s.get("members", ())) == wanted, since)
 
     def lost(self, number: int, since: int) -> Said:
-        """Wait until it says that a node is lost."""
+        """Wait until it reports that a node has left."""
         return self.until(f"{number} is lost", lambda s: any(n == number for n, _ in s.get("left", ())), since)
 
     def _read(self, what: str, end: float) -> None:

@@ -1,9 +1,9 @@
-"""Ends what lives in some network namespaces when whoever started this process is gone, however it went.
+"""Kills the processes in some network namespaces when the process that started it is gone, however that ended.
 
     python -m tests.real.corosync.keeper DIRECTORY
 
-Reads lines: a pid names the namespace of that process, and "done" says that nothing is left to do. When the input
-ends without that word, its writer was killed: every process in those namespaces is ended, and the directory removed.
+It reads lines: a pid names the namespace of that process, and "done" means that nothing is left to do. If the input
+ends without "done", its writer was killed. Every process in those namespaces is then killed, and the directory removed.
 """
 
 import errno
@@ -26,7 +26,7 @@ PATIENCE = 10.0
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """A network namespace. It is kept by an open file, so that its name is no other's meanwhile.
+    """A network namespace. An open file keeps it alive, so that its name cannot be reused.
 
     Attributes:
         file: the open file.
@@ -51,7 +51,7 @@ class Namespace:
         return cls(file, name)
 
     def close(self) -> None:
-        """Let it go."""
+        """Release it."""
         os.close(self.file)
 
 
@@ -68,10 +68,10 @@ def inhabitants(namespaces: Collection[Namespace]) -> list[Process]:
 
 
 def end_all(namespaces: Collection[Namespace], spared: Collection[int] = ()) -> None:
-    """Kill every process in these namespaces, but for the spared pids, and wait until none is left.
+    """Kill every process in these namespaces except the spared pids, and wait until none is left.
 
     Raises:
-        TimeoutError: one does not go.
+        TimeoutError: a process does not exit.
     """
     deadline = time.monotonic() + PATIENCE
     while left := [it for it in inhabitants(namespaces) if it.pid not in spared]:

@@ -2,15 +2,14 @@
 
     python -m tests.real.corosync.lastword [--rounds 30] [--transport udpu] [--one-way]
 
-The rule `joinfence` rests on a yes: a joiner may have read the word that makes it a member, and answered its client,
-while the others never hear that word. So from the moment at which all have stopped for it they take it for a member.
+The rule `joinfence` assumes so: a joiner may have received the message that makes it a member, and answered its client,
+while the others never get that message. So they treat it as a member from the moment at which all have stopped for it.
 
-Method: members of one group on three machines; that on machine 3 says numbered messages as fast as they come back, so
-that each visit of the token takes some along. Machine 3 is cut off at some instant: both directions at once, or first
-what it sends, and 20 ms later what it is sent too (the token may then still come, and what is sent with it is lost).
-Then it is compared which of its messages machine 3 had delivered to itself before it was told that the others are
-lost, and which ones the others had when they were told that it is lost; they never get one of them later. Read alone
-are those that are in the first and not in the second.
+Method: one group has members on three machines. The one on machine 3 sends numbered messages as fast as they are
+delivered, so that each visit of the token takes some. Machine 3 is cut off at a random moment: in both directions at
+once, or first outgoing and 20 ms later incoming (the token may then still arrive, and what is sent with it is lost).
+The messages that machine 3 delivered to itself before it lost the others are compared with those that the others had
+when they lost it; they never get one later. A message that is only in the first set was read alone.
 """
 
 import argparse
@@ -26,7 +25,7 @@ from tests.real.corosync.cluster import Cluster, Settings
 from tests.real.corosync.hearing import Hearing, Said
 
 CUT = 3
-"""The machine that is cut off. Not 1: the ring's representative keeps the token while nobody has anything to say."""
+"""The machine that is cut off. Not 1, because the ring's representative keeps the token while the ring is idle."""
 LAG = 0.02
 """Seconds between the two halves of a one-way cut: far less than a token's time-out."""
 
@@ -39,7 +38,7 @@ class Cut:
         alone: how many of its messages machine 3 had read, and nobody else ever got.
         waited: seconds from the reading of the last of them to the moment at which machine 3 was told of the cut;
             0 without one.
-        agreed: whether the other two, if they lost machine 3 together, had got exactly the same of all messages.
+        agreed: whether the other two, if they lost machine 3 together, had received exactly the same messages.
     """
 
     alone: int
@@ -48,7 +47,7 @@ class Cut:
 
 
 def measure(rounds: int, settings: Settings, seed: int, *, one_way: bool = False) -> list[Cut]:
-    """So many cuts."""
+    """Make this many cuts."""
     drawn = random.Random(seed)  # noqa: S311 (instants, not secrets)
     found = []
     with Cluster.up(3, settings) as cluster, ExitStack() as stack:
@@ -81,7 +80,7 @@ def _compare(cut_off: Said, others: Sequence[Said]) -> Cut:
 
 
 def report(cuts: Sequence[Cut]) -> str:
-    """The figures, for people."""
+    """Format the results."""
     some = [cut for cut in cuts if cut.alone]
     lines = [f"cuts {len(cuts)}; with messages that their sender alone has read {len(some)}"]
     if some:

@@ -1,12 +1,12 @@
 """Machines that are namespaces: each has a network, a hostname and mounts of its own, and all are on one switch.
 
-Nothing appears outside: the switch is a network namespace, too. As root they are made directly; without root, inside
-one user namespace of which this user is root, where the kernel allows that.
+Nothing is visible outside, because the switch is a network namespace too. Root creates them directly. Other users
+create them inside a user namespace, if the kernel allows that.
 
-A machine lives as long as its *holder*, a process that only waits in its namespaces. Whatever runs "on" a machine is
-started with its `prefix`. Its network interface is eth0, on the switch's end v1, v2, ...
+A machine lives as long as its *holder*, a process that only waits in its namespaces. A command runs on a machine when
+it is started with its `prefix`. Its interface is eth0, and the switch's ends are v1, v2, ...
 
-Should this process be killed, a keeper (keeper.py) ends all that lives in the namespaces, and they go with it.
+If this process is killed, keeper.py kills all processes in the namespaces, which then disappear.
 """
 
 import os
@@ -25,7 +25,7 @@ _NEEDED: Final = ("unshare", "nsenter", "ip", "mount", "hostname")
 _OF_ITS_OWN: Final = ("unshare", "-n", "-m", "-u", "--propagation", "private")
 _PATIENCE: Final = 20.0
 _SHELL: Final = ("/bin/sh", "-e", "-c")
-# It ends with its input, so with whoever holds the other end of that pipe. cat has the shell's pid.
+# It exits when its input ends, and so with the owner of that pipe. cat has the shell's pid.
 _HOLD: Final = "echo ready; exec cat >/dev/null 2>&1"
 _MACHINE: Final = """
 hostname "$1"
@@ -56,12 +56,12 @@ def missing() -> str:
 
 
 def _outer() -> tuple[str, ...]:
-    """What makes the namespace in which this user may make others."""
+    """The command prefix for a namespace in which this user may create others."""
     return () if os.geteuid() == 0 else ("unshare", "-U", "-r")
 
 
 def environment() -> dict[str, str]:
-    """The environment of Python programs that import what this one does, wherever they run."""
+    """The environment in which a Python program can import the same modules as this one."""
     path = os.pathsep.join(filter(None, (str(SOURCE), os.environ.get("PYTHONPATH"))))
     return {**os.environ, "PYTHONPATH": path}
 
@@ -87,7 +87,7 @@ class Machine:
         self.clear()
 
     def clear(self) -> None:
-        """Its memory goes with its power: what thirty killed corosyncs shared with their clients would fill it."""
+        """Empty its /dev/shm, which the shared memory of thirty killed corosyncs would fill."""
         for left in Path(f"/proc/{self.holder.pid}/root/dev/shm").iterdir():
             if left.is_dir():
                 shutil.rmtree(left)
@@ -99,7 +99,7 @@ class Machines:
     """The machines, and the switch.
 
     Args:
-        directory: where they keep their files; removed by the keeper should this process be killed.
+        directory: for their files. The keeper removes it if this process is killed.
         shm: size of each machine's /dev/shm, for tmpfs.
     """
 
@@ -179,7 +179,7 @@ class Machines:
         return ("nsenter", "-t", str(pid), *user, "-n", *(("-m", "-u") if mounts else ()))
 
     def prefix(self, number: int) -> tuple[str, ...]:
-        """What a command line begins with to run on a machine. It execs: the pid is the command's own."""
+        """The command prefix for running on a machine. It execs, so the command keeps the pid."""
         return self._inside(self.machines[number].holder.pid)
 
     def _ip(self, lines: Iterable[str]) -> None:
@@ -194,7 +194,7 @@ class Machines:
     # The network.
 
     def move(self, sides: dict[int, int | None]) -> None:
-        """Put machines on sides of the network, all at once: those on one side hear each other. None: unplugged."""
+        """Move machines to sides of the network, all at once. Those on one side reach each other. None unplugs."""
         most = max((side for side in sides.values() if side is not None), default=0)
         lines = []
         while self._bridges <= most:
@@ -209,22 +209,22 @@ class Machines:
             self._ip(lines)
 
     def mute(self, number: int, peers: Iterable[str]) -> None:
-        """Lose all that a machine sends to these addresses, and nothing that it is sent: a cut in one direction."""
+        """Drop everything that a machine sends to these addresses, but nothing that it receives."""
         nobody = "lladdr 02:00:00:00:00:01 dev eth0 nud permanent"
         self._batch(self.prefix(number), [f"neigh replace {address} {nobody}" for address in peers])
 
     def unmute(self, number: int, peers: Iterable[str]) -> None:
-        """Take `mute` back."""
+        """Undo `mute`."""
         self._batch(self.prefix(number), [f"neigh del {address} dev eth0" for address in peers])
 
     def side(self, number: int) -> int | None:
         """On which side a machine is; None when it is unplugged."""
         return self._sides[number]
 
-    # The end.
+    # Teardown.
 
     def close(self) -> None:
-        """End everything that lives in the namespaces, and with that the namespaces."""
+        """Kill all processes in the namespaces, which ends the namespaces."""
         try:
             end_all(self._namespaces)
         finally:
@@ -236,5 +236,5 @@ class Machines:
 
 
 def _now(address: str) -> str:
-    """What makes an address usable at once: of IPv6, nobody is asked first whether it is taken."""
+    """The option that makes an address usable at once, by skipping IPv6 duplicate address detection."""
     return " nodad" if ":" in address else ""

@@ -1,18 +1,18 @@
 """Faults drawn from a seed, on real corosync: `python -m tests.real.corosync.nemesis [--seed N] [--minutes M]`.
 
-A round begins with clients that mount, on most nodes. Then comes a handful of deeds with pauses between them: corosync
-is killed, stopped, hung, restarted, asked to shut down; daemons are killed and stopped; the network is parted and
-joined; nodes lose power and come back, sometimes at another address; clients mount and unmount all the while. Then
-everything is put back, has to come to rest, and the laws are judged over all that was recorded.
+A round begins with clients that mount on most nodes. A few actions follow, with pauses: corosync is killed, stopped,
+hung, restarted or asked to shut down; daemons are killed or stopped; the network is partitioned or healed; nodes lose
+power and return, sometimes at another address; and clients mount and unmount throughout. Then everything is restored
+and must settle, and the invariants are checked on the whole history.
 
-The same seed means the same deeds in the same order, whatever comes of them: they are drawn from the seed and the
-number of the round alone. A deed that breaks something is for one node. A deed that mends something is for the first
-node, in an order that is drawn too, where something is to be mended. A deed without an object (who kills a daemon that
-is dead) does nothing. What is judged are laws and rest, never when something happened.
+A seed gives the same actions in the same order, whatever their results, because they depend only on the seed and the
+round's number. A fault applies to one node. A repair applies to the first node, in a random order, that needs it. An
+action that does not apply (killing a dead daemon) does nothing. Only the invariants and the settling are checked, never
+timing.
 
-The first fault of a round is not drawn but dealt from FAULTS, which are shuffled each time that all were dealt. It
-comes when nothing is broken yet and while a client mounts or unmounts, and after it there is time for the others to see
-it. So as many rounds as there are FAULTS have each of them at least once, on a fast machine and on a slow one.
+The first fault of a round is taken in turn from FAULTS, which is reshuffled whenever it is used up. It happens in a
+healthy cluster while a client mounts or unmounts, and the others get time to notice it. So as many rounds as there are
+FAULTS cover each at least once, on a machine of any speed.
 """
 
 import argparse
@@ -41,16 +41,20 @@ MENDS: Final = frozenset(
 )
 ABOUT_A_DAEMON: Final = frozenset({"kill daemon", "stop daemon"})
 MOUNTED: Final = 0.7
-"""How likely a node mounts a volume before the deeds."""
+"""The probability that a node mounts a volume before the actions."""
 LONGEST: Final = 1.5
-"""Seconds of the longest pause between two deeds, with UDPU's token, and in proportion with another one: more than a
-death takes to be seen, which is twice the token."""
+"""The longest pause between two actions, in seconds, for UDPU's token, and scaled for another.
+
+It exceeds the time to detect a failure, which is twice the token.
+"""
 UDPU: Final = Corosync()
 KNET: Final = Corosync(transport="knet", token=1000)
-"""Of knet a link is lost after half a token without a pong. With a short token rings break on a busy machine for no
-other reason, and it never comes to rest."""
+"""knet drops a link after half a token without a pong.
+
+With a short token, rings on a busy machine break by themselves, and the cluster never settles.
+"""
 ROUNDS_A_LAB: Final = 25
-"""After so many rounds a new lab is made: a history is judged as a whole, after each round."""
+"""Rounds after which a new lab is made, because the whole history is checked after each round."""
 WEIGHTS: Final = {
     "mount": 8,
     "unmount": 4,
@@ -89,18 +93,18 @@ FAULTS: Final = (
     ("move", 0),
     ("reload", 0),
 )
-"""What is dealt, each with the index of the daemon."""
+"""The first faults of the rounds, each with the index of a daemon."""
 
 
 @dataclass(frozen=True, slots=True)
 class Deed:
-    """One thing to do.
+    """One action.
 
     Attributes:
         what: a key of WEIGHTS.
         daemon: index of the daemon, where it is about one.
         volume: index of the volume, where it is about one.
-        order: all nodes. The first is broken; the first that is broken is mended; a cut deals them out.
+        order: all nodes. A fault hits the first, a repair the first that needs it, and a cut distributes them.
         pause: seconds to wait afterwards, with UDPU's token.
     """
 
@@ -112,7 +116,7 @@ class Deed:
 
     @property
     def name(self) -> str:
-        """What it is counted as."""
+        """The name under which it is counted."""
         return named(self.what, self.daemon)
 
     def __str__(self) -> str:
@@ -120,12 +124,12 @@ class Deed:
 
 
 def named(what: str, daemon: int) -> str:
-    """What a deed is counted as: "kill o2cb_controld"."""
+    """The name under which an action is counted: "kill o2cb_controld"."""
     return what.replace("daemon", DAEMONS[daemon]) if what in ABOUT_A_DAEMON else what
 
 
 def deeds(seed: int, number: int, nodes: Sequence[str]) -> Iterator[Deed]:
-    """The deeds of a round."""
+    """The actions of a round."""
     drawn = random.Random(f"{seed}/{number}")  # noqa: S311 (a story, no secret)
 
     def deed(what: str, pause: float, daemon: int | None = None, volume: int | None = None, *first: str) -> Deed:
@@ -149,27 +153,27 @@ def deeds(seed: int, number: int, nodes: Sequence[str]) -> Iterator[Deed]:
 
 
 def dealt(seed: int, number: int) -> tuple[str, int]:
-    """The first fault of a round: FAULTS are shuffled, dealt, and shuffled anew."""
+    """The first fault of a round. FAULTS is shuffled, used up, and shuffled again."""
     turn, place = divmod(number, len(FAULTS))
     drawn = random.Random(f"{seed}/{turn}/faults")  # noqa: S311 (the same)
     return drawn.sample(FAULTS, len(FAULTS))[place]
 
 
 def begun(seed: int, number: int, nodes: Sequence[str]) -> list[tuple[str, int]]:
-    """Who mounts which volume before the deeds of a round."""
+    """Which nodes mount which volumes before the actions of a round."""
     drawn = random.Random(f"{seed}/{number}/mounts")  # noqa: S311 (the same)
     return [(name, volume) for name in nodes for volume in range(VOLUMES) if drawn.random() < MOUNTED]
 
 
 @dataclass(slots=True)
 class Nemesis:
-    """Does deeds to a lab.
+    """Performs the actions on a lab.
 
     Attributes:
         lab: the lab.
         volumes: what is mounted.
-        done: how often each deed had an object.
-        moves: how often a node has come up elsewhere.
+        done: how often each action applied.
+        moves: how often a node has returned at another address.
     """
 
     lab: RealLab
@@ -179,16 +183,16 @@ class Nemesis:
     _tools: list[Tool] = field(default_factory=list)
 
     def round(self, seed: int, number: int) -> None:
-        """A round, to its rest.
+        """Run a round, until the cluster has settled.
 
         Raises:
-            NotWithinError: it does not come to rest.
-            AssertionError: a law was broken, or a client was not answered.
+            NotWithinError: it does not settle.
+            AssertionError: an invariant was violated, or a client was not answered.
         """
         nodes = tuple(sorted(self.lab.nodes))
         before = lives(self.lab)
         for tool in [self._mount(name, volume) for name, volume in begun(seed, number, nodes)]:
-            # A busy machine can lose a ring without a deed.
+            # A busy machine can lose a ring without any fault.
             assert tool.wait() == 0 or lives(self.lab) != before, tool.said()
         for deed in deeds(seed, number, nodes):
             if any(self._do(deed, name) for name in (deed.order if deed.what in MENDS else deed.order[:1])):
@@ -206,7 +210,7 @@ class Nemesis:
         return self.lab[name].begin_mount(it, f"/{it.label}")
 
     def _do(self, deed: Deed, name: str) -> bool:
-        """Whether the deed has an object on this node."""
+        """Perform the action on this node, and return whether it applied."""
         lab, node = self.lab, self.lab[name]
         seat = lab.cluster.seats[lab.number(name)]
         volume, daemon = self.volumes[deed.volume], DAEMONS[deed.daemon]
@@ -272,16 +276,16 @@ class Nemesis:
 
 
 def settings_of(transport: str) -> Settings:
-    """Of the lab: as impatient as the laws allow."""
+    """The lab's settings, with the shortest time-outs that the invariants allow."""
     corosync = KNET if transport == "knet" else UDPU
     return Settings(mount=60.0, grace=15.0, join_delay=5.0, corosync=corosync)
 
 
 def run(seed: int, rounds: int | None, minutes: float | None, nodes: int, settings: Settings) -> Counter[str]:
-    """So many rounds, or as many as fit into so many minutes; how often each deed had an object.
+    """Run this many rounds, or for this many minutes. Return how often each action applied.
 
     Raises:
-        AssertionError: a law was broken, or it did not come to rest; the text says in which round.
+        AssertionError: an invariant was violated, or the cluster did not settle; the text names the round.
     """
     end, number, done = time.monotonic() + (math.inf if minutes is None else 60 * minutes), 0, Counter[str]()
     while time.monotonic() < end and number != rounds:

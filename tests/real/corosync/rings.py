@@ -1,8 +1,7 @@
-"""What is at work in a lab behind its reports: rings that change, news that is on its way, fences.
+"""Activity in a lab that its reports do not show yet: ring changes, undelivered events, fences.
 
-A death takes a token's time to be seen. Until then everything looks as if it rested: nobody waits for anything. So rest
-is asked of corosync first, then of the daemons: which nodes hear each other is known here, for here they are cut,
-killed and paused.
+A failure takes a token time-out to be detected, and until then the cluster looks settled. So corosync is checked first,
+and then the daemons. The lab knows which nodes can reach each other, because it cuts, kills and pauses them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -14,15 +13,15 @@ from libo2cb.kernel.processes import Process
 from libo2cb.status.schema import EngineState, O2cbReport, Ocfs2Report
 from tests.process.node import DAEMONS
 
-if TYPE_CHECKING:  # the lab asks us
+if TYPE_CHECKING:  # the lab imports this module
     from tests.real.corosync.lab import RealLab
 
 SWITCH: Final = "libo2cb.sandbox.cli"
-"""The program of fence commands, which is called with the word "kill"."""
+"""The program of fence commands, which is called with the argument "kill"."""
 
 
 def hearers(lab: "RealLab", name: str) -> list[int]:
-    """Numbers of the nodes on this one's side of the network whose corosync runs and does not stand still."""
+    """The numbers of the nodes on this one's side of the network whose corosync runs and is not suspended."""
     side = lab.cluster.machines.side(lab.number(name))
     return sorted(
         lab.number(each)
@@ -35,7 +34,7 @@ def hearers(lab: "RealLab", name: str) -> list[int]:
 
 
 def untold(lab: "RealLab") -> Iterator[str]:
-    """What a corosync has not seen, or has not told the daemons of its node yet. A hung one tells nobody anything."""
+    """What a corosync has not yet detected, or not yet delivered to its daemons. A hung one delivers nothing."""
     rings = {number: lab.cluster.ring(number) for number in lab.cluster.seats}
     for name, node in lab.nodes.items():
         number = lab.number(name)
@@ -56,14 +55,14 @@ def untold(lab: "RealLab") -> Iterator[str]:
 
 
 def _was_told(engine: EngineState, ring: str, members: list[int]) -> bool:
-    """Whether a daemon knows its engine as it is; without members there is none."""
+    """Whether a daemon's view of its engine is current. No members means that the engine is down."""
     if not members:
         return not engine.up
     return engine.up and (engine.ring, list(engine.members)) == (ring, members)
 
 
 def lives(lab: "RealLab") -> list[tuple[str, str]]:
-    """The life and the ring of each node. They change without a test's doing where a busy machine loses a token."""
+    """The boot and the ring of each node. They can change by themselves if a busy machine loses a token."""
     found = []
     for name, node in lab.nodes.items():
         boot = ""
@@ -74,7 +73,7 @@ def lives(lab: "RealLab") -> list[tuple[str, str]]:
 
 
 def fences(processes: Iterable[Process]) -> Iterator[str]:
-    """Those of some processes that switch a node off. They act on a node, and not on a life: the next may be hit."""
+    """Those of these processes that power a node off. They act on the node, so they may hit its next boot."""
     for process in processes:
         with suppress(OSError):
             words = Path(f"/proc/{process.pid}/cmdline").read_bytes().split(b"\0")

@@ -1,8 +1,8 @@
-"""What a corosync says of its ring: in its log, or when it is asked.
+"""Reads a corosync's ring from its log, or by asking it.
 
-The log costs no process, and a hung corosync still has one. But it is whole only until the first reload: while corosync
-reads its configuration anew, it drops the lines that it has not written yet. On a busy machine a ring can be formed at
-that moment and never be logged. From its first reload on, a corosync is asked: corosync-quorumtool costs some 7 ms.
+Reading the log needs no process, and works for a hung corosync. But the log is complete only until the first reload,
+during which corosync drops the lines that it has not written yet. On a busy machine a ring can form at that moment and
+never be logged. After a reload, corosync-quorumtool is therefore used, at about 7 ms a call.
 """
 
 import re
@@ -33,7 +33,7 @@ class Ring:
 
 
 def logged(log: str) -> Ring:
-    """The last one of a log."""
+    """The last ring in a log."""
     members, said, formed = _MEMBERS.findall(log), _QUORATE.findall(log), _FORMED.findall(log)
     return Ring(
         tuple(int(each) for each in members[-1].split()) if members else (),
@@ -43,7 +43,7 @@ def logged(log: str) -> Ring:
 
 
 def answered(text: str) -> Ring | None:
-    """That of an answer of `corosync-quorumtool -s`; None if it has none."""
+    """The ring in the output of `corosync-quorumtool -s`; None if it has none."""
     ring = _RING.search(text)
     return (
         Ring(tuple(sorted(map(int, _NODE.findall(text)))), bool(_YES.search(text)), _name(*ring.groups()))

@@ -1,8 +1,8 @@
-"""What stands for a hub in a home whose engine is corosync: power for its nodes, and the history of the run.
+"""Replaces the hub in a sandbox whose engine is corosync: it switches the nodes' power, and writes the history.
 
-`libo2cb.sandbox.power` starts and ends nodes, and so do fence commands (`o2cb_sandbox kill`). It asks whoever listens
-at the home's hub.sock to begin and to end the node's engine. Here that is a thread of the test's own process, and the
-engine is a real corosync:
+`libo2cb.sandbox.power` starts and ends nodes, also for fence commands (`o2cb_sandbox kill`). It asks the listener on
+hub.sock to start and stop the node's engine. Here that is a thread of the test's process, and the engine is a real
+corosync:
 
     engine start    starts it                  power_off   unplugs the machine, so that its end is one instant for all
     readdress       another address, by reload             others, then kills corosync
@@ -27,11 +27,10 @@ _PATIENCE: Final = 5.0
 
 
 class Supply:
-    """Answers the words of power. Made by `of`.
+    """Serves the power requests. Made by `of`.
 
     Attributes:
-        lock: held while the cluster is worked on, here and by whoever else does; not while a power switch is waited
-            for, which asks this thread.
+        lock: held by anyone who changes the cluster, but not while waiting for a power switch, which calls this thread.
     """
 
     def __init__(self, cluster: Cluster, path: Path, history: History) -> None:
@@ -67,7 +66,7 @@ class Supply:
             self._history.write(op, **fields)
 
     def nodes(self) -> list[tuple[int, str, str]]:
-        """Number, name and address of all nodes, as the history tells them."""
+        """The number, name and address of each node, as the history records them."""
         members = self._cluster.members
         return [(it.number, it.name, it.dlm_address or min(it.addresses, key=lambda a: ":" in a)) for it in members]
 
@@ -111,4 +110,4 @@ class Supply:
                 self._cluster.seats[node].machine.clear()
                 self._history.write("dead", node=node, boot=self._boots.pop(node, None))
             case op:
-                raise AssertionError(f"the supply knows no {op}")
+                raise AssertionError(f"the supply does not support {op}")

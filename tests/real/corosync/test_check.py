@@ -1,4 +1,4 @@
-"""`ocfs2_ctl check` on real corosync: each fault that needs no kernel is made, and named."""
+"""`ocfs2_ctl check` on real corosync: each fault that needs no kernel is provoked, and must be named."""
 
 import json
 import os
@@ -77,7 +77,7 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
         listener = lab.run(n2, [sys.executable, "-c", LISTEN], {})
         until("it listens", lambda: "listens" in listener.said())
         names(n2, f"ports: .*pid {listener.process.pid}. is listening on TCP port 7777")
-        assert "accepted" not in listener.said(), "a knock is no connection"
+        assert "accepted" not in listener.said(), "the probe must not complete a connection"
         listener.process.kill()
         listener.wait()
 
@@ -109,7 +109,7 @@ def test_each_fault_is_named_and_a_healthy_cluster_has_none(tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="that corosync.conf has corosync ask for what only root gets")
-def test_a_cluster_forms_by_the_file_that_replaces_cluster_conf(tmp_path, capsys):
+def test_cluster_forms_with_the_converted_cluster_conf(tmp_path, capsys):
     (tmp_path / "cluster.conf").write_text(CONF)
     assert hb_ctl.main(["--convert", str(tmp_path / "cluster.conf")]) == 0
     printed = parts(capsys.readouterr().out)[0]

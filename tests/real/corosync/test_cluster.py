@@ -1,4 +1,4 @@
-"""The cluster of real corosync nodes itself: it does what it says, and leaves nothing behind."""
+"""The cluster of real corosync nodes itself: its operations work, and it leaves nothing behind."""
 
 import os
 import shutil
@@ -36,7 +36,7 @@ else:
 """
 
 
-def test_it_is_parted_and_joined_again() -> None:
+def test_network_can_be_partitioned_and_healed() -> None:
     with Cluster.up(5) as cluster:
         cluster.cut([1, 2, 3], [4, 5])
         cluster.until({1: [1, 2, 3], 4: [4, 5], 5: [4, 5]})
@@ -51,7 +51,7 @@ def test_it_is_parted_and_joined_again() -> None:
 
 
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
-def test_what_can_happen_to_a_corosync(transport: str) -> None:
+def test_corosync_can_be_killed_paused_stopped_and_restarted(transport: str) -> None:
     all_three = {1: [1, 2, 3], 2: [1, 2, 3], 3: [1, 2, 3]}
     with Cluster.up(3, Settings(transport="knet" if transport == "knet" else "udpu")) as cluster:
         cluster.kill(3)
@@ -87,7 +87,7 @@ def test_nodes_are_added_removed_and_moved_by_a_reload() -> None:
         assert "10.99.0.44" not in cluster.run(1, ("corosync-cmapctl", "nodelist.")).stdout
 
 
-def test_a_ring_is_known_that_corosync_never_logged() -> None:
+def test_ring_is_known_although_corosync_never_logged_it() -> None:
     """A reload loses lines that are not written yet; here they are all lost."""
     with Cluster.up(3) as cluster:
         assert cluster.reload(1).returncode == 0
@@ -104,7 +104,7 @@ def test_a_ring_is_known_that_corosync_never_logged() -> None:
 
 
 def test_a_live_address_cannot_be_changed_by_a_reload() -> None:
-    """It is corosync that refuses, and says how it goes; `Cluster.readdress` rests on it."""
+    """Corosync refuses it and names the procedure, which `Cluster.readdress` follows."""
     with Cluster.up(2) as cluster:
         cluster.configure([Member.of(1), Member(2, "n2", ("10.99.0.22",))])
         assert "CS_ERR_INVALID_PARAM" in cluster.reload(1).stderr
@@ -124,7 +124,7 @@ def test_a_power_off_ends_whatever_runs_on_the_machine() -> None:
         assert not memory.stdout
 
 
-def test_nobody_is_ended_who_lives_in_our_own_network() -> None:
+def test_keeper_refuses_our_own_network_namespace() -> None:
     with pytest.raises(PermissionError):
         Namespace.of(os.getpid())
 
@@ -148,13 +148,13 @@ def test_nothing_is_left_of_a_cluster_whose_process_is_killed() -> None:
             network.close()
 
 
-def test_it_needs_no_root_where_the_kernel_allows_user_namespaces() -> None:
+def test_cluster_needs_no_root_where_user_namespaces_are_allowed() -> None:
     drop: tuple[str, ...] = ()
     if os.geteuid() == 0:
         drop = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")
     python = _python_of_nobody(drop)
     if python is None:
-        pytest.skip("no Python that can import this source may be run by nobody: it lies where only root may read")
+        pytest.skip("the user nobody cannot read this source or its Python")
     done = _run_apart((*drop, python, "-c", FORMS_A_RING))
     if done.stdout.strip() != "([1, 2], True) ([3], False)" and "namespaces" in done.stdout:
         pytest.skip(done.stdout.strip())
@@ -162,7 +162,7 @@ def test_it_needs_no_root_where_the_kernel_allows_user_namespaces() -> None:
 
 
 def _run_apart(command: tuple[str, ...]) -> "subprocess.CompletedProcess[str]":
-    """Run Python with what this one can import, and with nothing that only its user has."""
+    """Run Python with this one's import path, but without the user's environment."""
     ours = [str(SOURCE), *(path for path in sys.path if path.endswith("-packages"))]
     environ = {**environment(), "PYTHONPATH": os.pathsep.join(ours), "PYTHONDONTWRITEBYTECODE": "1", "HOME": "/"}
     return subprocess.run(

@@ -47,7 +47,7 @@ def entries(node):
     return {entry.number: entry.address for entry in node.o2cb().nodes if entry.tree == "ok"}
 
 
-def test_ipv6_large_ids_and_dlm_addr_at_once():
+def test_ipv6_large_ids_and_dlm_addr_work_together():
     def member(n):
         return Member(65533 + n, f"n{n}", (f"fd00::{n}",), f"FD01:0::{n}")
 
@@ -66,7 +66,7 @@ def test_ipv6_large_ids_and_dlm_addr_at_once():
 
 @pytest.mark.apart
 @pytest.mark.parametrize("network", ["10.99.0.", "192.168.7."])
-def test_ids_that_corosync_derives_from_addresses(network):
+def test_ids_derived_from_addresses_work(network):
     def member(n):
         return Member(int(IPv4Address(f"{network}{n}")) & 0x7FFFFFFF, f"n{n}", (f"{network}{n}",))
 
@@ -161,7 +161,7 @@ def test_an_older_node_that_was_there_first_is_refused_by_name_and_fences_nobody
 
 
 @pytest.mark.apart
-def test_an_older_node_that_comes_later_leaves_the_mounts_alone(older):
+def test_older_node_that_joins_later_leaves_the_mounts_alone(older):
     with lab_of(3, CLUSTERS["dlm_addr"]) as lab:
         n1 = lab["n1"]
         volume = mounted(lab, "n2", "n3")

@@ -39,7 +39,7 @@ def test_exactly_one_survives_a_cut(tmp_path, cuts):
 
 
 @pytest.mark.long
-def test_a_device_that_fails_is_an_action_before_it_is_needed(tmp_path):
+def test_failing_device_is_reported_as_action_before_it_is_needed(tmp_path):
     with fenced_by_dummy(tmp_path, of_device="unfence = true") as lab:
         n1, n2, file = lab["n1"], lab["n2"], tmp_path / "n2" / "plug"
         until_tested(n1, ok=True)

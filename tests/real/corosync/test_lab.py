@@ -1,4 +1,4 @@
-"""The lab itself: what it starts ends with it, whatever happens, and its judges can find a law broken."""
+"""The lab itself: whatever it starts ends with it, and its checkers can detect a violation."""
 
 import os
 import signal
@@ -63,8 +63,8 @@ def test_nothing_is_left_of_a_lab_whose_test_fails() -> None:
     networks[0].close()
 
 
-def test_a_death_that_nobody_has_seen_yet_is_no_rest() -> None:
-    """The token is far longer than a look at the lab takes."""
+def test_undetected_failure_does_not_count_as_settled() -> None:
+    """The token time-out is much longer than the check takes."""
     with RealLab.of(2, Settings(corosync=Corosync(token=20_000))) as lab:
         lab.rest()
         assert list(untold(lab)) == []
@@ -72,7 +72,7 @@ def test_a_death_that_nobody_has_seen_yet_is_no_rest() -> None:
         assert "n1: corosync's ring is [1, 2], not [1]" in list(untold(lab))
 
 
-def test_a_fence_command_that_is_still_at_work_is_no_rest() -> None:
+def test_running_fence_command_does_not_count_as_settled() -> None:
     with RealLab.of(1) as lab:
         lab.rest()
         fence = lab.run(lab["n1"], ["sh", "-c", "sleep 600; exit", "libo2cb.sandbox.cli", "kill"], {})
@@ -82,8 +82,8 @@ def test_a_fence_command_that_is_still_at_work_is_no_rest() -> None:
         lab.rest()
 
 
-def test_the_judges_see_a_law_broken() -> None:
-    """Somebody takes the link of a live member away, behind the daemon's back."""
+def test_checkers_detect_a_violation() -> None:
+    """The link of a live member is removed behind the daemon's back."""
     with RealLab.of(1) as lab:
         n1, vm = lab["n1"], lab.volume("vm")
         n1.mount(vm, "/vm")

@@ -1,4 +1,4 @@
-"""What the rule `joinfence` rests on: corosync lets a sender read its own last message that nobody else ever gets."""
+"""The premise of the rule `joinfence`: a sender can receive its own last message although nobody else does."""
 
 import pytest
 
@@ -16,12 +16,12 @@ def cuts_of(transport: str, count: int) -> list[Cut]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
-def test_those_who_stay_together_have_the_same(transport: str) -> None:
+def test_nodes_that_stay_together_receive_the_same_messages(transport: str) -> None:
     assert all(cut.agreed for cut in cuts_of(transport, 20))
 
 
 @pytest.mark.apart
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
-def test_a_sender_reads_what_nobody_else_gets(transport: str) -> None:
-    """Some cuts come at the right moment, by chance: of twenty perhaps none."""
+def test_sender_can_receive_a_message_that_nobody_else_gets(transport: str) -> None:
+    """It depends on the moment of the cut, so twenty cuts may not be enough."""
     assert any(cut.alone for cut in cuts_of(transport, 200))

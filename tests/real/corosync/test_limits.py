@@ -1,4 +1,4 @@
-"""What o2cb cannot hold, on real corosync: it is named with what to do, and all others go on."""
+"""Nodes that o2cb cannot represent, on real corosync: each is reported with a remedy, and the others keep working."""
 
 import json
 from dataclasses import replace
@@ -35,7 +35,7 @@ def reload(lab: RealLab, *more: Member) -> None:
 
 
 def unfit(lab: RealLab, name: str, *which: str) -> dict[str, str]:
-    """Wait until a node's status has these nodes as such that cannot be held, and no others; why, and what to do."""
+    """Wait until a node's status lists exactly these nodes as invalid. Return the reasons and remedies."""
     report = lab[name].until_o2cb(f"{which} are named", lambda r: {n.name for n in r.nodes if _is_unfit(n)} == {*which})
     return {node.name: f"{node.queue}; {node.do}" for node in report.nodes if _is_unfit(node)}
 
@@ -44,9 +44,9 @@ def _is_unfit(node: "TreeNode") -> bool:
     return node.tree == "unfit"
 
 
-def test_nodes_that_o2cb_cannot_hold_are_named_and_the_others_mount() -> None:
+def test_invalid_nodes_are_named_and_the_others_mount() -> None:
     with RealLab.of(3, Settings(fencing="manual", join_delay=0.0), daemons=False) as lab:
-        # Whoever can be no node of OCFS2 has never written: a first mount does not wait for its fence.
+        # A node that cannot be an OCFS2 node has never written, so a first mount does not wait for its fence.
         reload(lab, BIG, UNNUMBERED)
         lab.start_daemons(*ALL)
         vm = lab.volume("vm")
@@ -54,14 +54,14 @@ def test_nodes_that_o2cb_cannot_hold_are_named_and_the_others_mount() -> None:
         for name in ALL:
             why = unfit(lab, name, "big", "unnumbered")
             assert "300 is outside 1 to 254; set nodeid in its node section of corosync.conf" in why["big"]
-            # corosync makes a number of the address of a node that has none; o2cb cannot hold that either.
+            # corosync derives a missing nodeid from the address, which is too large for o2cb as well.
             assert "is outside 1 to 254" in why["unnumbered"]
         reload(lab, NAMED, SLASHED)
         for name in ALL:
             why = unfit(lab, name, LONG, "a/b")
             assert "its name has 65 bytes, but the limit is 64" in why[LONG]
             assert "its name contains a slash" in why["a/b"]
-        # The others, and what they mount, are not touched by it.
+        # The other nodes and their mounts are not affected.
         lab["n2"].mount(vm, "/vm")
         for name in ALL[:2]:
             lab[name].group(vm, members=ALL[:2], links=[1, 2])
@@ -76,7 +76,7 @@ def test_nodes_that_o2cb_cannot_hold_are_named_and_the_others_mount() -> None:
         assert not lab.judged()
 
 
-def test_a_live_node_that_o2cb_cannot_hold_is_refused_its_mount_and_hurts_nobody() -> None:
+def test_running_invalid_node_is_refused_its_mount_without_affecting_others() -> None:
     with RealLab.of(3, Settings(fencing="manual", join_delay=0.0), daemons=False) as lab:
         third = lab.cluster.members[2]
         lab.cluster.configure((*lab.cluster.members[:2], replace(third, name=LONG)))
@@ -97,7 +97,7 @@ def test_a_live_node_that_o2cb_cannot_hold_is_refused_its_mount_and_hurts_nobody
         assert all(node.lives(daemon) for node in lab.nodes.values() for daemon in DAEMONS)
 
 
-def test_a_second_link_with_ipv4_is_used_and_who_has_none_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_second_link_is_used_when_the_first_has_no_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Member, "of", classmethod(lambda cls, n: cls(n, f"n{n}", (f"fd00::{n}", f"10.99.0.{n}"))))
     with RealLab.of(2, Settings(fencing="manual", corosync=engine.Settings(transport="knet", token=1000))) as lab:
         until("both stand", lambda: lab["n1"].addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"})
@@ -110,7 +110,7 @@ def test_a_second_link_with_ipv4_is_used_and_who_has_none_is_named(monkeypatch: 
         assert not lab.judged()
 
 
-def test_a_cluster_name_that_no_superblock_holds_is_refused_by_name() -> None:
+def test_cluster_name_too_long_for_a_superblock_is_refused() -> None:
     long = "a" * 17
     with RealLab.of(1, Settings(fencing="manual", corosync=engine.Settings(cluster=long)), daemons=False) as lab:
         n1 = lab["n1"]

@@ -1,6 +1,6 @@
-"""What nodes are called where somebody acts on it: the machine that is switched off is the one that is lost.
+"""Node names where they matter: the machine that is powered off is the one that failed.
 
-The host names do not follow the nodeids. node3 is a machine in good health, and has nodeid 2; nodeid 3 is node22's.
+The host names do not follow the nodeids: node3 is a healthy machine with nodeid 2, and nodeid 3 is node22.
 """
 
 import re
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.process
 HOSTS: Final = {1: "node1", 2: "node3", 3: "node22"}
 ALL: Final = list(HOSTS.values())
 BY_NODEID: Final = {1: "node1", 2: "node2", 3: "node3"}
-"""What another version of the daemon, or a careless file, makes of them on node1."""
+"""The names that another version of the daemon, or a careless file, gives them on node1."""
 
 
 @pytest.fixture(autouse=True)
@@ -55,12 +55,12 @@ def by_host_name(lab: RealLab) -> None:
 
 
 def stand(lab: RealLab, name: str, names: Iterable[str]) -> None:
-    """Wait until the nodes in a node's kernel are called so."""
+    """Wait until the nodes in a node's kernel have these names."""
     wanted = {it: f"10.99.0.{n}" for n, it in enumerate(names, 1)}
     until(f"the nodes in the kernel of {name} are {wanted}", lambda: lab[name].addresses() == wanted)
 
 
-def test_without_names_the_lost_node_is_switched_off_and_not_its_nodeids_namesake() -> None:
+def test_unnamed_failed_node_is_fenced_and_not_the_host_named_like_its_id() -> None:
     with RealLab.of(3, Settings(join_delay=0.0), daemons=False) as lab:
         by_host_name(lab)
         lab.start_daemons(*ALL)
@@ -70,15 +70,15 @@ def test_without_names_the_lost_node_is_switched_off_and_not_its_nodeids_namesak
             lab[name].mount(vm, "/vm")
         lab.power_off("node22")
         lab["node1"].group(vm, members=["node1"], lost=[])
-        assert lab.is_on("node3"), "a healthy machine"
+        assert lab.is_on("node3"), "a healthy machine was fenced"
         (answer,) = lab["node1"].lines(OCFS2, "fence_answered")
         assert answer["code"] == 0
         lab.rest()
         assert not lab.judged()
 
 
-def test_nodes_that_call_each_other_differently_mount_together_and_another_name_is_no_reason_to_wait() -> None:
-    """As while a cluster is updated node by node, under live mounts: between nodes, numbers and addresses count."""
+def test_nodes_with_different_names_for_each_other_mount_without_waiting() -> None:
+    """This happens during a rolling update under live mounts. Between nodes, only numbers and addresses count."""
     with RealLab.of(3, Settings(join_delay=0.0), daemons=False) as lab:
         write(lab, called(lab, BY_NODEID), "node1")
         assert lab.cluster.reload(1).returncode == 0
@@ -100,7 +100,7 @@ def test_nodes_that_call_each_other_differently_mount_together_and_another_name_
         old = "in this node's kernel and its log node22 is still called node3, until node22 has nothing mounted"
         lab["node1"].until_o2cb("the kernel's own names are noted", lambda r: old in r.notes)
         assert lab["node1"].status() == 0
-        # node3 comes back as a new life, while the directory of node22 still has its name.
+        # node3 reboots while the directory of node22 still has its name.
         lab.power_off("node3")
         lab["node1"].group(vm, members=["node1", "node22"], lost=[])
         lab.power_on("node3")

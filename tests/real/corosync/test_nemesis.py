@@ -9,27 +9,27 @@ from tests.real.corosync import nemesis
 NODES: Final = ("n1", "n2", "n3")
 SEED: Final = 1
 ROUNDS: Final = 2 * len(nemesis.FAULTS)
-"""As rounds, not as minutes: what they have to have done is the same on a slow machine."""
+"""Counted in rounds and not in minutes, so that a slow machine covers the same faults."""
 
 
 def drawn(seed: int, rounds: int) -> list[nemesis.Deed]:
     return [deed for number in range(rounds) for deed in nemesis.deeds(seed, number, NODES)]
 
 
-def test_the_same_seed_gives_the_same_deeds() -> None:
+def test_same_seed_gives_the_same_actions() -> None:
     assert drawn(7, 10) == drawn(7, 10)
     assert drawn(7, 10) != drawn(8, 10)
     assert list(nemesis.deeds(7, 3, NODES)) != list(nemesis.deeds(7, 4, NODES))
 
 
-def test_every_fault_is_dealt_before_one_comes_again() -> None:
+def test_every_fault_is_used_before_one_repeats() -> None:
     turns = [[nemesis.dealt(7, turn * len(nemesis.FAULTS) + n) for n in range(len(nemesis.FAULTS))] for turn in (0, 1)]
     assert [sorted(turn) for turn in turns] == [sorted(nemesis.FAULTS)] * 2
     assert turns[0] != turns[1]
 
 
-def test_what_the_rounds_of_every_run_have_in_them() -> None:
-    """All that can be drawn; and each fault while a client is at work, with time enough for the others to see it."""
+def test_rounds_cover_every_action_and_every_fault() -> None:
+    """Each fault happens while a client is active, with enough time for the others to notice it."""
     assert {deed.what for deed in drawn(SEED, ROUNDS)} == set(nemesis.WEIGHTS)
     for number in range(ROUNDS):
         client, fault, *_ = nemesis.deeds(SEED, number, NODES)
@@ -44,7 +44,7 @@ def test_what_the_rounds_of_every_run_have_in_them() -> None:
     ("transport", "turns"),
     [("udpu", 1), *(pytest.param(each, 2, marks=pytest.mark.apart) for each in ("udpu", "knet"))],
 )
-def test_turns_of_all_faults(transport: str, turns: int) -> None:
+def test_invariants_hold_under_every_fault(transport: str, turns: int) -> None:
     settings, rounds = nemesis.settings_of(transport), turns * len(nemesis.FAULTS)
     done = nemesis.run(seed=SEED, rounds=rounds, minutes=None, nodes=len(NODES), settings=settings)
     assert done["rounds"] == rounds

@@ -127,7 +127,7 @@ def test_pacemaker_fences_on_request_and_its_own_fence_is_not_repeated(tmp_path)
         for node in lab.nodes.values():
             node.mount(volume, "/vm")
 
-        # The device fails at first, so nothing is recovered. Then Pacemaker fences n3 while our daemon stands still.
+        # The device fails at first, so nothing is recovered. Then Pacemaker fences n3 while our daemon is suspended.
         until("n1 knows the history of n3", lambda: baselines(n1).get("n3", [False])[-1])
         (tmp_path / "broken").touch()
         lab.cut(["n1", "n2"], ["n3"])

@@ -1,4 +1,4 @@
-"""Five nodes whose network is parted, in two and in three, and joined again."""
+"""Five nodes whose network is split into two or three partitions, and healed."""
 
 import pytest
 
@@ -12,8 +12,8 @@ MANUAL = Settings(fencing="manual", grace=120.0)
 MAJORITY, MINORITY = ["n1", "n2", "n3"], ["n4", "n5"]
 
 
-def test_a_majority_and_a_minority_of_which_nobody_is_fenced(shared: Shared) -> None:
-    """All stop: the majority waits for an operator, the minority has no quorum. Joined again, they go on as before."""
+def test_partition_without_a_fence_stops_all_and_resumes_on_healing(shared: Shared) -> None:
+    """The majority waits for an operator, and the minority has no quorum."""
     lab = shared(5, MANUAL)
     vm = everywhere(lab, "parted")
     lab.cut(MAJORITY, MINORITY)
@@ -31,7 +31,7 @@ def test_a_majority_and_a_minority_of_which_nobody_is_fenced(shared: Shared) -> 
         assert not node.lines(O2CB, "node_removed")
 
 
-def test_three_parts_without_a_quorum(shared: Shared) -> None:
+def test_three_inquorate_partitions_stop_and_resume_on_healing(shared: Shared) -> None:
     lab = shared(5, MANUAL)
     vm = everywhere(lab, "three")
     sides = (["n1", "n4"], ["n2", "n5"], ["n3"])

@@ -1,4 +1,4 @@
-"""Who has to go and does not is evicted by corosync, at the word of one node; but not at the price of the quorum."""
+"""A node that must leave but does not is evicted from corosync by one node, unless that would cost the quorum."""
 
 import pytest
 
@@ -12,8 +12,11 @@ PUT_OUT = 255
 
 
 @pytest.mark.long
-def test_a_node_whose_daemon_hangs_is_put_out_once_its_vote_is_not_needed() -> None:
-    """n4 is off. n3 has nothing mounted, its daemon hangs, and it owes a statement when n2's comes anew."""
+def test_node_with_a_hung_daemon_is_evicted_once_its_vote_is_not_needed() -> None:
+    """n4 is off.
+
+    n3 has nothing mounted and its daemon hangs, so it does not answer the state exchange when n2's restarts.
+    """
     with RealLab.of(4, Settings(fencing="manual", grace=10.0)) as lab:
         n1, n2, n3 = lab["n1"], lab["n2"], lab["n3"]
         vm = lab.volume("vm")
@@ -26,7 +29,7 @@ def test_a_node_whose_daemon_hangs_is_put_out_once_its_vote_is_not_needed() -> N
         n3.freeze(OCFS2)
         n2.kill(OCFS2)
         n2.start(OCFS2)
-        # It is expelled, and the others go on. Without its vote they would have no quorum: it stays.
+        # It is expelled, and the others continue. It stays in the ring, because they need its vote for quorum.
         assert n1.event(OCFS2, "expelled")["peer"] == "n3"
         n2.mount(vm, "/vm")
         n1.until_ocfs2("it is said why n3 stays", lambda r: any("n3 is not evicted" in w.what for w in r.waits))

@@ -17,7 +17,7 @@ MIB = 1 << 20
 
 
 class Clock:
-    """Says what happened when, since it was made."""
+    """Prints events with the time since it was created."""
 
     def __init__(self) -> None:
         self._began = time.monotonic()
@@ -27,13 +27,13 @@ class Clock:
 
 
 def memory(node: Node, daemon: Daemon) -> float:
-    """MiB that are a daemon's own."""
+    """A daemon's private memory, in MiB."""
     text = Path(f"/proc/{node.process(daemon).pid}/status").read_text()
     return int(dict(line.split(":", 1) for line in text.splitlines())["RssAnon"].split()[0]) * 1024 / MIB
 
 
 def connections(lab: RealLab, name: str) -> int:
-    """How many members ocfs2_controld of a node is of process groups of corosync."""
+    """The number of CPG memberships of a node's ocfs2_controld."""
     pid = lab[name].process(OCFS2).pid
     text = lab.cluster.run(lab.number(name), ("corosync-cpgtool",)).stdout
     return sum(
@@ -42,7 +42,7 @@ def connections(lab: RealLab, name: str) -> int:
 
 
 @pytest.mark.long
-def test_sixteen_nodes_lose_three_at_once() -> None:
+def test_sixteen_nodes_recover_from_losing_three_at_once() -> None:
     says = Clock()
     with RealLab.of(16, Settings(grace=120.0, corosync=Corosync(token=1000))) as lab:
         says("16 nodes are up, both daemons ready on each")
@@ -71,7 +71,7 @@ def test_sixteen_nodes_lose_three_at_once() -> None:
 
 
 @pytest.mark.parametrize("count", [100, pytest.param(1000, marks=pytest.mark.apart)])
-def test_so_many_groups_lose_a_node(count: int) -> None:
+def test_many_groups_recover_from_losing_a_node(count: int) -> None:
     says = Clock()
     with RealLab.of(3) as lab, ExitStack() as stack:
         says("3 nodes are up")

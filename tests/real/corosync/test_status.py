@@ -1,4 +1,4 @@
-"""What status says of a real corosync, and that what it tells to do helps."""
+"""What status reports about a real corosync, and that its advice works."""
 
 import time
 from dataclasses import replace
@@ -17,7 +17,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.process
 
 
-def test_a_node_that_a_reload_renumbers_has_to_be_restarted_and_then_all_is_well() -> None:
+def test_node_renumbered_by_a_reload_is_healthy_after_a_restart() -> None:
     with RealLab.of(2) as lab:
         n1, n2 = lab["n1"], lab["n2"]
         first, second = lab.cluster.members
@@ -29,14 +29,14 @@ def test_a_node_that_a_reload_renumbers_has_to_be_restarted_and_then_all_is_well
         assert finding(n1, "addition of node 2 waits").verdict is Verdict.ACTION
 
         lab.cluster.stop(2)
-        time.sleep(1.0)  # a restart that nobody sees is another story
+        time.sleep(1.0)  # an unnoticed restart would be another scenario
         lab.cluster.start(2)
         until("both are well", lambda: not any(findings(Facts(n.o2cb(), n.ocfs2())) for n in (n1, n2)))
         assert n1.addresses() == n2.addresses() == {"n1": "10.99.0.1", "n2": "10.99.0.2"}
 
 
 def with_dlm(lab: RealLab, *networks: str) -> None:
-    """Start everything anew with the driver dlm, and a link in each network."""
+    """Restart everything with the dlm driver, and a link in each network."""
     for number, seat in lab.cluster.seats.items():
         lab.cluster.stop(number)
         seat.member = replace(seat.member, addresses=tuple(f"{network}{number}" for network in networks))
@@ -64,7 +64,7 @@ def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> N
         n1.mark()
         network.mute(1, ["10.99.1.2"])
         until("link 1 is down", lambda: links_down(1))
-        time.sleep(3.0)  # some looks; a machine that is too slow for them proves less, and fails nothing
+        time.sleep(3.0)  # allow a few polls; a slower machine tests less, but does not fail
         assert not [line for line in n1.lines(O2CB, "note") if "link 1" in line["cause"]]
         network.unmute(1, ["10.99.1.2"])
         until("both links are up", lambda: links_down(0))

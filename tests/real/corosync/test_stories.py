@@ -1,4 +1,4 @@
-"""What can happen to three nodes on real corosync, and what the two daemons then do. No law is broken by any of it."""
+"""Failures of three nodes on real corosync, and the daemons' reactions. None may violate an invariant."""
 
 from collections.abc import Callable
 
@@ -13,20 +13,20 @@ pytestmark = pytest.mark.process
 
 ALL = ["n1", "n2", "n3"]
 MANUAL = Settings(fencing="manual", grace=120.0)
-"""Nobody is switched off by itself: whoever is lost may come back as it was, also on a slow machine."""
+"""No node is powered off automatically, so a failed node can return unchanged, even on a slow machine."""
 COMMAND = Settings(restart=2.0)
 SOON = Settings(join_delay=1.0)
 Fault = Callable[[RealLab, str], object]
 
 
 def a_fence_was_answered(lab: RealLab) -> None:
-    """A daemon writes its log while it goes on: a line may come after what it tells of was seen."""
+    """The log is written asynchronously, so a line may appear after its effect was seen."""
     both = [lab["n1"], lab["n2"]]
     until("a fence is answered", lambda: any(node.lines(OCFS2, "fence_answered", code=0) for node in both))
 
 
 def has_left(lab: RealLab, volume: Volume, name: str) -> None:
-    """Wait until a node has left, and all others know: umount is done before that."""
+    """Wait until a node has left and all others know it, which happens after umount returns."""
     lab[name].until_ocfs2("it has left", lambda r: not any(it.fs == volume.uuid and it.here for it in r.groups))
     others = sorted(set(lab.nodes) - {name})
     for other in others:
@@ -34,7 +34,7 @@ def has_left(lab: RealLab, volume: Volume, name: str) -> None:
 
 
 def changes(node: Node, name: str, since: int = 0) -> list[str]:
-    """What was done in a node's kernel with another node and its links, in order, from that call on."""
+    """The calls in a node's kernel on another node and its links, in order, from call `since` on."""
     return [call for call in node.calls("symlink", "unlink", "mkdir", "rmdir")[since:] if call.endswith(f"/{name}")]
 
 
@@ -43,8 +43,8 @@ def is_mounted(node: Node, volume: Volume) -> bool:
 
 
 @pytest.mark.parametrize("fault", [RealLab.kill_engine, RealLab.stop_engine], ids=["SIGKILL", "SIGTERM"])
-def test_corosync_ends_on_one_node_and_comes_back(shared: Shared, fault: Fault) -> None:
-    """The node keeps its tree and its mounts, stops its groups, and says so; the others wait for a word on it."""
+def test_groups_resume_when_corosync_exits_on_one_node_and_returns(shared: Shared, fault: Fault) -> None:
+    """The node keeps its tree and mounts, stops its groups, and reports that. The others wait for its fence."""
     lab = shared(3, MANUAL)
     vm = everywhere(lab, f"ends{fault.__name__}")
     n1, n3 = lab["n1"], lab["n3"]
@@ -74,7 +74,7 @@ def test_corosync_ends_on_one_node_and_comes_back(shared: Shared, fault: Fault) 
         pytest.param(RealLab.stop_engine, id="SIGTERM", marks=pytest.mark.long),
     ],
 )
-def test_corosync_ends_on_one_node_which_is_fenced(shared: Shared, fault: Fault) -> None:
+def test_node_whose_corosync_exits_is_fenced(shared: Shared, fault: Fault) -> None:
     lab = shared(3, COMMAND)
     vm = everywhere(lab, f"fenced{fault.__name__}")
     fault(lab, "n3")
@@ -86,7 +86,7 @@ def test_corosync_ends_on_one_node_which_is_fenced(shared: Shared, fault: Fault)
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_a_daemon_is_killed_and_comes_back(shared: Shared, daemon: Daemon) -> None:
+def test_killed_daemon_returns_without_kernel_changes(shared: Shared, daemon: Daemon) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, f"killed{daemon[:2]}")
     n2 = lab["n2"]
@@ -99,18 +99,18 @@ def test_a_daemon_is_killed_and_comes_back(shared: Shared, daemon: Daemon) -> No
     n2.start(daemon)
     runs_everywhere(lab, vm)
     lab.rest()
-    # Its daemon was away, its life was not: nobody's links were taken away for that.
+    # Only its daemon was down, so no link was removed.
     assert n2.calls("symlink", "unlink", "mkdir", "rmdir")[before:] == []
     assert is_mounted(n2, vm)
 
 
-def test_a_corosync_that_stands_still_longer_than_the_token(shared: Shared) -> None:
+def test_groups_resume_after_corosync_hangs_longer_than_the_token(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "stands")
     lab.hang_engine("n3")
     for name in ("n1", "n2"):
         lab[name].group(vm, "stopped", lost=["n3"])
-    # Its own daemons are told nothing, and answer all the same.
+    # Its own daemons get no events, but still answer.
     n3 = lab["n3"]
     assert n3.ocfs2() is not None
     assert n3.o2cb() is not None
@@ -119,8 +119,8 @@ def test_a_corosync_that_stands_still_longer_than_the_token(shared: Shared) -> N
     runs_everywhere(lab, vm)
 
 
-def test_a_mount_is_asked_for_while_corosync_stands_still(shared: Shared) -> None:
-    """The client hears what is waited for, and gets its mount when corosync goes on; nobody is hurt by it."""
+def test_mount_waits_while_corosync_hangs(shared: Shared) -> None:
+    """The client is told what it waits for, and mounts when corosync resumes."""
     lab = shared(3, MANUAL)
     vm, other = everywhere(lab, "before"), lab.volume("during")
     n3 = lab["n3"]
@@ -135,7 +135,7 @@ def test_a_mount_is_asked_for_while_corosync_stands_still(shared: Shared) -> Non
     runs_everywhere(lab, vm)
 
 
-def test_a_corosync_that_is_restarted_faster_than_the_token(shared: Shared) -> None:
+def test_corosync_restart_within_the_token_stops_and_restarts_the_groups(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "fast")
     n1 = lab["n1"]
@@ -150,7 +150,7 @@ def test_a_corosync_that_is_restarted_faster_than_the_token(shared: Shared) -> N
     assert not changes(n1, "n3", before)
 
 
-def test_one_node_is_cut_off_and_joined_again(shared: Shared) -> None:
+def test_groups_resume_after_one_node_is_partitioned_and_returns(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "cut")
     lab.cut(["n3"])
@@ -181,8 +181,8 @@ def test_an_operator_acknowledges_a_fence(shared: Shared) -> None:
     runs_everywhere(lab, vm)
 
 
-def test_who_was_acknowledged_as_fenced_and_lives_resets_itself(shared: Shared) -> None:
-    """The operator was wrong: n3 is only cut off. It never goes on as a member."""
+def test_running_node_that_was_acknowledged_as_fenced_resets_itself(shared: Shared) -> None:
+    """The operator was wrong: n3 is only cut off. It must never continue as a member."""
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "wrong")
     n1 = lab["n1"]
@@ -228,7 +228,7 @@ def test_the_node_list_changes_and_the_tree_follows(shared: Shared) -> None:
     assert pids == {(name, daemon): lab[name].process(daemon).pid for name in ALL for daemon in DAEMONS}
 
 
-def test_a_shutdown_is_refused_while_a_group_lives(shared: Shared) -> None:
+def test_corosync_shutdown_is_vetoed_while_a_group_is_live(shared: Shared) -> None:
     lab = shared(3, MANUAL)
     vm = everywhere(lab, "asks")
     n3 = lab["n3"]
@@ -242,12 +242,12 @@ def test_a_shutdown_is_refused_while_a_group_lives(shared: Shared) -> None:
     has_left(lab, vm, "n3")
 
     def has_ended() -> bool:
-        """The lock that says that a group is here goes a moment after the group."""
+        """The service lock is released a moment after the group is left."""
         lab.cluster.run(3, ("corosync-cfgtool", "-H"))
         return not lab.cluster.seats[3].lives()
 
     until("corosync on n3 may end", has_ended)
-    # It has left in peace: nobody is lost.
+    # It has left cleanly, so no node has failed.
     lab["n1"].until_o2cb("n3 is no member", lambda r: r.engine.members == (1, 2))
     for name in ("n1", "n2"):
         lab[name].group(vm, members=["n1", "n2"], links=[1, 2], lost=[])
@@ -274,7 +274,7 @@ def test_a_node_that_nobody_has_seen_waits_for_an_operator() -> None:
         lab.start_daemons("n1", "n2")
         vm = lab.volume("first")
         mount = lab["n1"].begin_mount(vm, "/first")
-        for name in ("n1", "n2"):  # an operator's word is taken for what a group waits for, and here by n2
+        for name in ("n1", "n2"):  # an acknowledgement is accepted for a node that a group waits for, here on n2
             lab[name].until_ocfs2(
                 "n3 blocks it", lambda r: any(lost.name == "n3" for group in r.groups for lost in group.lost)
             )

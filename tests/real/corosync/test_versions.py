@@ -1,4 +1,4 @@
-"""Nodes of different versions: who can talk to the running cluster joins it; who cannot says so, and hurts nobody."""
+"""Mixed versions: a compatible node joins the running cluster; an incompatible one reports that, and does no harm."""
 
 import signal
 import sys
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.process
 
 
 def start_build(lab: RealLab, name: str, kind: str) -> None:
-    """End ocfs2_controld on a node, in peace, and start another build (build.py) in its place."""
+    """Stop ocfs2_controld on a node cleanly, and start another build (build.py) in its place."""
     node = lab[name]
     node.signal(OCFS2, signal.SIGTERM)
     assert node.exit_code(OCFS2) == 0
@@ -40,7 +40,7 @@ def test_the_next_minor_version_runs_with_this_one() -> None:
 
 
 @pytest.mark.parametrize("kind", ["major", pytest.param("block", marks=pytest.mark.long), "words"])
-def test_who_cannot_talk_to_the_running_cluster_says_so_and_hurts_nobody(kind: str) -> None:
+def test_incompatible_node_reports_that_and_harms_nobody(kind: str) -> None:
     with RealLab.of(3, Settings()) as lab:
         vm = lab.volume("vm")
         for name in ("n1", "n2"):

@@ -23,7 +23,7 @@ def dummy(tmp_path_factory):
     return agent("fence_dummy", tmp_path_factory.mktemp("agents"))
 
 
-def test_all_of_a_level_are_switched_off_and_asked_and_no_other(dummy, tmp_path):
+def test_all_devices_of_one_level_are_switched_and_verified_and_no_others(dummy, tmp_path):
     a, b, later, other = (plug(tmp_path / name) for name in "abcd")
     tables = [device("n1", dummy, "level = 2", status_file=later), device("n2", dummy, status_file=other)]
     result = fence(fencing(*tables, device("n1", dummy, status_file=a), device("N1", dummy, status_file=b)), "n1")
@@ -61,7 +61,7 @@ def test_nothing_but_success_is_a_fence(tmp_path, text, timeout, said):
     assert not fence(table, "n2").ok
 
 
-def test_the_test_fences_nobody_and_names_what_is_wrong(dummy, tmp_path):
+def test_fence_test_fences_nobody_and_names_what_is_wrong(dummy, tmp_path):
     on, off = plug(tmp_path / "on"), plug(tmp_path / "off", "off")
     assert trial(device("n1", dummy, status_file=on)).ok
     assert trial(device("n1", dummy, status_file=off), runs=False).ok
@@ -104,7 +104,7 @@ def test_a_password_that_an_agent_prints_is_not_passed_on(tmp_path, text):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_secrets_as_people_save_them(tmp_path, encoding):
+def test_secrets_file_works_as_editors_save_it(tmp_path, encoding):
     file = secrets(tmp_path, f'# the switch\r\n\r\n Password = "{WORD}" \r\n', encoding)
     assert fence(fencing(device("n1", script(tmp_path / "own", f"cat >>{tmp_path}/input"), file)), "n1").ok
     assert f"password={WORD}\nplug=n1\naction=off\n" in (tmp_path / "input").read_text()
@@ -125,6 +125,6 @@ def test_secrets_that_cannot_be_used_are_named_and_not_quoted(tmp_path):
     ("name", "target", "status", "unfences"),
     [("fence_kdump", "nodename", False, False), ("fence_scsi", "plug", True, True), ("fence_pve", "plug", True, False)],
 )
-def test_each_agent_is_told_the_node_as_its_metadata_asks(tmp_path, name, target, status, unfences):
+def test_each_agent_gets_the_node_as_its_metadata_requires(tmp_path, name, target, status, unfences):
     it = FenceAgent(fencing(device("n1", agent(name, tmp_path))).device[0], 60)
     assert (it.options, "status" in it.metadata.actions, it.unfences) == ({target: "n1"}, status, unfences)

@@ -69,7 +69,7 @@ def test_a_program_that_ignores_the_action_is_never_tested_and_can_fence(tmp_pat
     assert (tmp_path / "off").exists()
 
 
-def test_a_plain_program_is_still_heard_when_its_status_says_on(tmp_path):
+def test_plain_program_fails_the_fence_if_its_status_reports_on(tmp_path):
     program = script(tmp_path / "own", "grep -qE '^action=(off|status)$'")
     assert "status reports that n2 is on" in fence(tmp_path, device("n2", program)).summary
 
@@ -136,7 +136,7 @@ def test_a_password_that_a_release_accepted_in_options_is_a_warning_and_is_maske
     ("option", "ours"),
     [("pcmk_host_map", "plug"), ("pcmk_delay_max", "fencing.delay"), ("pcmk_off_timeout", "fencing.timeout")],
 )
-def test_an_option_of_pacemaker_gets_the_name_of_ours(agents, tmp_path, option, ours):
+def test_pacemaker_option_is_refused_with_the_name_of_ours(agents, tmp_path, option, ours):
     assert ours in trial(tmp_path, device("n2", agents["dummy"], **{option: 1})).do
 
 

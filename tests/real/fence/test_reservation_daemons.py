@@ -77,7 +77,7 @@ def test_of_two_nodes_one_keeps_the_disks_and_the_other_resets_and_returns(tmp_p
 
 
 @pytest.mark.long
-def test_a_restarted_target_calls_for_the_operator_and_costs_no_node(tmp_path):
+def test_restarted_target_needs_the_operator_and_costs_no_node(tmp_path):
     storage = Storage(tmp_path)
     (lun,) = storage.luns
     with cluster(storage, 2) as lab:
@@ -153,7 +153,7 @@ def test_reservations_are_introduced_under_mounts_and_adopted_without_a_record(t
 
 
 @pytest.mark.apart
-def test_a_disk_that_comes_late_is_waited_for_and_a_fenced_node_without_a_mount_only_says_so(tmp_path):
+def test_late_disk_is_waited_for_and_a_fenced_node_without_a_mount_only_reports_it(tmp_path):
     storage = Storage(tmp_path)
     (lun,) = storage.luns
     away = lun.path.rename(tmp_path / "away")
@@ -207,7 +207,7 @@ def test_a_target_that_cannot_save_its_keys_is_reported_in_each_boot_and_keeps_n
 
 
 @pytest.mark.apart
-def test_nodes_that_each_reserve_a_disk_of_their_own_say_so_before_one_fails(tmp_path):
+def test_nodes_that_each_reserve_a_different_disk_report_it_before_a_failure(tmp_path):
     """These disks have no identifier, so only the missing key shows it."""
     with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
         for node in lab.nodes.values():

@@ -109,7 +109,7 @@ def test_the_proof_is_read_from_all_disks_after_the_last_key_has_gone(tmp_path):
     assert "registered again" in n1.fence().text
 
 
-def test_already_off_counts_for_nothing_after_a_restart_of_the_target(tmp_path):
+def test_already_off_does_not_count_after_a_restart_of_the_target(tmp_path):
     storage = Storage(tmp_path)
     n1, _ = pair(storage)
     storage.luns[0].restart()

@@ -122,7 +122,7 @@ def test_of_three_disks_a_fence_needs_two_and_outlasts_the_watchdog(tmp_path, ne
 
 @pytest.mark.apart
 @pytest.mark.process
-def test_nodes_whose_path_leads_to_different_disks_say_so_although_each_has_all_slots(tmp_path, new_disk, program):
+def test_nodes_whose_path_leads_to_different_disks_report_it_despite_complete_slots(tmp_path, new_disk, program):
     tool = sbd.Sbd(str(program))
     with Lab.up(2, NodeSettings(driver="dlm"), daemons=False) as lab:
         for node in lab.nodes.values():

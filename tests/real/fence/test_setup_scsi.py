@@ -95,7 +95,7 @@ def test_a_path_of_a_multipath_device_stands_for_that_device(machine, tmp_path):
         machine.plan(machine.lun("sdc", "2").path)
 
 
-def test_what_cannot_work_is_refused(machine):
+def test_unusable_disks_and_configurations_are_refused(machine):
     good, old = machine.lun("sda", "1"), machine.lun("sdb", "2")
     old.set(type5=False)
     for path, why in (

@@ -1,9 +1,9 @@
-"""A guest for one thing.
+"""Runs one thing in a guest.
 
 python -m tests.real.vm run 'uname -a'      a command
-python -m tests.real.vm story 0 [ocfs2]     a story of the race on a real kernel, with this daemon killed in it
-python -m tests.real.vm demo                two: the race on the stock kernel, without our daemons and with them
-python -m tests.real.vm fetch               none: the cache is filled, and that is all
+python -m tests.real.vm story 0 [ocfs2]     a scenario of the race on a real kernel, in which this daemon is killed
+python -m tests.real.vm demo                two guests: the race on the stock kernel, without and with our daemons
+python -m tests.real.vm fetch               no guest: only fill the cache
 """
 
 import argparse
@@ -18,7 +18,7 @@ from tests.real.vm.lab import Regions, VmLab
 
 
 def main() -> int:
-    """Do what the command line says; the exit code, that of the command in the guest."""
+    """Run the command line, and return the exit code of the command in the guest."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.real.vm", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

@@ -7,10 +7,10 @@ Both are JSON, one a line. A request has an id and an "op":
     nurse  argv, env, cwd                   start a process that has imported what calls need (nursery.py)
     call   module, function, arguments, seconds   have it call a function, in a fork; answered as run
     sweep                                   kill whatever runs in the guest but this agent and the nursery
-    off                                     end; the guest is switched off then
+    off                                     exit, which powers the guest off
 
-`code` is an exit code, below zero for a signal, None when the command was killed because its seconds were over. A
-command leads a session of its own; what it leaves running stays until a sweep.
+`code` is an exit code, negative for a signal, or None if the command was killed at its time-out. A command leads its
+own session, and whatever it leaves running stays until a sweep.
 """
 
 import fcntl
@@ -30,18 +30,18 @@ from typing import IO, Any, BinaryIO, Final
 
 PORT: Final = "agent"
 SHARE: Final = "/out"
-"""The directory that the host sees, too: what a call says can be read there while it runs."""
+"""The directory that is shared with the host, which can read a call's output there while it runs."""
 REQUESTS: Final = "requests"
 """Below SHARE. With a terminal as its argument, the agent reads only the names of requests from that."""
 MOST_OUTPUT: Final = 4 << 20
-"""Bytes of a command's output that are brought back: the last ones."""
+"""Bytes that are returned from the end of a command's output."""
 RECORD: Final = 8192
 
 Request = dict[str, Any]
 
 
 class KernelLog:
-    """The kernel's messages, each given out once: "4,WARNING: ...", the level before the text."""
+    """The kernel's messages, each returned once, with the level before the text: "4,WARNING: ..."."""
 
     def __init__(self) -> None:
         self._file = os.open("/dev/kmsg", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -75,7 +75,7 @@ class Agent:
         self._nursing = threading.Lock()
 
     def serve(self) -> None:
-        """Take requests; commands run beside each other."""
+        """Serve requests. Commands run concurrently."""
         self._answer(0, {"ready": time.monotonic()})
         for line in self._requests:
             request: Request = json.loads(line)
@@ -169,7 +169,7 @@ class Agent:
             }
 
     def _sweep(self, _: Request) -> dict[str, Any]:
-        """Kill all but the kernel's threads, the first process, this one and the nursery."""
+        """Kill everything except kernel threads, init, this process and the fork server."""
         spared = {1, os.getpid(), self._nursery.pid if self._nursery else 0}
         for _again in range(100):
             running = {int(each.name) for each in Path("/proc").iterdir() if each.name.isdigit()} - spared

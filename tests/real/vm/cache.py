@@ -5,8 +5,8 @@
         initrd-4f1c.../                        things made from them, by the digest of all that went in
         .locks/, .making/                      of those who make entries
 
-An entry is made aside and comes into its place by one rename(2), under a lock that the kernel frees with a killed
-maker: it is whole or not there, whoever asks at the same time.
+An entry is built aside and moved into place by one rename(2), under a lock that the kernel releases if its holder is
+killed. So it is complete or absent, even for concurrent callers.
 """
 
 import compileall
@@ -27,11 +27,11 @@ from typing import Final
 APT: Final = ("-qq", "-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=3")
 KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
 APT_SECONDS: Final = 600
-"""After so long a download counts as failed."""
+"""Seconds after which a download fails."""
 
 
 class Unavailable(Exception):
-    """The lab cannot be had on this machine; the text says why. Tests are skipped with it."""
+    """The lab is not available on this machine. Tests are skipped, with this text as the reason."""
 
 
 def root() -> Path:
@@ -75,7 +75,7 @@ def entry(name: str, make: Callable[[Path], None]) -> Path:
 
 
 def digest(parts: Iterable[str | bytes]) -> str:
-    """A name for something made from these."""
+    """A digest of these inputs, for naming what is built from them."""
     found = hashlib.sha256()
     for part in parts:
         data = part.encode() if isinstance(part, str) else part
@@ -138,7 +138,7 @@ def _lists(suite: str) -> tuple[str, ...]:
 
 
 def _mirror() -> str:
-    """Where this machine has its Debian from."""
+    """This machine's Debian mirror."""
     mirrors = _apt("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     if not mirrors:
         raise Unavailable("apt knows no mirror of Debian")
@@ -180,7 +180,7 @@ def unpacked(*names: str) -> Path:
 
 @functools.cache
 def layer(*names: str) -> Path:
-    """The files of these packages, to lie below this machine's in an overlay. There /bin and the like are links."""
+    """The files of these packages, as a lower layer of an overlay. There /bin and the like are links."""
 
     def make(new: Path) -> None:
         for each in (each for name in names for each in compiled(unpacked(name)).iterdir()):

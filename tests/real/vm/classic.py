@@ -1,8 +1,8 @@
 """Classic volumes: the shared disk, formatted for o2cb, and mounted by several guests with Debian's own mount.ocfs2.
 
-Heartbeat is on that disk, by the kernels; the nodes are what o2cb_controld has put in from corosync's nodelist. The
-kernels' timeouts are shortened before the first mount, on all nodes alike. When all goes on too slowly a kernel resets
-its machine, so they are no shorter than a busy host needs.
+The kernels heartbeat on that disk, and o2cb_controld creates the nodes from corosync's nodelist. The kernels' timeouts
+are shortened on all nodes before the first mount, but no further than a busy host allows, because a kernel resets its
+machine when they expire.
 """
 
 import subprocess
@@ -15,9 +15,9 @@ from tests.real.vm.guest import Done
 DEVICE: Final = "/dev/vda"
 POINT: Final = "/run/o2"
 DEAD_THRESHOLD: Final = 11
-"""Beats, of 2 s each: a kernel that writes none for 20 s resets itself, and is dead for the others after 22 s."""
+"""In heartbeats of 2 s: a kernel that writes none for 20 s resets itself, and is dead for the others after 22 s."""
 IDLE_MS: Final = 15000
-"""After so long without a word a connection of o2net is given up."""
+"""Milliseconds of silence after which o2net drops a connection."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,14 +47,14 @@ class Classic:
         self.cluster.run(number, f"echo {IDLE_MS} >{at}/idle_timeout_ms").worked()
 
     def mount(self, number: int) -> Done:
-        """Mount it, by Debian's mount.ocfs2, which first has the kernel beat on the disk."""
+        """Mount it with Debian's mount.ocfs2, which first starts the disk heartbeat."""
         done = self.cluster.run(number, f"mkdir -p {POINT} && /sbin/mount.ocfs2 {DEVICE} {POINT}")
         done.worked()
         print(f"n{number}: mount.ocfs2 took {done.seconds:.1f} s")
         return done
 
     def beat_globally(self, number: int) -> None:
-        """Have a kernel beat on the disk for all volumes that ask for it, as the manual says."""
+        """Start the global heartbeat, as the manual describes."""
         self.cluster.run(number, f"o2cb add-cluster {NAME} && o2cb add-heartbeat {NAME} {DEVICE}").worked()
         self.cluster.run(number, f"o2cb heartbeat-mode {NAME} global").worked()
         self.cluster.run(number, f"echo global >{TREE}/{NAME}/heartbeat/mode").worked()
@@ -65,7 +65,7 @@ class Classic:
         done = self.cluster.run(number, f"umount -i {POINT}")
         done.worked()
         print(f"n{number}: umount took {done.seconds:.1f} s")
-        assert not self.regions(number), "the heartbeat has ended with umount(2)"
+        assert not self.regions(number), "umount(2) should have stopped the heartbeat"
         return done
 
     def regions(self, number: int) -> list[str]:
@@ -90,12 +90,12 @@ class Classic:
         return self.cluster.run(number, f"cat {POINT}/{name}").worked()
 
     def cut(self, *numbers: int) -> None:
-        """Lose all that these nodes send to each other; their beats on the disk go on."""
+        """Drop all traffic between these nodes. Their disk heartbeats continue."""
         for number in numbers:
             self.cluster.run(number, "modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").worked()
 
     def check(self) -> None:
-        """See that the volume, which is mounted nowhere, is without fault."""
+        """Check that the unmounted volume is clean."""
         check = ("fsck.ocfs2", "-n", "-f", str(self.cluster.lab.disk))
         done = subprocess.run(check, check=False, capture_output=True, text=True, stdin=subprocess.DEVNULL)
         assert done.returncode == 0, done

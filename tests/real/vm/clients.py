@@ -1,6 +1,6 @@
 """In a guest: Debian's own mount.ocfs2 against our daemons, up to the kernel's mount(2) and back.
 
-The volume is labelled cman. Nobody has configured a DLM, so mount(2) of it ends in an error, and the way back begins.
+The volume's cluster stack is cman. No DLM is configured, so mount(2) fails, which exercises the failure path.
 """
 
 import subprocess
@@ -44,7 +44,7 @@ def _prepare(home: Path) -> tuple[str, str]:
 
 
 def _hide() -> None:
-    """Take the file away by which a client sees that the kernel's DLM calls the filesystem itself."""
+    """Hide the file that tells a client that the kernel's DLM calls the filesystem directly."""
     real = Path("/run/stack")
     real.mkdir()
     _do("mount", "--bind", str(STACK), str(real))
@@ -55,7 +55,7 @@ def _hide() -> None:
 
 
 def _clean(device: str) -> None:
-    """Leave nothing behind that keeps the next scene from unloading modules."""
+    """Remove everything that would keep the next scenario from unloading modules."""
     if Path("/run/stack").is_dir():
         _do("umount", "-R", str(STACK))
         _do("umount", "/run/stack")
@@ -70,7 +70,7 @@ def _do(*command: str) -> str:
 
 
 def debian_mounts(regions: str, callbacks: str) -> None:
-    """Run it, and see what the daemon heard, did and answered.
+    """Run it, and check the daemon's requests, kernel calls and replies.
 
     Args:
         regions: linking or stock.
@@ -95,7 +95,7 @@ def debian_mounts(regions: str, callbacks: str) -> None:
             assert answer["code"] == EPERM
             assert "refuses heartbeat links" in answer["cause"]
             assert not n1.lines(OCFS2, "linked")
-            assert not [call for call in lab.traced() if uuid in call.path], "nothing was tried in the kernel"
+            assert not [call for call in lab.traced() if uuid in call.path], "no kernel call should have been tried"
         else:
             _went_and_came_back(lab, uuid, callbacks)
         broken = lab.judged()
@@ -117,6 +117,6 @@ def _went_and_came_back(lab: RealLab, uuid: str, callbacks: str) -> None:
         print(f"MRESULT: {result['code']}")
         assert result["code"] != 0
     else:
-        # It says nothing and hangs up; what the mount table says is the outcome.
+        # It closes the connection without a result, so the mount table decides.
         assert not results
         assert n1.lines(OCFS2, "client_lost", fs=uuid)

@@ -1,12 +1,12 @@
-"""In a guest: a cluster of the process tests' kind, whose first node stands on the guest's own kernel.
+"""In a guest: a cluster as in the process tests, whose first node uses the guest's own kernel.
 
-n1 has the driver links, real configfs and a real mount table. Its volumes are mounted by the kernel as local ones,
-since a cluster's would need a DLM, and labelled for the cluster while they are being mounted. n2, n3, ... are nodes of
-the sandbox, and the hub is the engine of all. One kernel holds one cluster, and so one node.
+n1 has the links driver, real configfs and a real mount table. The kernel mounts its volumes as local ones, since
+cluster volumes would need a DLM, and they get the cluster stack while they are being mounted. n2, n3, ... are sandbox
+nodes, and the hub is the engine of all. A kernel holds only one cluster, and so one node.
 
-Both daemons of n1 run under strace from their first call on: what is said of the kernel is said by that alone. strace
-is also what stops a daemon right after a call, or has a call fail. All processes are forked from one that has imported
-everything (nursery.py).
+Both daemons of n1 run under strace from their first call, which is the only source of facts about the kernel. strace
+also stops a daemon after a call, or makes a call fail. All processes are forked from one that has imported everything
+(nursery.py).
 """
 
 import json
@@ -151,18 +151,18 @@ class RealNode(Node):
         return process
 
     def ocfs2(self) -> Ocfs2Report | None:
-        """ocfs2_controld's report; None while it gives none."""
+        """ocfs2_controld's report; None if it does not answer."""
         with suppress(Unanswered):
             return ask_report(Ocfs2Report, CLIENTS, TRUSTED)
         return None
 
     @property
     def kernel(self) -> TreeKernel:
-        """The guest's own."""
+        """The guest's own kernel."""
         return TreeKernel(RealFs())
 
     def calls(self, *names: str) -> list[str]:
-        """What was done in the kernel's tree, in order, by strace's word."""
+        """The changes to the kernel's tree in order, according to strace."""
         done = [call for call in cast("RealLab", self.lab).traced() if call.worked]
         return [f"{call.name} {call.path}" for call in done if not names or call.name in names]
 
@@ -172,19 +172,19 @@ class RealNode(Node):
         self._trace_anew(f"inject={KINDS[call]}:error={errorcode[code]}")
 
     def allow(self, call: str, path: str) -> None:
-        """Take `refuse` back."""
+        """Undo `refuse`."""
         del call, path
         self._trace_anew()
 
     def _trace_anew(self, *more: str) -> None:
-        """Trace ocfs2_controld otherwise. It stands still meanwhile, or it would make calls that nobody sees."""
+        """Trace ocfs2_controld with other options. It is suspended meanwhile, so that no call is missed."""
         self.freeze(OCFS2)
         cast("RealLab", self.lab).attach(OCFS2, self.process(OCFS2), *more)
         self.thaw(OCFS2)
 
     @contextmanager
     def stop_at(self, call: str, path: str) -> Iterator[None]:
-        """Within, ocfs2_controld stops right after its next such call, before it learns that it has worked."""
+        """Within the block, ocfs2_controld is stopped right after its next such call, before it sees the result."""
         del path
         lab = cast("RealLab", self.lab)
         lab.attach(OCFS2, self.process(OCFS2), f"inject={KINDS[call]}:signal=STOP:when=1")
@@ -193,7 +193,7 @@ class RealNode(Node):
             lab.attach(OCFS2, self.process(OCFS2))
 
     def begin_mount(self, volume: Volume, point: str, environ: Mapping[str, str] | None = None) -> Tool:
-        """Begin a mount: MOUNT, mount(2) of the kernel, MRESULT."""
+        """Start a mount: MOUNT, the kernel's mount(2), MRESULT."""
         del environ
         lab = cast("RealLab", self.lab)
         Path(point).mkdir(parents=True, exist_ok=True)
@@ -207,7 +207,7 @@ class RealNode(Node):
 
 
 def _is_traced(pid: int) -> bool:
-    """Whether all threads of a process are: it calls the kernel in one of its own."""
+    """Whether all threads of a process are traced. A daemon makes kernel calls on a worker thread."""
     try:
         threads = [file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/status")]
     except OSError:  # one has just ended
@@ -230,7 +230,7 @@ def _mount(home: NodeHome, volume: Volume, device: str, point: str) -> int:
 
 @contextmanager
 def _held_elsewhere(device: str, point: str) -> Iterator[None]:
-    """Within, the device is mounted in another namespace: its label is not read again by the next mount(2)."""
+    """Keep the device mounted in another namespace, so that the next mount(2) does not read its superblock again."""
     script = 'mount -i -t ocfs2 -o heartbeat=none "$1" "$2" && echo mounted && read -r done'
     command = ("unshare", "--mount", "--propagation", "private", "/bin/sh", "-c", script, "holder", device, point)
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
@@ -241,11 +241,11 @@ def _held_elsewhere(device: str, point: str) -> Iterator[None]:
 
 
 def _label(device: str) -> None:
-    """Give a local volume, which the kernel has read already, the label of one of the cluster: ours go by that."""
+    """Write a cluster stack into a local volume that the kernel has already read. Our programs go by that."""
     with open(device, "r+b") as file:  # noqa: PTH123 (a device)
         file.seek(_INCOMPAT)
         (features,) = _FEATURES.unpack(file.read(_FEATURES.size))
-        assert features & INCOMPAT_LOCAL_MOUNT, f"{device} is labelled already"
+        assert features & INCOMPAT_LOCAL_MOUNT, f"{device} already has a cluster stack"
         file.seek(_INCOMPAT)
         file.write(_FEATURES.pack(features & ~INCOMPAT_LOCAL_MOUNT | INCOMPAT_USERSPACE_STACK))
         file.seek(_CLUSTER_INFO)
@@ -285,7 +285,7 @@ class RealLab(Lab):
                 raise
 
     def tell(self) -> None:
-        """Print the ends of what was written: the home is gone when a test's failure is read."""
+        """Print the ends of the logs, because the directory is gone by the time that a failure is read."""
         for file in sorted(self.sandbox.root.rglob("*")):
             if file.suffix in (".jsonl", ".log", ".said", ".out") and (text := file.read_text(errors="replace")):
                 print(f"--- {file.relative_to(self.sandbox.root)}", *text.splitlines()[-TOLD_LINES:], sep="\n")
@@ -307,7 +307,7 @@ class RealLab(Lab):
         text = home.config.read_text().replace(json.dumps(str(home.clients)), json.dumps(CLIENTS))
         text = re.sub(r"(?s)\[kernel\]\n.*?\n\n", '[kernel]\ndriver = "links"\n\n', text)
         home.config.write_text(text)
-        # Whoever looks into the home finds the real tree; and this life of the node is that of the guest.
+        # The node's directory shows the real tree, and its boot id is the guest's.
         tree = home.root / "kernel" / "tree"
         tree.rmdir()
         tree.symlink_to(TREE)
@@ -321,7 +321,7 @@ class RealLab(Lab):
         subprocess.run(("ip", "address", "replace", f"{address}/32", "dev", "lo"), check=True)
 
     def _keep(self) -> None:
-        """Nobody: the guest ends with the test."""
+        """Start no keeper, because the guest ends with the test."""
 
     def volume(self, label: str) -> Volume:
         """A volume for the sandbox's nodes, and one with its UUID on a loop device for the guest's kernel."""
@@ -349,7 +349,7 @@ class RealLab(Lab):
     # Processes.
 
     def fork(self, name: str, run: Callable[[], object]) -> Tool:
-        """Begin a function as a command of its own."""
+        """Run a function as a separate command."""
         output = self.sandbox.root / f"tool{len(self._tools)}.out"
         output.touch()
         tool = Tool(cast("subprocess.Popen[str]", Forked(forked(run, output), (name,))), output)
@@ -379,7 +379,7 @@ class RealLab(Lab):
         until(f"{daemon} is traced", lambda: _is_traced(process.pid))
 
     def detach(self, daemon: Daemon) -> None:
-        """End the tracing of a daemon, which goes on."""
+        """Stop tracing a daemon, which keeps running."""
         if (tracer := self._tracers.pop(daemon, None)) is not None:
             tracer.send_signal(signal.SIGTERM)
             tracer.wait(DEADLINE)
@@ -394,20 +394,20 @@ class RealLab(Lab):
         return sorted(found, key=lambda call: call.entry)
 
     def audit(self) -> Audit:
-        """What strace says of the order of things."""
+        """Audit the order of the traced calls."""
         return trace.audit(self.traced())
 
-    # The end.
+    # Teardown.
 
     def breaches(self, *, at_rest: bool = False) -> str:
-        """What the judges say, and the audit: the journal of n1's kernel is made of strace's word."""
+        """The checkers' report and the audit. The journal of n1's kernel is built from strace's output."""
         self.write_journal()
         found = self.audit()
         late = [f"the judges take this for a dead life's, and do not hear it: {fact}" for fact in self._unheard()]
         return "\n".join(filter(None, [*found.breaches, *late, super().breaches(at_rest=at_rest)]))
 
     def _unheard(self) -> Iterator[Fact]:
-        """What n1's daemons said that the judges leave out. Its life does not end, so there must be none."""
+        """Log lines of n1 that the checkers would ignore as late. Its boot never ends, so there must be none."""
         world = World()
         for fact in load_history(self.sandbox.root).facts:
             if fact.node == REAL and fact.source is Source.DAEMON and world.silenced(fact):
@@ -415,16 +415,16 @@ class RealLab(Lab):
             world.apply(fact)
 
     def write_journal(self) -> None:
-        """Write n1's journal of kernel calls by strace's word, as judges and demo read one."""
+        """Write n1's kernel journal from strace's output, in the format of the checkers and the demo."""
         offset = time.time_ns() - time.monotonic_ns()
-        # The sandbox has begun another life of n1 before: told earlier, this one would be over for the judges.
+        # The sandbox has booted n1 before. With an earlier time, the checkers would take this boot for ended.
         born = {"mono": self._born, "pid": 0, "call": "boot", "path": "", "errno": 0}
         lines: list[dict[str, object]] = [{**born, "boot": Path(BOOT_ID).read_text().strip()}]
         numbers = {name: number for number, name in errorcode.items()}
         for call in self.traced():
             if PROBE in call.path:
-                continue  # the question whether regions take links: its link leads nowhere, and is never made
-            # A refusal is told when it came, a link from its beginning on, and its end when it was over.
+                continue  # the probe for link support, whose link has no target and is never made
+            # A refusal and a link are dated at the call's entry, and an unlink at its return.
             moment = call.back if call.name == "unlink" else call.entry
             entry = {"mono": int(moment * 1e9) - offset, "pid": call.pid, "call": call.name, "path": call.path}
             more = {"symlink": "target", "write": "value"}.get(call.name)
@@ -435,7 +435,7 @@ class RealLab(Lab):
         (self.sandbox.node(REAL).log / "kernel.jsonl").write_text(text)
 
     def close(self) -> None:
-        """End everything in the guest that is ours; what stands in the kernel is the next scene's to remove."""
+        """End all our processes in the guest. The next scenario removes what is left in the kernel."""
         for tool in self._tools:
             with suppress(ProcessLookupError):
                 os.killpg(tool.process.pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""One lab for all tests on a real kernel; what their scenes cost is printed at the end."""
+"""One lab for all tests on a real kernel. The cost of each scenario is printed at the end."""
 
 from collections.abc import Generator, Iterator
 
@@ -34,7 +34,7 @@ def uml() -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None]:
-    """Skip a test whose own guests cannot be had here."""
+    """Skip a test whose own guests are not available here."""
     try:
         return (yield)
     except Unavailable as why:
@@ -42,7 +42,7 @@ def pytest_runtest_call() -> Generator[None]:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Time and memory of each scene."""
+    """Print the time and memory of each scenario."""
     if _COSTS:
         terminalreporter.section("scenes on a real kernel")
         for cost in _COSTS:

@@ -6,11 +6,11 @@
         cluster.readdress(2, "10.9.0.22")
         cluster.power_on(2)
 
-Guest n is the node nN. What a daemon, strace or corosync writes lies in a directory that the host shares with the
-guest, so to look at it costs the guest nothing, and it can be read after the guest's death.
+Guest n is the node nN. The output of daemons, strace and corosync is in a directory that the host shares, so reading it
+costs the guest nothing, and works after the guest has died.
 
-The fence device is the host: a node's command asks it for another node, it kills that guest, sees that the
-process is gone, and only then says so.
+The fence device is the host. On a node's request it kills the other guest, and confirms only after that process is
+gone.
 """
 
 import json
@@ -36,9 +36,9 @@ NAME: Final = "demo"
 O2CB: Final = "o2cb_controld"
 OCFS2: Final = "ocfs2_controld"
 DEADLINE: Final = 300.0
-"""Seconds after which something is taken for never."""
+"""Seconds after which a wait fails."""
 TOKEN: Final = 6000
-"""Milliseconds: a guest on a busy host may get no processor for seconds. A death is seen some 13 s after it."""
+"""In milliseconds. A guest on a busy host may get no processor for seconds. A failure is detected after about 13 s."""
 TREE: Final = "/sys/kernel/config/cluster"
 _STEP: Final = 0.05
 _MOST_NODES: Final = 32
@@ -55,7 +55,7 @@ cat "$ask.off"
 
 @dataclass(frozen=True, slots=True)
 class Driver:
-    """How the daemons tell the kernel.
+    """A kernel driver of the daemons, and what it needs.
 
     Attributes:
         name: of the driver, in the configuration.
@@ -90,7 +90,7 @@ class Cluster:
         driver: of all nodes.
         members: corosync's nodelist, by number; a node may be in it that is no guest yet.
         guests: those that are on.
-        fenced: what the fence device has done: node, and what it said.
+        fenced: the fence device's actions, each as a node and a reply.
     """
 
     def __init__(self, lab: VmLab, driver: Driver, scenes: ExitStack, title: str) -> None:
@@ -115,7 +115,7 @@ class Cluster:
             lab: where the guests come from.
             numbers: of the nodes.
             driver: of all.
-            title: of the scene, under which its costs are told.
+            title: of the scenario, under which its costs are reported.
         """
         numbers = tuple(numbers)
         with ExitStack() as scenes:
@@ -136,7 +136,7 @@ class Cluster:
             for number, guest in cluster.guests.items():
                 if not guest.machine.lives():
                     continue
-                # What is left is nobody's now, and a node's address may be another one.
+                # Remove what the last test has left, including a changed address.
                 guest.sweep()
                 guest.run("ip addr flush dev eth0; rm -rf /run/ocfs2").worked()
                 if cluster.members.get(number) != cls.member(number):
@@ -164,7 +164,7 @@ class Cluster:
                 self.event(number, daemon, "ready")
 
     def power_off(self, number: int) -> None:
-        """Cut its power, and let it be: nothing in the guest hears of it before."""
+        """Cut its power without any warning to the guest."""
         self.guests[number].power_off()
 
     def _end(self, number: int) -> None:
@@ -174,7 +174,7 @@ class Cluster:
         self.lab.end(number)
 
     def forget(self, number: int) -> None:
-        """A node whose QEMU is dead: the next `power_on` has a new one. Its files are gone then."""
+        """Discard a node whose QEMU has died, with its files. The next `power_on` creates a new one."""
         assert not self.guests[number].machine.lives()
         self._end(number)
 
@@ -238,10 +238,10 @@ class Cluster:
         self.drop(number)
         self.reload(dict(sorted({**self.members, number: member}.items())))
 
-    # What is seen.
+    # Observations.
 
     def ring(self, number: int) -> list[int]:
-        """The members that a node's corosync has told of last. After a reload its log may lack some (said.py)."""
+        """The members that a node's corosync has logged last. After a reload its log may be incomplete (said.py)."""
         log = self.guests[number].out / "log" / "corosync.log"
         if number in self._reloaded:
             ring = answered(self.guests[number].run("corosync-quorumtool -s").out) or Ring()
@@ -278,7 +278,7 @@ class Cluster:
         return self.until(what, lambda: self.lines(node, daemon, event, **fields))[0]
 
     def traced(self, number: int) -> list[trace.Call]:
-        """All calls of a node's daemons in its kernel's tree, by strace's word."""
+        """All calls of a node's daemons in its kernel's tree, according to strace."""
         found = []
         for file in self.guests[number].out.glob("strace.*"):
             calls = trace.read(file.read_text(errors="surrogateescape"))
@@ -293,10 +293,10 @@ class Cluster:
         return [f"{call.name} {call.path.removeprefix(NAME + '/')}" for call in calls if call.path in below]
 
     def until(self, what: str, found: Callable[[], T], deadline: float = DEADLINE) -> T:
-        """Wait for something true.
+        """Poll until the result is true, and return it.
 
         Raises:
-            AssertionError: it does not come.
+            AssertionError: the deadline has passed.
         """
         end = time.monotonic() + deadline
         while not (it := found()):
@@ -314,7 +314,7 @@ class Cluster:
         return self.guests[number].run(command, seconds=seconds)
 
     def tell(self) -> None:
-        """Print the ends of what was written."""
+        """Print the ends of the logs."""
         for number, guest in self.guests.items():
             for file in sorted(guest.out.rglob("*")):
                 if file.suffix in (".jsonl", ".log", ".said") or file.name.startswith("strace."):
@@ -326,7 +326,7 @@ class Cluster:
     def _serve(self) -> None:
         while not self._ends.wait(_STEP):
             for guest in list(self.guests.values()):
-                # A guest that is ended meanwhile takes its questions with it.
+                # A guest that is ended meanwhile takes its requests with it.
                 with suppress(FileNotFoundError):
                     for ask in (guest.out / "fence").glob("*.ask"):
                         self._fence(ask)

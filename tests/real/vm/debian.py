@@ -1,7 +1,7 @@
 """Disks for whole machines, made once and kept in the cache: a small Debian, and our programs for it.
 
-The programs are installed by the words of docs/install.md, in that Debian. Only the packages come from elsewhere:
-they are fetched here, for the Python that is there.
+The programs are installed in that Debian with the commands of docs/install.md. Only the packages come from outside:
+they are fetched here, for the Python there.
 """
 
 import functools
@@ -24,14 +24,14 @@ PACKAGES: Final = (
     *("systemd-sysv", "udev", "dbus", "libpam-systemd", "kmod", "procps", "ifupdown", "iproute2"),
     *("corosync", "dlm-controld", "ocfs2-tools", "python3-venv"),
 )
-"""As a server has them that an operator logs in to, with what docs/install.md installs, and a user stack's DLM."""
+"""The packages of a typical server, those that docs/install.md installs, and a user stack's DLM."""
 NO_SUCH_HARDWARE: Final = frozenset(
     {"gpu", "media", "infiniband", "iio", "staging", "usb", "hwmon", "platform", "hid", "ethernet", "wireless"}
 )
 """Directories of drivers that are left out, and with them half of the disk."""
 PROGRAMS: Final = "/opt/ocfs2-controld"
 WHEELS: Final = "/opt/wheels"
-"""Where our own package lies, to be installed again."""
+"""Where our own package is kept, for reinstalling it."""
 DAY: Final = 86400.0
 
 _INSTALL: Final = """
@@ -145,7 +145,7 @@ def _sources() -> Iterator[Path]:
 
 
 def _forget(present: Path) -> None:
-    """Remove the programs of other days: each change of the code makes new ones."""
+    """Remove old builds of the programs, because each change of the code makes a new one."""
     for place in cache.root().glob("programs-*"):
         if place != present and time.time() - place.stat().st_mtime > DAY:
             shutil.rmtree(place, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""The race on a stock kernel, in one screen: a node's death without an order between two listeners, and with ours."""
+"""The race on a stock kernel, in one screen: a node failure without an order between two listeners, and with ours."""
 
 import re
 from collections.abc import Iterator
@@ -23,16 +23,16 @@ _CALLS: Final = {
 
 
 def show(paper: Paper) -> None:
-    """Play it.
+    """Run the demo.
 
     Raises:
-        AssertionError: something went otherwise than it is told.
+        AssertionError: the run differs from its description.
     """
     paper.text("Two guests boot in QEMU, with Debian's own kernel, corosync and ocfs2-tools, and one shared disk.")
     with stock(Rig(traced=True)) as cluster:
         paper.text(f"n1 and n2 run Linux {cluster.run(1, 'uname -r').worked().strip()}, and mount the volume vol0.")
         _without_order(paper, cluster)
-        # That kernel is ruined on purpose, and is not judged.
+        # That kernel is damaged on purpose, and is not checked.
         while cluster.lives:
             cluster.lives.pop().close()
         cluster.format(0, cluster.rig.label)

@@ -1,4 +1,4 @@
-"""Whether a node's entry in fs/dlm ever went under a lockspace that had it, by the word of strace alone.
+"""Checks, from strace's output alone, whether a node's entry in fs/dlm was ever removed under a lockspace with it.
 
 Each call counts at its worse moment. A lockspace runs from the entry of `control`=1 to the return of `control`=0, with
 the nodes that were linked at its start: the kernel reads the links then, and never again.
@@ -17,7 +17,7 @@ CLUSTER: Final = "config/dlm/cluster/"
 
 
 def calls_of(out: Path) -> list[Call]:
-    """What all daemons of one life have done in its kernel, by entry."""
+    """The kernel calls of all daemons of one boot, by time of entry."""
     texts = [file.read_text(errors="surrogateescape") for file in out.glob("strace.*")]
     return sorted((call for text in texts for call in trace.read(text, TREE)), key=lambda call: call.entry)
 

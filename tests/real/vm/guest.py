@@ -2,7 +2,7 @@
 
     with Guest(Hardware("n1"), directory) as guest:
         guest.run("modprobe ocfs2").worked()
-        with guest.scene("links"):          fails if the kernel complains meanwhile; then nothing is left running
+        with guest.scene("links"):          fails on a kernel warning; kills what is left running
             guest.python("tests.real.vm.measure", "links").worked()
 
 A guest takes several commands at once, from several threads. It dies with the thread that made it.
@@ -29,11 +29,11 @@ from tests.real.vm.qemu import QemuMachine
 from tests.real.vm.uml import UmlMachine
 
 BOOT_SECONDS: Final = 300.0
-"""After so long a guest that does not answer counts as hung. It takes 5 s on an idle host."""
+"""Seconds after which a guest that does not answer counts as hung. A boot takes 5 s on an idle host."""
 SECONDS: Final = 120.0
-"""What a command may take unless it is said."""
+"""The default time-out of a command."""
 TOLD_MESSAGES: Final = 40
-"""Of the kernel, in a scene that has failed."""
+"""The number of kernel messages that are printed for a failed scenario."""
 SPARE: Final = 120.0
 """How much longer than the command's own time we wait for the guest's answer."""
 COMPLAINTS: Final = re.compile(
@@ -42,11 +42,11 @@ COMPLAINTS: Final = re.compile(
     r"unregister_netdevice: wait"
 )
 HARMLESS: Final = re.compile(r"WARNING: .* at fs/dlm/requestqueue\.c:\d+ dlm_add_requestqueue")
-"""Linux 6.1 says so once, when a message comes for a stopped lockspace: a false alarm of its check of memcpy."""
+"""Linux 6.1 warns once when a message arrives for a stopped lockspace: a false alarm of its memcpy check."""
 
 
 def complaints(messages: Sequence[str]) -> list[str]:
-    """Those of a kernel's messages which say that something in it is wrong."""
+    """The kernel messages that indicate a fault."""
     found, excused = [], False
     for line in messages:
         if HARMLESS.search(line):
@@ -59,21 +59,21 @@ def complaints(messages: Sequence[str]) -> list[str]:
 
 
 class GuestDied(AssertionError):
-    """A guest is gone, or answers no more."""
+    """A guest has died, or no longer answers."""
 
 
 class KernelComplained(AssertionError):
-    """The guest's kernel says that something in it is wrong."""
+    """The guest's kernel has logged a fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """What came of a command.
+    """The result of a command.
 
     Attributes:
-        command: it.
-        code: exit code; below zero for a signal; None when its time was over.
-        out: stdout and stderr, as they came.
+        command: the command line.
+        code: its exit code; negative for a signal; None after a time-out.
+        out: stdout and stderr, interleaved.
         seconds: how long it took in the guest.
     """
 
@@ -94,7 +94,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What a scene took.
+    """The cost of a scenario.
 
     Attributes:
         scene: its name, and the guest's.
@@ -131,8 +131,8 @@ class Guest:
 
     Args:
         hardware: what it is made of.
-        within: a directory for what it writes. Whoever made that removes it.
-        boot: what it comes up with; None for the root file system of this machine.
+        within: a directory for its files, which the caller removes.
+        boot: what it boots; None for the root file system of this machine.
     """
 
     def __init__(self, hardware: Hardware, within: Path, boot: Boot | None = None) -> None:
@@ -175,10 +175,10 @@ class Guest:
         return self._home
 
     def ready(self) -> None:
-        """Wait until it takes commands.
+        """Wait until it accepts commands.
 
         Raises:
-            GuestDied: it does not get so far.
+            GuestDied: it does not get that far.
         """
         self._answer(self._ready, "boot", BOOT_SECONDS)
 
@@ -231,7 +231,7 @@ class Guest:
         return Done(shown, answer["code"], answer.get("out", ""), answer.get("seconds", 0.0))
 
     def sweep(self) -> None:
-        """Kill all that scenes have left running.
+        """Kill everything that scenarios have left running.
 
         Raises:
             GuestDied: the guest did not answer.
@@ -242,10 +242,10 @@ class Guest:
 
     @contextmanager
     def scene(self, name: str) -> Iterator[None]:
-        """Within, the kernel must not complain; at the end nothing runs any more. Costs are noted.
+        """A scenario: the kernel must log no fault, and nothing is left running afterwards. Its cost is recorded.
 
         Raises:
-            KernelComplained: it has.
+            KernelComplained: the kernel has logged a fault.
         """
         begin, (computed, _) = time.monotonic(), self.machine.usage()
         self._judged = len(self.kernel)
@@ -267,7 +267,7 @@ class Guest:
         self.judge()
 
     def judge(self) -> None:
-        """See whether the kernel has complained since the scene began.
+        """Check whether the kernel has logged a fault since the scenario began.
 
         Raises:
             KernelComplained: it has.
@@ -277,15 +277,15 @@ class Guest:
             raise KernelComplained("\n".join([f"{self.name}: {bad[0]}", *new[-200:]]))
 
     def messages(self, pattern: str = "") -> list[str]:
-        """What the kernel has said in this scene so far, without the levels; of it, what matches."""
+        """The kernel's messages in this scenario so far that match the pattern, without their levels."""
         self._ask(SPARE, op="run", argv=["/bin/true"], seconds=SPARE, input="", env={}, cwd="/")
         lines = [line.partition(",")[2] for line in self.kernel[self._judged :]]
         return [line for line in lines if re.search(pattern, line)]
 
-    # The end.
+    # Teardown.
 
     def power_off(self) -> None:
-        """Cut its power: nothing in the guest hears of it before."""
+        """Cut its power without any warning to the guest."""
         self.machine.kill()
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Finds writes beyond or after the life of the kernel's 32-byte objects, such as the value blocks of the DLM."""
+"""Detects overflows and uses after free of the kernel's 32-byte objects, such as the DLM's value blocks."""
 
 from tests.real.vm.guest import complaints
 from tests.real.vm.stock import StockCluster

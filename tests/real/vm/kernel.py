@@ -45,7 +45,7 @@ class Kernel:
     """An unpacked kernel package.
 
     Attributes:
-        package: it.
+        package: the Debian package.
         release: what `uname -r` says in a guest.
         root: where it is unpacked.
     """
@@ -71,7 +71,7 @@ def fetch(suite: str = "") -> Kernel:
     """The present kernel of this machine's Debian, or of another release, from the cache or from the mirror.
 
     Raises:
-        Unavailable: it cannot be had.
+        Unavailable: it cannot be fetched.
     """
     meta = cache.candidate(META, suite)
     names = [name for name in meta.depends if re.fullmatch(r"linux-image-[0-9].*", name)]

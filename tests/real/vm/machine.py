@@ -36,7 +36,7 @@ class Hardware:
         disks: images, shared with other guests: /dev/vda and so on.
         network: None for no network card.
         suite: the release of Debian whose kernel it boots, such as "trixie"; "" for this machine's.
-        kernel_options: further words for the kernel's command line.
+        kernel_options: further arguments for the kernel's command line.
         kind: what runs it.
         saved: QEMU: a guest with the same devices, as whose copy it begins (warm.py); None to boot.
         devices: QEMU: further arguments.
@@ -62,7 +62,7 @@ class Hardware:
 
 @dataclass(frozen=True, slots=True)
 class Boot:
-    """What a QEMU machine comes up with.
+    """What a QEMU machine boots.
 
     Attributes:
         initrd: its first files.
@@ -134,7 +134,7 @@ class Machine(ABC):
 
     @abstractmethod
     def resume(self) -> None:
-        """Let it go on."""
+        """Resume it."""
 
     @abstractmethod
     def usage(self) -> tuple[float, float]:

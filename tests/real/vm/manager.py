@@ -1,8 +1,8 @@
-"""In a guest: as much of a service manager as our daemons use, and our tools without the time that their imports take.
+"""In a guest: a minimal service manager for our daemons, which also runs our tools without their import time.
 
-It has imported all of our programs, and forks for each. The guest's command `ours` (ours.sh) speaks to it:
+It has imported all our programs, and forks for each. The guest's command `ours` (ours.sh) is its client:
 
-    ours start DAEMON [traced [OPTION...]]   with NOTIFY_SOCKET and what it has parked; under strace, with more options
+    ours start DAEMON [traced [OPTION...]]   with NOTIFY_SOCKET and its stored descriptors; optionally under strace
     ours replace DAEMON                      the same from its files, in a new interpreter, as after an update
     ours replace DAEMON from DIRECTORY       the same from other files, such as those of an earlier release
     ours stop DAEMON SIGNAL                  answers once it has ended
@@ -10,7 +10,7 @@ It has imported all of our programs, and forks for each. The guest's command `ou
     ours parked DAEMON                       their names
     ours mount.ocfs2|umount.ocfs2|ocfs2_hb_ctl ARGUMENT...
 
-No daemon is started again by itself. /out/DAEMON.ready stands from its READY=1 to its end.
+No daemon is restarted automatically. /out/DAEMON.ready exists from its READY=1 until it exits.
 """
 
 import ctypes
@@ -70,7 +70,7 @@ def _fork(run: Callable[[], object], output: int, handed: Sequence[int] = ()) ->
         os.closerange(last, os.sysconf("SC_OPEN_MAX"))
         end_with(run)
     finally:
-        os._exit(70)  # a child never goes on in its parent's code
+        os._exit(70)  # a child must never continue in its parent's code
 
 
 def _program(*argv: str) -> object:
@@ -84,7 +84,7 @@ def _answer(asker: socket.socket, code: int = 0, text: str = "") -> None:
 
 
 class Unit:
-    """A daemon, and what it has parked."""
+    """A daemon, and its stored descriptors."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -120,7 +120,7 @@ class Unit:
             subprocess.Popen(("strace", *trace.OPTIONS, "-b", "execve", *strace, "-o", output, "-p", str(self.pid)))
 
     def hear(self) -> None:
-        """Take in all that it has said."""
+        """Process its pending notifications."""
         with suppress(BlockingIOError):
             while True:
                 text, descriptors, _, _ = socket.recv_fds(self.socket, 1 << 16, 253)
@@ -142,7 +142,7 @@ class Unit:
         return any(ctypes.CDLL(None).syscall(_KCMP, pid, pid, 0, descriptor, kept) == 0 for _, kept in self.parked)
 
     def drop(self, name: str | None = None) -> None:
-        """Close what is parked under this name, or all."""
+        """Close the stored descriptors of this name, or all."""
         for entry in [entry for entry in self.parked if name in (None, entry[0])]:
             self.parked.remove(entry)
             os.close(entry[1])
@@ -167,7 +167,7 @@ class ServiceKeeper:
         self._readers |= {unit.socket.fileno(): unit.hear for unit in self._units.values()}
 
     def serve(self) -> None:
-        """For as long as the guest lives."""
+        """Serve for as long as the guest runs."""
         (SHARE / "manager.ready").touch()
         while True:
             self._readers[select.select(list(self._readers), [], [])[0][-1]]()

@@ -45,7 +45,7 @@ class Switch:
 
     @property
     def enter(self) -> tuple[str, ...]:
-        """The words before a command that is to run in the namespace."""
+        """The command prefix for running in the namespace."""
         return ("nsenter", f"--net=/proc/{os.getpid()}/fd/{self._namespace}")
 
     def port(self, number: int, card: int) -> str:
@@ -58,7 +58,7 @@ class Switch:
         return name
 
     def move(self, numbers: Iterable[int], side: int, card: int = 0) -> None:
-        """Put a card of these guests on one side of its network. Packets to another side are lost without a word."""
+        """Put a card of these guests on one side of its network. Packets to another side are silently dropped."""
         with self._lock:
             self._ip(*(f"link set {self.port(number, card)} master {self._bridge(card, side)}" for number in numbers))
 

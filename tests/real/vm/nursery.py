@@ -1,8 +1,8 @@
-"""A process in a guest that has imported what scenes need, and forks for each: an import of a daemon takes 10 s there.
+"""A fork server in a guest, with the scenarios' modules preloaded. Importing a daemon takes 10 s there.
 
-It reads one JSON line for each call (module, function, arguments, out: a file for stdout and stderr), forks, and writes
-{"pid": N}, then, once that process has ended, {"code": N}. The forked process leads a session of its own, and is no
-other than one that was started afresh: same code, same arguments, nothing open but 0, 1 and 2.
+For each call it reads one JSON line (module, function, arguments, and out, a file for stdout and stderr), forks, and
+writes {"pid": N} and later {"code": N}. The child leads its own session, and is like a freshly started process: the
+same code and arguments, and only descriptors 0, 1 and 2.
 """
 
 import importlib
@@ -61,7 +61,7 @@ def forked(
     environ: Mapping[str, str] | None = None,
     before: Callable[[], None] = lambda: None,
 ) -> int:
-    """Fork a process that runs a function and ends: with its exit code, if it gives a number; 1 for an error.
+    """Fork a process that runs a function, and exits with its result if that is a number, or with 1 on an error.
 
     Args:
         run: what it does.
@@ -81,7 +81,7 @@ def forked(
         before()
         end_with(run)
     finally:
-        os._exit(70)  # a child never goes on in its parent's code
+        os._exit(70)  # a child must never continue in its parent's code
 
 
 def _become(output: Path, environ: Mapping[str, str] | None) -> None:
@@ -103,7 +103,7 @@ def _become(output: Path, environ: Mapping[str, str] | None) -> None:
 
 
 def end_with(run: Callable[[], object]) -> NoReturn:
-    """Run a function, and end this process with what it gives."""
+    """Run a function, and exit with its result."""
     try:
         said = run()
         code = said if isinstance(said, int) else 0

@@ -93,7 +93,7 @@ def debians(suite: str, *names: str) -> dict[str, bytes]:
 
 
 def files(suite: str) -> dict[str, str | bytes]:
-    """What the operator has at hand."""
+    """The files that the operator starts with."""
     package = built(suite)
     return {
         f"/root/{package.name}": package.read_bytes(),
@@ -118,7 +118,7 @@ def both(pair: Iterable[System], do: Callable[[System], T]) -> list[T]:
 
 
 def types(machine: System, block: str, where: str = ".") -> str:
-    """Type a block of the manual."""
+    """Run a block of commands from the manual."""
     lines = [re.sub(r"install dlm-controld$", "install ./dlm-controld.deb", line) for line in typed(block)]
     lines = [line.removesuffix(" fence-agents sg3-utils") for line in lines]
     lines = [f"{line} --yes" if "setup volume" in line else line for line in lines]

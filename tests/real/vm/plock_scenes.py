@@ -1,4 +1,4 @@
-"""POSIX locks of real processes on two guests that have a volume mounted. Each scene leaves them so."""
+"""POSIX locks of real processes on two guests with a mounted volume. Each scenario leaves it mounted."""
 
 import re
 import shutil
@@ -44,7 +44,7 @@ def new_file() -> str:
 
 
 class Locker:
-    """A process of a guest that has a file open. locker.c tells its orders."""
+    """A process in a guest that has a file open. locker.c describes its commands."""
 
     def __init__(self, c: StockCluster, node: int, file: str) -> None:
         name = f"locker{next(_NAMES)}"
@@ -69,7 +69,7 @@ class Locker:
         return self.answer()
 
     def waits(self, order: str) -> None:
-        """Give an order, and wait until the process sleeps in it."""
+        """Send a command, and wait until the process sleeps in it."""
         self.tell(order, f"until grep -q dlm_posix /proc/{self.pid}/stack; do sleep 0.05; done")
 
     def kill(self) -> None:
@@ -208,7 +208,7 @@ def kills(c: StockCluster) -> None:
     seen, hit = Counter(), []
     for at, (name, _) in enumerate(calls[: answered + 2]):
         seen[name] += 1
-        # Without KVM a look at the clock is a system call. It changes nothing: to die there is to die at the next.
+        # Without KVM, reading the clock is a system call. It changes nothing, so a kill there equals one at the next.
         if at >= device[0] and (name != "clock_gettime" or at > answered):
             killed = "killed by" in attempt(f"--inject={name}:signal=KILL:when={seen[name]}")
             print(f"{name} {seen[name]}: {'killed' if killed else 'did not come again'}", flush=True)
@@ -218,7 +218,7 @@ def kills(c: StockCluster) -> None:
 
 
 def _database(c: StockCluster, rows: int) -> list[str]:
-    """What two writers say at their end, and then a reader: errors, different rows, the check's word."""
+    """The final output of two writers, and then of a reader: errors, distinct rows, and the integrity check."""
     file = new_file()
 
     def write(node: int, rows: int) -> str:

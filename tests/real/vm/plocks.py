@@ -2,8 +2,8 @@
 
     python -m tests.real.vm.plocks [--suite trixie] STEP...
 
-The steps are done in their order on two guests. `theirs` and `ours` say whose daemons serve from then on; `speed` and
-`growth` measure, and medians are printed at the end; the others are scenes of plock_scenes.py, `death` last.
+The steps run in order on two guests. `theirs` and `ours` select the daemons from then on. `speed` and `growth` measure,
+and medians are printed at the end. The others are scenarios of plock_scenes.py, with `death` last.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""One QEMU process: started, seen, and always ended."""
+"""One QEMU process, which is always ended."""
 
 import json
 import os
@@ -37,10 +37,10 @@ MODULES: Final = ("virtio_console", "configfs", "virtio_blk", "virtio_net", "vir
 
 
 def refuse() -> None:
-    """See whether guests can be had on this machine.
+    """Check whether this machine can run guests.
 
     Raises:
-        Unavailable: and why.
+        Unavailable: it cannot.
     """
     require({QEMU: "qemu-system-x86", "busybox": "busybox-static", "depmod": "kmod"})
 
@@ -69,7 +69,7 @@ class QemuMachine(Machine):
     Args:
         hardware: what it is made of.
         home: an empty directory.
-        boot: what it comes up with; None for the root file system of this machine.
+        boot: what it boots; None for the root file system of this machine.
     """
 
     def __init__(self, hardware: Hardware, home: Path, boot: Boot | None = None) -> None:
@@ -130,7 +130,7 @@ class QemuMachine(Machine):
         self.process.wait()
 
     def ask(self, command: str, arguments: dict[str, object]) -> None:
-        """Have QEMU's monitor do something."""
+        """Run a command in QEMU's monitor."""
         with socket.socket(socket.AF_UNIX) as monitor, monitor.makefile() as lines:
             monitor.connect(str(self.home / "monitor.sock"))
             for request in ({"execute": "qmp_capabilities"}, {"execute": command, "arguments": arguments}):
@@ -139,11 +139,11 @@ class QemuMachine(Machine):
                 assert "return" in answer, f"{command}: {answer}\n{self.last_words()}"
 
     def count_writes(self) -> None:
-        """From now on QEMU tells of each write to a disk."""
+        """Make QEMU trace every write to a disk from now on."""
         self.ask("trace-event-set-state", {"name": _WRITE, "enable": True})
 
     def writes(self) -> int:
-        """How many it has told of."""
+        """The number of traced writes."""
         return (self.home / "qemu").read_text(errors="replace").count(_WRITE)
 
     def usage(self) -> tuple[float, float]:
@@ -151,7 +151,7 @@ class QemuMachine(Machine):
         return times.user + times.system, memory.rss / (1 << 20)
 
     def last_words(self) -> str:
-        """The end of what its console and QEMU itself have said."""
+        """The end of the output of its console and of QEMU itself."""
         said = [path.read_text(errors="replace")[-4000:] for path in (self.home / "qemu", self.serial) if path.exists()]
         return "\n".join(text for text in said if text)
 

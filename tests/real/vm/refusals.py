@@ -1,4 +1,4 @@
-"""Scenes on the stock kernel in which something cannot be had, and somebody has to say why."""
+"""Scenarios on the stock kernel in which a request is refused, and the reason must be reported."""
 
 import re
 import time
@@ -20,7 +20,7 @@ def _fails(done: Done, *words: str) -> None:
 
 
 def _bare_mount(stage: Stage, number: int, volume: int) -> str:
-    """The errno of a mount(2) for which nobody has asked admission; "" if it works."""
+    """The errno of a mount(2) without prior admission; "" if it works."""
     cluster, disk = stage.cluster, stage.cluster.disks[volume]
     command = f"strace -e trace=mount busybox mount -i -t ocfs2 -o cluster_stack={cluster.rig.label}"
     done = cluster.run(number, f"{command} {disk.device} {disk.point}")
@@ -30,7 +30,7 @@ def _bare_mount(stage: Stage, number: int, volume: int) -> str:
 
 
 def _why_refused(stage: Stage, number: int, volume: int) -> str:
-    """The sentence of the log, which status has to show too."""
+    """The reason in the log, which status must show too."""
     cluster = stage.cluster
 
     def causes() -> list[str]:
@@ -68,14 +68,14 @@ def no_slot(stage: Stage) -> None:
 
 
 def other_label(stage: Stage) -> None:
-    """Volume 1 has the label that volume 0 has not."""
+    """Volume 1 has another cluster stack than volume 0."""
     cluster = stage.cluster
     cluster.format(1, "cman" if cluster.rig.label == "pcmk" else "pcmk")
     _fails(cluster.mount(2, 1, ours=True), "one stack at a time")
 
 
 def refused_mounts(stage: Stage) -> None:
-    """Three nodes, three volumes, manual fencing: a member that does not answer, no quorum, a fence that is owed."""
+    """Three nodes, three volumes, manual fencing: an unresponsive member, no quorum, a pending fence."""
     cluster = stage.cluster
     cluster.mount(3, 2).worked()
     cluster.mount(2, 1).worked()
@@ -109,7 +109,7 @@ def refused_mounts(stage: Stage) -> None:
 
 
 def cut_links(stage: Stage) -> None:
-    """Of two links of corosync the kernels use the first. Without the other writers go on; else status says why not."""
+    """The kernels use the first of two corosync links. Writers survive losing the second; status names the first."""
     cluster = stage.cluster
     log = cluster.guests[1].out / "log" / "corosync.log"
 

@@ -1,4 +1,4 @@
-"""Scenes of a cluster on the stock kernel. Each begins and ends with volume 0 mounted on all nodes that are on."""
+"""Scenarios of a cluster on the stock kernel. Each begins and ends with volume 0 mounted on all running nodes."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -25,7 +25,7 @@ class Stage:
 
     @contextmanager
     def load(self) -> Iterator[None]:
-        """Within, all nodes write. After it those that are on go on, and no fsynced file is missing."""
+        """All nodes write during the block. Afterwards the running ones continue, and no fsynced file is missing."""
         self.writers.begin()
         yield
         self.writers.go_on()
@@ -34,7 +34,7 @@ class Stage:
 
     @contextmanager
     def death(self, victim: int) -> Iterator[None]:
-        """What is done within, under load, is the end of this node and of no other. Its journal is replayed."""
+        """The block, which runs under load, must end this node and no other. Its journal must be replayed."""
         cluster = self.cluster
         before, stay = cluster.replays(victim), self.others(victim)
         with self.load():
@@ -43,15 +43,15 @@ class Stage:
             assert cluster.on == stay
 
     def others(self, number: int) -> list[int]:
-        """The nodes that are on, but this one."""
+        """The running nodes other than this one."""
         return [each for each in self.cluster.on if each != number]
 
     def did(self, number: int, verb: str) -> int:
-        """How many such calls a node's daemons have made, by strace's word."""
+        """How many such calls a node's daemons have made, according to strace."""
         return sum(call.worked and meaning(call)[0] == verb for call in calls_of(self.cluster.guests[number].out))
 
     def recoveries(self) -> int:
-        """How often the kernels that are on have started a lockspace, by their own word."""
+        """How often the running kernels have started a lockspace, according to their logs."""
         return sum(len(self.cluster.guests[number].messages(r"dlm_recover \d+$")) for number in self.cluster.on)
 
     def stopped(self, *numbers: int) -> None:
@@ -61,11 +61,11 @@ class Stage:
             self.cluster.run(number, f'until read -r it <{status} && [ "$it" = 0 ]; do sleep 0.5; done').worked()
 
     def status(self, number: int) -> str:
-        """What a node's operator is shown, in one line."""
+        """A node's status, on one line."""
         return " ".join(self.cluster.run(number, "ours ocfs2_hb_ctl -I").out.split())
 
     def finish(self) -> str:
-        """Check all files once more, unmount, fsck and audit; what was seen."""
+        """Check all files once more, unmount, run fsck and the audit, and return a summary."""
         cluster = self.cluster
         # Alone, a node reads without asking anybody for a lock.
         cluster.each(lambda number: cluster.umount(number).worked(), cluster.on[:-1])
@@ -79,7 +79,7 @@ class Stage:
         found = [audit(calls_of(life.out)) for life in cluster.lives]
         breaches = [breach for each in found for breach in each.breaches]
         assert not breaches, breaches
-        assert all(each.links for each in found), "strace has seen nothing of a life"
+        assert all(each.links for each in found), "strace has recorded nothing for one boot"
         return f"{said}; strace: {sum(each.removals for each in found)} rmdir of comms/N, none under a lockspace with N"
 
 
@@ -93,14 +93,14 @@ def staged(rig: Rig) -> Iterator[Stage]:
         print(stage.finish())
 
 
-# A node's end.
+# Node failures.
 
 
 def pause(stage: Stage, victim: int) -> None:
-    """It is paused, an operator says that it is off, and the others recover it. Resumed, it resets and writes nothing.
+    """Pause a node, acknowledge it as off, and let the others recover. On resume it must reset without writing.
 
-    It has nothing unwritten, and then wants a file that another node had locked. What a resumed kernel writes under
-    locks that it believes its own, no daemon can hold back.
+    It has no dirty data, and then needs a file that another node had locked. No daemon can hold back what a resumed
+    kernel writes under locks that it believes it still has.
     """
     cluster, stay, disk = stage.cluster, stage.others(victim), stage.cluster.disks[0]
     machine, before = cluster.guests[victim].machine, cluster.replays(victim)
@@ -111,7 +111,7 @@ def pause(stage: Stage, victim: int) -> None:
         victim, f"for each in 1 2 3; do sync -f {disk.point}; blockdev --flushbufs {disk.device}; sleep 2; done"
     ).worked()
     machine.pause()
-    guest = cluster.guests.pop(victim)  # nobody shall wait for an answer of it
+    guest = cluster.guests.pop(victim)  # nothing may wait for its answer
     stage.stopped(*stay)
     acknowledge(stage, stay[0], victim)
     cluster.replayed(victim, before + 1)
@@ -128,12 +128,12 @@ def pause(stage: Stage, victim: int) -> None:
 
 
 def acknowledge(stage: Stage, number: int, victim: int) -> None:
-    """An operator says on a node that another one is off, as soon as that is asked for."""
+    """Acknowledge on a node that another one is off, as soon as that is requested."""
     command = f"until ours ocfs2_hb_ctl --fenced n{victim} --yes-i-am-sure; do sleep 1; done"
     stage.cluster.run(number, command).worked()
 
 
-# Nobody dies.
+# Scenarios without a node failure.
 
 
 def cut_that_heals(stage: Stage, one: int) -> None:
@@ -200,13 +200,13 @@ def restarts(stage: Stage, number: int, *hows: str) -> None:
 
 
 def remount_after_a_restart(stage: Stage, restarted: int, other: int) -> None:
-    """A's new o2cb_controld makes B's entry anew once B has left. B's kernel, which lives on, must not mind."""
+    """A's new o2cb_controld recreates B's entry once B has left. B's running kernel must tolerate that."""
     cluster = stage.cluster
     cluster.stop(restarted, O2CB)
     cluster.start(restarted, O2CB)
     done = cluster.umount(other)
     done.worked()
-    assert done.seconds < 150, "its kernel has waited three minutes for a goodbye"
+    assert done.seconds < 150, "its kernel has waited three minutes for the connection to close"
     cluster.mount(other).worked()
     with stage.load():
         pass

@@ -25,7 +25,7 @@ _UNTRACED: Final = "TracerPid:\t0\n"
 
 
 def begin(daemon: str) -> None:
-    """Start a daemon; strace has it from its first call on. Log and trace are in the shared directory.
+    """Start a daemon under strace from its first call. Its log and trace are in the shared directory.
 
     Args:
         daemon: o2cb_controld or ocfs2_controld.

@@ -5,12 +5,13 @@
         cluster.run(1, "date >/mnt/0/x").worked()
         cluster.power_off(3)
         cluster.replayed(3)
-        cluster.power_on(3)                       a new life; from the thread that made the cluster
+        cluster.power_on(3)                       a new boot; from the thread that made the cluster
         cluster.umount_all()
         cluster.fsck()
 
-In a guest `mount` and `ocfs2_hb_ctl` are Debian's; ours are `ours mount.ocfs2` and so on (manager.py). A complaint of
-any kernel fails the scene. After a failure, or with OCFS2_LAB_KEEP=1, the logs of all lives are kept; it says where.
+In a guest `mount` and `ocfs2_hb_ctl` are Debian's; ours are `ours mount.ocfs2` and so on (manager.py). A fault logged
+by any kernel fails the scenario. After a failure, or with OCFS2_LAB_KEEP=1, the logs of all boots are kept, and their
+path is printed.
 """
 
 import os
@@ -63,11 +64,11 @@ class Rig:
         volumes: how many, each on a disk of its own; with `blank` at most 22.
         blank: empty disks after those.
         megabytes: of each disk.
-        label: of the volumes: "pcmk" or "cman".
+        label: the volumes' cluster stack: "pcmk" or "cman".
         slots: journals of each volume.
         kind: of the guests.
         suite: the release of Debian whose kernel the guests boot; "" for this machine's, "trixie" for 6.12, or NEWEST.
-        kernel_options: further words for that kernel's command line.
+        kernel_options: further arguments for that kernel's command line.
         control: who drives fs/dlm: "ours", "dlm_controld", or "nobody".
         parks: whether the service manager keeps descriptors.
         traced: whether our daemons run under strace, which slows them.
@@ -134,8 +135,8 @@ class StockCluster(Cluster):
     Attributes:
         rig: what it is made of. A change holds for what is started after it.
         disks: the volumes, then the blank disks.
-        lives: all guests that there were, the dead ones too.
-        fences: set while the fence device acts; else whoever asks it waits.
+        lives: all guests so far, including dead ones.
+        fences: set while the fence device works; otherwise requests to it wait.
     """
 
     def __init__(self, lab: VmLab, rig: Rig) -> None:
@@ -278,7 +279,7 @@ class StockCluster(Cluster):
         self.run(number, f"printf %s {shlex.quote(text)} >{path}").worked()
 
     def begin(self, number: int, command: str, name: str) -> Path:
-        """Start a program that goes on by itself; the host's file with its output."""
+        """Start a program in the background, and return the host's file with its output."""
         self.run(number, f"setsid {command} >>/out/{name}.said 2>&1 </dev/null &").worked()
         return self.guests[number].out / f"{name}.said"
 
@@ -314,7 +315,7 @@ class StockCluster(Cluster):
         self._put(number, "/etc/ocfs2/controld.toml", text)
 
     def start(self, number: int, daemon: str, *strace: str, anew: bool = False, wait: bool = True) -> None:
-        """Start one of ours.
+        """Start one of our daemons.
 
         Args:
             number: on this node.
@@ -335,7 +336,7 @@ class StockCluster(Cluster):
             assert ends() == before, f"{daemon} of n{number} has ended: {(out / f'{daemon}.jsonl').read_text()[-2000:]}"
 
     def ready(self, number: int, daemon: str) -> bool:
-        """Whether it has told its service manager so, and has not ended."""
+        """Whether it has reported readiness to its service manager, and has not exited."""
         return (self.guests[number].out / f"{daemon}.ready").exists()
 
     def stop(self, number: int, daemon: str, signal: str = "KILL") -> None:
@@ -343,7 +344,7 @@ class StockCluster(Cluster):
         self.run(number, f"ours stop {daemon} {signal}").worked()
 
     def hand_over(self, control: str) -> None:
-        """Let somebody else drive fs/dlm on all nodes that are on. Nothing is mounted."""
+        """Hand fs/dlm over to another daemon on all running nodes. Nothing may be mounted."""
         script = {
             "ours": f"ours stop {OCFS2} USR1; ours stop {O2CB} USR1",
             "dlm_controld": "pkill -x dlm_controld; while pgrep -x -r R,S,D dlm_controld; do sleep 0.2; done",
@@ -399,7 +400,7 @@ class StockCluster(Cluster):
         """Fail unless `fsck.ocfs2 -fn` finds nothing on a volume that nobody has mounted."""
         command = ("fsck.ocfs2", "-fn", self.disks[volume].image)
         done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-        # It ends with 0 also after it has asked whether it shall mend something.
+        # It exits with 0 even after it has offered a repair.
         clean = (
             done.returncode == 0
             and "All passes succeeded" in done.stdout
@@ -416,13 +417,13 @@ class StockCluster(Cluster):
         return sum(replayed in line for life in self.lives for line in life.kernel)
 
     def replayed(self, number: int, count: int = 1) -> None:
-        """Wait until they are so many."""
+        """Wait until that many have been replayed."""
         self.until(f"n{number}'s journal is replayed", lambda: self._ends.wait(0.5) or self.replays(number) >= count)
 
     # The network and the fence device.
 
     def cut(self, some: Iterable[int], others: Iterable[int], link: int | None = None) -> None:
-        """Lose all packets between two sides without a word, on one link or on all: they go to a card that is none."""
+        """Silently drop all packets between two sides, on one link or all: they go to an unused MAC address."""
         some, others = list(some), list(others)
 
         def lose(number: int) -> None:
@@ -438,21 +439,21 @@ class StockCluster(Cluster):
         self.each(lambda number: self.run(number, "ip neigh flush dev eth0 nud permanent").worked(), self.on)
 
     def _fence(self, ask: Path) -> None:
-        # Of two nodes that ask for each other's end, the one that is off has no say any more.
+        # If two nodes fence each other, the request of the one that is already off is ignored.
         if self.fences.is_set() and any(ask.is_relative_to(self.guests[number].out) for number in self.on):
             super()._fence(ask)
 
-    # The end.
+    # Teardown.
 
     def judge(self) -> None:
-        """Fail if the kernel of any life has complained. Of a panic only the console tells."""
+        """Fail if the kernel of any boot has logged a fault. A panic shows only on the console."""
         self.each(lambda number: self.guests[number].messages(), self.on)
         for life in self.lives:
             if bad := complaints(life.kernel) or re.findall(r"Kernel panic.*", life.machine.last_words()):
                 raise KernelComplained(f"{life.name}: {bad[0]}")
 
     def keep(self, place: Path | None = None) -> Path:
-        """Copy the logs of all lives to where they outlive the lab."""
+        """Copy the logs of all boots to a place that outlives the lab."""
         place = place or Path(tempfile.mkdtemp(prefix="stock-logs-"))
         for index, life in enumerate(self.lives):
             (life.out / "kernel").write_text("\n".join(life.kernel))
@@ -474,7 +475,7 @@ def stock(rig: Rig, make: Callable[[VmLab, Rig], StockCluster] = StockCluster) -
     """A cluster that has formed, with nothing mounted. `make` may be a subclass with other hardware.
 
     Raises:
-        Unavailable: this machine cannot have one, and why.
+        Unavailable: this machine cannot run it.
     """
     for program in ("corosync", "mkfs.ocfs2", "strace"):
         if shutil.which(program) is None:

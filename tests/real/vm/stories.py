@@ -1,4 +1,4 @@
-"""The stories of lock and queue on a real kernel: in a guest, with both daemons of n1 on its configfs.
+"""The scenarios for node locks and the queue on a real kernel: in a guest, with n1's daemons on its configfs.
 
 They are those of tests/process/stories.py, and one that needs the kernel's own pin. `play` is what a guest calls.
 """
@@ -16,13 +16,13 @@ KILLS: Final[dict[str, Daemon | None]] = {"none": None, "o2cb": O2CB, "ocfs2": O
 
 
 def refusals(lab: Lab) -> int:
-    """How often n1's kernel has refused to remove n2, by strace's word."""
+    """How often n1's kernel has refused to remove n2, according to strace."""
     removal = ("rmdir", f"{CLUSTER}/node/n2", "EBUSY")
     return sum((call.name, call.path, call.error) == removal for call in cast("RealLab", lab).traced())
 
 
 def story_10(lab: Lab, strike: Strike) -> None:
-    """Something else pins the node in the kernel: EBUSY; named; done when it goes."""
+    """Something else pins the node in the kernel: the EBUSY is reported, and the rmdir follows the release."""
     n1, vm = lab["n1"], mounted(lab, "vm", "n1", "n2")
     PIN.write_text("2")
     try:
@@ -47,7 +47,7 @@ STORIES: Final[dict[str, Story]] = stories.STORIES | {"10": story_10}
 
 
 def play(name: str, kill: str) -> None:
-    """Play a story, struck or not, and judge it by the laws and by the audit."""
+    """Run a scenario, with or without a kill, and check it with the invariants and the audit."""
     daemon = KILLS[kill]
     with RealLab.up(NODES.get(name, 2), SETTINGS) as lab:
 

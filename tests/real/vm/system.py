@@ -1,13 +1,13 @@
 """A whole machine: Debian on a disk of its own, with systemd as the first process.
 
     with System(lab) as machine:
-        machine.boot({"/etc/fstab": line})                     returns when it takes commands
+        machine.boot({"/etc/fstab": line})                     returns when it accepts commands
         machine.until("systemctl is-active srv-vm.mount")      which is before all services run
         machine.run("systemctl stop corosync").worked()
         machine.crash()                                        its power is cut
         machine.boot()                                         with the disk as it was then
-        machine.shut_down()                                    in good order
-        print(machine.console)                                 of all its lives
+        machine.shut_down()                                    cleanly
+        print(machine.console)                                 of all its boots
 
 Our programs are in /opt/ocfs2-controld, nothing of them is configured, and no service of theirs is enabled. The disk
 that all guests of the lab share has the name SHARED. Machine n is nN, with the address 10.0.0.n.
@@ -33,7 +33,7 @@ START: Final = Start(
 )
 SHARED: Final = "/dev/vdc"
 OTHERS: Final = 200
-"""So many guests of the other kind may run beside it: a machine's place on the network is behind them."""
+"""The number of other guests that may run beside it. A machine's place on the network comes after them."""
 WORDS: Final = (
     "net.ifnames=0 systemd.show_status=1 systemd.status_unit_format=name SYSTEMD_COLORS=0 norandmaps init_on_alloc=0"
 )
@@ -44,11 +44,11 @@ MASKED: Final = (
 """What takes an emulated processor's time, and nobody needs here."""
 OWN_FSTAB: Final = "LABEL=programs /opt ext4 defaults 0 0\n"
 PATIENCE: Final = 600.0
-"""Seconds after which something is taken for never: a daemon's start takes an emulated processor ten, if it is idle."""
+"""Seconds after which a wait fails. Starting a daemon takes an idle emulated processor ten."""
 _STEP: Final = 0.2
 _TOLD: Final = 6000
 _NOISE: Final = re.compile(r"(?:\n(?:\x1bM)?(?:\x1b\[K)?(?:\[[ *]+\] .*)?)+(?=\n)|\x1b\[K")
-"""What systemd says again and again while it waits, and empty lines."""
+"""The lines that systemd repeats while it waits, and empty lines."""
 _PLACE: Final = "/usr/local/lib/vm-agent.py"
 _UNIT: Final = f"""[Unit]
 Description=Agent of the lab
@@ -132,16 +132,16 @@ class System:
     # Power.
 
     def boot(self, files: Mapping[str, str | bytes] | None = None, tree: Path | None = None) -> None:
-        """Switch it on, and wait until it takes commands. Services are still being started then.
+        """Power it on, and wait until it accepts commands. Services are still starting then.
 
         Args:
             files: what is written to its disk before, by path. /etc/fstab is added to.
             tree: a directory that is laid over its root before those, with its modes and links.
 
         Raises:
-            GuestDied: it does not get so far.
+            GuestDied: it does not get that far.
         """
-        assert self._guest is None, "it is on"
+        assert self._guest is None, "it is already on"
         self._guest = self.switch_on(self._hardware, files, tree)
         self._guest.ready()
 
@@ -160,7 +160,7 @@ class System:
         return Guest(hardware, self._home, Boot(self._with(given, tree), WORDS, devices))
 
     def _first(self) -> dict[str, str]:
-        """What a new machine is given."""
+        """The files that a new machine gets."""
         address = f"10.0.0.{self._number}"
         return {
             # With one it is not a first boot, on which systemd enables every service that it finds.
@@ -204,7 +204,7 @@ class System:
         self._guest = None
 
     def shut_down(self, seconds: float = PATIENCE, how: str = "poweroff") -> str:
-        """Have systemd switch it off, and wait until it is; what its console said meanwhile.
+        """Have systemd power it off, wait for that, and return its console output meanwhile.
 
         After a "reboot" it stays off too, until it is booted.
 
@@ -224,16 +224,16 @@ class System:
         )
         return said
 
-    # What is done and seen in it.
+    # Commands and observations.
 
     @property
     def console(self) -> str:
-        """All that was written to its console, in all its lives."""
+        """Its console output of all boots."""
         said = self._guest.machine.serial.read_text(errors="replace") if self._guest is not None else ""
         return self._past + _NOISE.sub("", said.replace("\r", ""))
 
     def forget_console(self) -> None:
-        """Do not judge its earlier boots."""
+        """Exclude its earlier boots from the checks."""
         self._past = ""
 
     def run(self, command: str, seconds: float = SECONDS) -> Done:
@@ -242,10 +242,10 @@ class System:
         return self._guest.run(command, seconds=seconds)
 
     def until(self, command: str, seconds: float = PATIENCE) -> str:
-        """Repeat a command until it ends with 0; what it says then.
+        """Repeat a command until it exits with 0, and return its output.
 
         Raises:
-            AssertionError: it does not.
+            AssertionError: it never does.
         """
         end = f"end=$((SECONDS + {seconds:.0f}))"
         script = f'{end}; until said=$({command}); do [ $SECONDS -lt $end ] || exit 1; sleep 0.2; done; echo "$said"'

@@ -1,4 +1,4 @@
-"""`ocfs2_ctl check` on the stock kernel, in one boot: faults are made and named, and mounts go on."""
+"""`ocfs2_ctl check` on the stock kernel, in one boot: provoked faults are named, and mounts keep working."""
 
 import json
 import re
@@ -31,7 +31,7 @@ def relabel(stack, cluster):
     return f"yes | o2cluster --update={stack},{cluster},none /dev/vdb"
 
 
-FAULTS = (  # what makes it on n1, how it is named, and what mends it; None for the command that the check prints
+FAULTS = (  # the command that causes it on n1, its message, and the repair; None for the command that the check prints
     ("rmmod ocfs2_stack_user", "kernel: not loaded: ocfs2_stack_user", None),
     ("rm /dev/dlm-control", "devices: /dev/dlm-control is missing", None),
     ("chmod 666 /dev/dlm-monitor", "devices: every user can open", "chmod 600 /dev/dlm-monitor"),
@@ -62,7 +62,7 @@ FAULTS = (  # what makes it on n1, how it is named, and what mends it; None for 
 
 
 def wrong(cluster, number=1):
-    """What is named, each with what to do."""
+    """The failed checks, each with its remedy."""
     done = cluster.run(number, "ours ocfs2_hb_ctl --check --json")
     assert done.code in {0, 2}, done.out
     lines = [line for line in json.loads(done.out)["lines"] if line["grade"] in {"wrong", "skipped"}]
@@ -115,7 +115,7 @@ def test_faults_are_named_and_live_mounts_are_not_disturbed():
 
 
 @pytest.mark.usefixtures("vms")
-def test_a_volume_comes_over_from_the_classic_stack_with_its_files():
+def test_volume_migrates_from_the_classic_stack_with_its_files():
     with stock(Rig(nodes=1, label="o2cb", megabytes=128, slots=2)) as cluster:
 
         def run(command):

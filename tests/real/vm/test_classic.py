@@ -64,7 +64,7 @@ def test_two_guests_mount_and_a_third_node_comes_and_goes(vms: VmLab) -> None:
 
 
 @pytest.mark.long
-def test_a_volume_with_global_heartbeat_mounts_beside_nodes_of_ours(vms: VmLab, tmp_path: Path) -> None:
+def test_volume_with_global_heartbeat_mounts_with_our_node_entries(vms: VmLab, tmp_path: Path) -> None:
     with Cluster.up(vms, (1, 2), CLASSIC, "classic: global heartbeat") as cluster:
         it = Classic(cluster)
         it.make("--global-heartbeat")
@@ -75,10 +75,12 @@ def test_a_volume_with_global_heartbeat_mounts_beside_nodes_of_ours(vms: VmLab, 
             it.shorten(number)
             it.beat_globally(number)
             cluster.run(number, f"mkdir -p {POINT} && mount.ocfs2 {DEVICE} {POINT}").worked()
-        assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "cluster.conf has no nodes, and takes none away"
+        assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "an empty cluster.conf must not remove nodes"
         it.write(1, "of1", "one")
         assert it.read(2, "of1") == "one"
-        assert "region in use" in cluster.run(1, f"o2cb stop-heartbeat {NAME}").out, "it is safe under a mount"
+        assert "region in use" in cluster.run(1, f"o2cb stop-heartbeat {NAME}").out, (
+            "it should be refused under a mount"
+        )
         it.write(1, "of1b", "still")
         assert it.read(2, "of1b") == "still"
         for number in (1, 2):
@@ -86,7 +88,7 @@ def test_a_volume_with_global_heartbeat_mounts_beside_nodes_of_ours(vms: VmLab, 
             cluster.run(number, f"o2cb stop-heartbeat {NAME}").worked()
             assert not it.regions(number)
         it.check()
-        # While no cluster runs files can be copied out all the same: mount.ocfs2 says so when it refuses nocluster.
+        # Files can be copied out without a running cluster, as mount.ocfs2 advises when it refuses nocluster.
         copy = ["debugfs.ocfs2", "-R", f"rdump /. {tmp_path}", str(cluster.lab.disk)]
         subprocess.run(copy, check=True, capture_output=True)
         assert [file.read_text() for file in tmp_path.rglob("of1")] == ["one"]
@@ -107,7 +109,7 @@ umount /run/o2
 """
 
 
-def test_a_cluster_whose_name_mkfs_refuses_has_volumes_that_name_none(vms: VmLab) -> None:
+def test_cluster_whose_name_mkfs_refuses_can_use_volumes_without_a_name(vms: VmLab) -> None:
     guest = vms.guest()
     with guest.scene("classic: a cluster called san_cluster"):
         vms.load(guest, Regions.STOCK, *CLASSIC.modules)
@@ -115,7 +117,7 @@ def test_a_cluster_whose_name_mkfs_refuses_has_volumes_that_name_none(vms: VmLab
 
 
 @pytest.mark.long
-def test_a_third_guest_is_added_live_mounts_and_is_taken_out_while_it_beats(vms: VmLab) -> None:
+def test_third_guest_is_added_live_and_kept_while_it_heartbeats(vms: VmLab) -> None:
     with classic(vms, "a third guest comes, mounts, and is taken out") as it:
         cluster = it.cluster
         cluster.add(3)
@@ -174,7 +176,7 @@ def test_a_guest_dies_and_the_others_recover_it_by_themselves(vms: VmLab) -> Non
 
 
 @pytest.mark.long
-def test_the_network_is_cut_and_the_disk_heartbeat_goes_on(vms: VmLab) -> None:
+def test_network_partition_removes_no_node_while_the_disk_heartbeat_continues(vms: VmLab) -> None:
     with classic(vms, "the network is cut, the disk is not") as it:
         cluster = it.cluster
         it.write(2, "of2", "fsynced")
@@ -182,8 +184,8 @@ def test_the_network_is_cut_and_the_disk_heartbeat_goes_on(vms: VmLab) -> None:
         it.cut(1, 2)
         cluster.until("corosync is parted", lambda: cluster.ring(1) == [1] and cluster.ring(2) == [2])
         print(f"corosync was parted {time.monotonic() - begin:.1f} s after the cut; n1 sees beat: {it.beats(1)}")
-        assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "we remove nothing"
-        # The higher of two nodes is not with the lowest one, and its kernel resets it.
+        assert it.trees(1, 2) == [_nodes(1, 2)] * 2, "no node should be removed"
+        # The higher of two nodes cannot reach the lowest one, so its kernel resets it.
         with pytest.raises(GuestDied) as died:
             cluster.run(2, "while sleep 1; do :; done", seconds=600)
         print(f"n2 reset itself {time.monotonic() - begin:.1f} s after the cut", died.value, sep="\n")

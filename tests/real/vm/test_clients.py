@@ -16,7 +16,9 @@ from tests.real.vm.lab import Regions, VmLab
         (Regions.STOCK, "shown"),
     ],
 )
-def test_debians_mount_goes_up_to_mount_and_comes_back(vms: VmLab, regions: Regions, callbacks: str) -> None:
+def test_debians_mount_reaches_mount2_and_cleans_up_after_its_failure(
+    vms: VmLab, regions: Regions, callbacks: str
+) -> None:
     if shutil.which("mkfs.ocfs2") is None:
         pytest.skip("there is no mkfs.ocfs2 (Debian: ocfs2-tools)")
     guest = vms.guest()

@@ -1,6 +1,6 @@
-"""configfs as it is: the suite of the kernel port, in a guest, on the real tree.
+"""Runs the suite of the kernel port in a guest, on real configfs.
 
-What the sandbox's tree answers is checked by the same tests, so that the two answer alike, errno for errno.
+The same tests run on the sandbox's tree, so that both return the same errnos.
 """
 
 import re
@@ -14,7 +14,7 @@ SUITE = "tests/kernel"
 
 
 @pytest.mark.parametrize("regions", [Regions.STOCK, pytest.param(Regions.LINKING, marks=pytest.mark.long)])
-def test_the_suite_holds_on_real_configfs(vms: VmLab, regions: Regions) -> None:
+def test_kernel_suite_passes_on_real_configfs(vms: VmLab, regions: Regions) -> None:
     guest = vms.guest()
     with guest.scene(f"configfs, {regions.name.lower()} regions"):
         vms.load(guest, regions)

@@ -32,7 +32,9 @@ def _volume(directory: Path) -> tuple[str, str]:
 @pytest.mark.parametrize(
     ("count", "dies"), [(2, "qemu"), pytest.param(3, "qemu", marks=pytest.mark.apart), (3, "corosync")]
 )
-def test_a_guest_dies_and_is_back_with_another_address(vms: VmLab, tmp_path: Path, count: int, dies: str) -> None:
+def test_dead_guest_is_fenced_and_returns_with_another_address(
+    vms: VmLab, tmp_path: Path, count: int, dies: str
+) -> None:
     """Its QEMU is killed; or its corosync alone, and then it is the fence device that kills QEMU."""
     for program in ("corosync", "mkfs.ocfs2", "strace"):
         if shutil.which(program) is None:
@@ -71,7 +73,9 @@ def test_a_guest_dies_and_is_back_with_another_address(vms: VmLab, tmp_path: Pat
             assert cluster.done(number, link, node) == _life(link, node)
             (unlink,) = [call for call in cluster.traced(number) if call.name == "unlink" and call.path.endswith(link)]
             heard = min(line["time"] for line in cluster.lines(number, OCFS2, "life_fenced"))
-            assert datetime.fromisoformat(heard).timestamp() < unlink.entry, "no link goes before its node is off"
+            assert datetime.fromisoformat(heard).timestamp() < unlink.entry, (
+                "a link was removed before its node was off"
+            )
 
         cluster.forget(last)
         cluster.readdress(last, NEW_ADDRESS)
@@ -89,8 +93,8 @@ def test_a_guest_dies_and_is_back_with_another_address(vms: VmLab, tmp_path: Pat
             cluster.guests[number].call(station.__name__, "leave", uuid, POINT, seconds=DEADLINE).worked()
 
 
-def test_a_guests_clock_is_none_whose_speed_was_measured_at_boot(vms: VmLab) -> None:
-    """Else tokens and heartbeats of a guest that was booted on a busy host are a third of what they should be."""
+def test_emulated_guest_uses_the_hpet_as_its_clock(vms: VmLab) -> None:
+    """With a clock that was calibrated on a busy host, tokens and heartbeats would last a third of their time."""
     if accelerator() != "tcg":
         pytest.skip("with KVM the host tells the guest how fast its clock is")
     source = "/sys/devices/system/clocksource/clocksource0/current_clocksource"

@@ -1,4 +1,4 @@
-"""fs/dlm as it is: the suite of its port, in a guest. The sandbox has to pass the same tests."""
+"""Runs the suite of the fs/dlm port in a guest. The sandbox has to pass the same tests."""
 
 import re
 import sys
@@ -18,7 +18,7 @@ from tests.real.vm.machine import Kind
         pytest.param("qemu", "trixie", id="trixie", marks=pytest.mark.apart),
     ],
 )
-def test_the_suite_holds_on_the_real_dlm(kind: Kind, suite: str) -> None:
+def test_dlm_suite_passes_on_the_real_kernel(kind: Kind, suite: str) -> None:
     with VmLab.up(kind, suite) as lab, Guest(replace(lab.hardware(1), network=None), lab.home) as guest:
         guest.run("modprobe -a ocfs2 ocfs2_stack_user").worked()
         here = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp=/run/pytest", "--maxfail=3")

@@ -29,7 +29,7 @@ CALLS = {
         ("stop remove unlink start", ["F links node 2"]),
     ],
 )
-def test_orders(order: str, found: list[str]) -> None:
+def test_audit_accepts_only_the_right_order_of_calls(order: str, found: list[str]) -> None:
     text = "".join(f"7 {second}.0 {CALLS[word]}\n" for second, word in enumerate(f"link start {order}".split()))
     result = audit(trace.read(text, TREE))
     assert [breach.partition(": ")[2] for breach in result.breaches] == found

@@ -141,7 +141,7 @@ def test_a_lock_that_is_held_for_long_raises_no_alarm_but_a_stalled_disk_does(cl
     cluster.until("n1 has written", writer.read_text)
 
 
-def test_a_dead_connection_and_the_recovery_that_it_holds_up(cluster):
+def test_status_names_a_dead_connection_and_the_recovery_that_it_blocks(cluster):
     mounted(cluster)
     cluster.mount(1, 1).worked()
     # As a firewall that has lost its state: new connections pass, the existing one does not.
@@ -154,7 +154,7 @@ def test_a_dead_connection_and_the_recovery_that_it_holds_up(cluster):
     recovers(cluster)
 
 
-def test_a_node_loses_its_disk_and_then_its_power(cluster):
+def test_status_names_a_lost_disk_and_the_node_is_fenced_after_losing_power(cluster):
     mounted(cluster)
     mkfs = program("mkfs.gfs2", "gfs2-utils")
     cluster.run(1, f"{mkfs} -O -q -p lock_dlm -t {NAME}:web -j 2 -J 8 -r 32 /dev/vdc").worked()
@@ -196,7 +196,7 @@ def test_after_the_fence_status_names_the_replays_and_history_has_every_phase(cl
     health_scenes.check_history(cluster, 1)
 
 
-def test_gfs2_withdraws(cluster):
+def test_status_names_a_gfs2_withdraw(cluster):
     with ruined(cluster, 1):
         cluster.begin(1, f"sh -c 'echo 1 >/sys/fs/gfs2/{NAME}:web/withdraw'", "withdraw")
         notices(cluster, 1, "withdrawn")

@@ -74,7 +74,7 @@ def test_tunefs_writes_beyond_its_value_block_when_another_node_masters_the_lock
     assert "dlm_free_lkb" in reports
 
 
-def test_the_change_over_does_no_damage(cluster):
+def test_switching_daemons_does_no_damage(cluster):
     first = cluster.rig.control
     for control in ({"ours": "dlm_controld", "dlm_controld": "ours"}[first], first):
         cluster.hand_over(control)

@@ -1,4 +1,4 @@
-"""The lab itself: it ends, also when it is killed, and hears a kernel that complains."""
+"""The lab itself: it cleans up even when it is killed, and detects kernel faults."""
 
 import os
 import shutil
@@ -24,9 +24,9 @@ NOBODY = 65534
 def test_without_qemu_the_tests_are_skipped_and_say_what_is_missing(tmp_path: Path) -> None:
     for program in ("busybox", "depmod"):
         (tmp_path / program).symlink_to(shutil.which(program) or "/bin/true")
-    # Also where the tests are not run by root: then it is that which they say.
+    # Without root, that is the reason which is given instead.
     missing = f"there is no {QEMU} (Debian: qemu-system-x86)" if os.geteuid() == 0 else "which takes root"
-    this = f"{Path(__file__)}::{test_commands_come_back_with_code_and_output_and_end_in_time.__name__}"
+    this = f"{Path(__file__)}::{test_commands_return_code_and_output_and_time_out.__name__}"
     said = subprocess.run(
         (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", this),
         cwd=SOURCE,
@@ -80,12 +80,12 @@ def test_a_killed_lab_leaves_no_guest_and_no_file(vms: VmLab, tmp_path: Path) ->
     until("its files are gone", lambda: not any(tmp_path.iterdir()), PATIENCE)
 
 
-def test_whoever_gets_a_used_guest_finds_its_network_whole(vms):
+def test_reused_guest_gets_a_working_network(vms):
     vms.guest().run("modprobe sch_netem && tc qdisc add dev eth0 root netem loss 100%").worked()
     assert "netem" not in vms.guest().run("tc qdisc show dev eth0").worked()
 
 
-def test_commands_come_back_with_code_and_output_and_end_in_time(vms: VmLab) -> None:
+def test_commands_return_code_and_output_and_time_out(vms: VmLab) -> None:
     guest = vms.guest()
     with guest.scene("commands"):
         done = guest.run("echo out; echo err >&2; exit 3")
@@ -98,7 +98,7 @@ def test_commands_come_back_with_code_and_output_and_end_in_time(vms: VmLab) -> 
         assert guest.run("pgrep sleep").code == 1
 
 
-def test_a_kernel_that_complains_fails_the_scene(vms: VmLab) -> None:
+def test_kernel_warning_fails_the_scenario(vms: VmLab) -> None:
     guest = vms.guest()
     with pytest.raises(KernelComplained, match="WARNING: something"), guest.scene("a warning"):
         guest.run("echo '<4>WARNING: something is wrong' >/dev/kmsg").worked()

@@ -1,7 +1,7 @@
 """What the kernel does by itself when heartbeat links come and go, measured.
 
-The test module can do two things with a link: pin the node and nothing more, or also tell the listeners of heartbeat
-(o2net, o2quo) that a node is up or down, as a disk heartbeat does (its parameter links_tell).
+The test module can handle a link in two ways: only pin the node, or also notify the heartbeat listeners (o2net, o2quo)
+that a node is up or down, as a disk heartbeat does (its parameter links_tell).
 """
 
 import re
@@ -16,7 +16,7 @@ from tests.real.vm.lab import Regions, VmLab
 TREE: Final = "/sys/kernel/config/cluster/c"
 REGION: Final = f"{TREE}/heartbeat/94A94C12FF614DD894BF9D0CF62F3987"
 IDLE_MS: Final = 3000
-"""idle_timeout_ms of the cluster: after so long without a connection o2net tells o2quo."""
+"""The cluster's idle_timeout_ms: after that long without a connection, o2net notifies o2quo."""
 FENCING: Final = "o2quo.*(fencing|sorry)|very sorry to be fencing|fencing this"
 OPEN: Final = "state listening state syn-sent state syn-recv state established state close-wait"
 """For ss: the states of a socket that this side has not closed."""
@@ -80,13 +80,13 @@ def test_node_0_is_linked_like_any_other(vms: VmLab) -> None:
         zero = f"{TREE}/node/n0"
         script = f"mkdir {zero} && echo 7777 >{zero}/ipv4_port && echo 10.9.0.200 >{zero}/ipv4_address"
         guest.run(f"{script} && echo 0 >{zero}/num && ln -s {zero} {REGION}/n0").worked()
-        assert guest.run(f"cat {zero}/num").worked() == "0\n", "as it reads before it is set"
+        assert guest.run(f"cat {zero}/num").worked() == "0\n", "it should read as if it were unset"
         assert guest.run(f"rmdir {zero}").code != 0
         guest.run(f"rm {REGION}/n0 && rmdir {zero}").worked()
 
 
 def linked(vms: VmLab) -> tuple[Guest, Guest]:
-    """Guests 1 and 2, each with both nodes, whose links tell the listeners; their o2net is connected."""
+    """Guests 1 and 2, each with both nodes and with links that notify the listeners. Their o2net is connected."""
     first, second = vms.guests(1, 2)
     for number, guest in ((1, first), (2, second)):
         vms.load(guest, Regions.LINKING)
@@ -104,7 +104,7 @@ def connected(guest: Guest) -> None:
 
 
 @pytest.mark.long
-def test_told_listeners_connect_and_let_go_with_the_link(vms: VmLab) -> None:
+def test_notified_listeners_connect_and_disconnect_with_the_link(vms: VmLab) -> None:
     first, second = vms.guests(1, 2)
     with first.scene("links with listeners, n1"), second.scene("links with listeners, n2"):
         linked(vms)
@@ -112,14 +112,17 @@ def test_told_listeners_connect_and_let_go_with_the_link(vms: VmLab) -> None:
         sockets = f"ss -Htn {OPEN} | grep -v LISTEN | grep :7777"
         first.run(f"for i in $(seq 100); do {sockets} || exit 0; sleep 0.2; done; exit 1").worked()
         first.run(f"rmdir {TREE}/node/n2").worked()
-        # n2 still says that n1 is up, and tries to connect; n1 does not know it any more.
+        # n2 still has n1 as up, and tries to connect, but n1 no longer knows it.
         second.run(f"rm {REGION}/n1 {REGION}/n2").worked()
         print(*first.messages("o2"), "---", *second.messages("o2"), sep="\n")
 
 
 @pytest.mark.long
 def test_a_guest_whose_peer_died_under_its_link_resets_itself(vms: VmLab) -> None:
-    """n1 dies, and its link stands on n2: after its timeouts o2quo takes n2, the higher of two, for the lonely half."""
+    """n1 dies while it is linked on n2.
+
+    After its timeouts, o2quo takes n2, the higher of two, for the isolated half.
+    """
     first, second = linked(vms)
     begin = time.monotonic()
     first.power_off()

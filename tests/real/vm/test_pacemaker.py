@@ -1,4 +1,4 @@
-"""From Pacemaker's DLM resource to our daemons, by the words of docs/migration.md. Pacemaker goes on mounting."""
+"""Migration from Pacemaker's DLM resource to our daemons, as in docs/migration.md. Pacemaker keeps mounting."""
 
 import sys
 
@@ -47,7 +47,7 @@ MOUNTED = "until mountpoint -q /mnt/0; do sleep 2; done"
 IN_THE_WAY = f"{sys.executable} -m libo2cb.check.stacks"
 
 
-def test_the_change_over_from_pacemakers_resource():
+def test_migration_from_pacemakers_dlm_resource_loses_no_data():
     manual = dict(blocks(DOCS / "migration.md"))
     packages = cache.lacking("pacemaker", "pacemaker-cli-utils", "resource-agents", "psmisc")
     with stock(Rig(control="nobody", packages=(*packages, *THEIRS))) as cluster:

@@ -1,7 +1,7 @@
-"""The life of two machines with the package, by the words of docs/install.md: `make test-deb`.
+"""The life cycle of two machines with the package, following docs/install.md: `make test-deb`.
 
-It is one story, for a boot is dear. After the first test, each one up to that of LVM finds the volume mounted and
-written to on both machines, and leaves it so.
+It is one scenario, because a boot is expensive. After the first test, each one up to the LVM test finds the volume
+mounted and written to on both machines, and leaves it so.
 """
 
 import re
@@ -33,7 +33,7 @@ def news(node: System) -> str:
 
 @contextmanager
 def unharmed(node: System) -> Iterator[None]:
-    """Within, it loses no node; and it writes on, though nobody acknowledges a fence."""
+    """Assert that the node sees no failure within the block, and keeps writing without an acknowledged fence."""
     news(node)
     with stays_mounted(node):
         yield
@@ -76,7 +76,7 @@ def test_both_go_down_in_order_and_the_first_one_back_waits_for_the_other(pair: 
     n1.until("sleep 2; systemctl is-active multi-user.target")
     n1.until("sleep 2; journalctl -b -u ocfs2-cluster | grep quorum")
     assert n1.run(f"test -e /run/nologin || findmnt {POINT}").code == 1
-    assert run(n1, f"systemctl show -P SubState {MOUNT}") == "dead\n", "its time-out does not run yet"
+    assert run(n1, f"systemctl show -P SubState {MOUNT}") == "dead\n", "its time-out should not be running yet"
     run(n1, "systemctl restart corosync")  # as an operator would, who looks for the cause
     n2.boot()
     write(*pair)
@@ -235,7 +235,7 @@ def test_lvm_comes_and_goes_in_order_and_lvmlockd_adopts_its_locks(pair: Pair) -
         assert not run(node, "ls /sys/kernel/dlm")
 
 
-def test_one_changes_to_the_classic_driver_and_both_purge_the_package(pair: Pair) -> None:
+def test_switch_to_the_classic_driver_and_purge_succeed(pair: Pair) -> None:
     n1, _ = pair
     for path, info in (
         ("ocfs2/controld.toml", "toml controld.toml"),

@@ -1,8 +1,8 @@
 """Routine events under writers, with systemd, the package and automatic fencing: `make test-deb`.
 
-n1 runs Debian 12 and n2 Debian 13. It is one story, for a boot is dear. The fence command notes that it was called, and
-succeeds once the test has cut the node's power. The restarts of corosync take half of the time, and the rest also runs
-without them: `-k "not corosync_restarts"`.
+n1 runs Debian 12 and n2 Debian 13. It is one scenario, because a boot is expensive. The fence command records its call,
+and succeeds once the test has cut the node's power. The restarts of corosync take half of the time, and the rest also
+runs without them: `-k "not corosync_restarts"`.
 """
 
 import json
@@ -95,7 +95,7 @@ def pair(vms: VmLab) -> Iterator[Pair]:
 
 @contextmanager
 def undisturbed(pair: Pair) -> Iterator[None]:
-    """Within, nothing is unmounted and nobody is fenced; both writers keep running, and keep their locks."""
+    """Assert that within the block nothing is unmounted, nobody is fenced, and both writers keep their locks."""
     n1, n2 = pair
     write(*pair)
     writers = both(pair, lambda node: run(node, "systemctl show -P MainPID writer"))
@@ -212,7 +212,7 @@ def test_a_node_without_power_is_fenced_at_once_and_history_and_metrics_show_it(
     assert run(n1, "python3 -IS try_lock.py n2") == ""
     waited = logged(n1, "fence_begun")[-1] - logged(n1, "life_lost")[-1]
     print(f"the fence began {waited:.1f} s after the node was lost")
-    assert waited < PATIENCE / 10, "it was held as for a restart"
+    assert waited < PATIENCE / 10, "the fence was held as for a restart"
 
     n1.until(f"sleep 2; grep -x 'ocfs2_fence_attempts_total 1.0' {METRICS}")
     n1.until(f"sleep 2; journalctl -qb -u {OCFS2} | grep journal_replayed")

@@ -1,4 +1,4 @@
-"""OCFS2 on Debian's stock kernels, with corosync and our two daemons. With -s the scenes print what they measure.
+"""OCFS2 on Debian's stock kernels, with corosync and our two daemons. With -s the scenarios print their measurements.
 
 Each test ends with all fsynced files read, fsck and, where the daemons are traced, the audit (scenes.staged).
 """
@@ -41,7 +41,7 @@ def test_two_nodes_share_a_volume_and_one_dies(rig: Rig) -> None:
 
 @pytest.mark.apart
 @both
-def test_cuts_refusals_and_a_pause_without_a_fence_device(rig: Rig) -> None:
+def test_partitions_refusals_and_a_pause_are_handled_without_a_fence_device(rig: Rig) -> None:
     with staged(replace(rig, nodes=3, volumes=3, fencing=MANUAL)) as stage:
         scenes.cut_that_heals(stage, 1)
         refusals.refused_mounts(stage)
@@ -51,7 +51,7 @@ def test_cuts_refusals_and_a_pause_without_a_fence_device(rig: Rig) -> None:
 
 @pytest.mark.apart
 @both
-def test_links_and_daemons_come_and_go_under_writers(rig: Rig) -> None:
+def test_writers_survive_link_failures_and_daemon_restarts(rig: Rig) -> None:
     with staged(replace(rig, transport="knet", networks=("10.9.0.", "10.9.1."))) as stage:
         refusals.cut_links(stage)
         scenes.restarts(stage, 2, "killed", "restarted", "replaced")

@@ -1,4 +1,4 @@
-"""The race on a real kernel: the stories of lock and queue, with the kernel's own EBUSY as the pin."""
+"""The race on a real kernel: the scenarios for node locks and the queue, with the kernel's own EBUSY as the pin."""
 
 import pytest
 
@@ -7,12 +7,12 @@ from tests.real.vm.lab import Regions, VmLab
 
 IN_LONG = {
     *(("0", kill) for kill in stories.KILLS),
-    # A link that stood before ocfs2_controld was killed has no lock behind it: o2cb_controld's own look alone holds it.
+    # A link from before ocfs2_controld was killed has no lock, so only o2cb_controld's own check protects it.
     *((name, "ocfs2") for name in ("1", "8")),
-    # The queue is stored nowhere: the next o2cb_controld finds it in what stands and what is wanted.
+    # The queue is not stored: the next o2cb_controld derives it from the existing and the wanted entries.
     ("5", "o2cb"),
 }
-"""A sample: tests/process runs every story on the sandbox, and `make test` has the race alone."""
+"""A sample. tests/process runs every scenario on the sandbox, and `make test` has only the race."""
 SECONDS = 900.0
 
 
@@ -30,7 +30,7 @@ TOLD = [
 
 
 @pytest.mark.parametrize(("name", "kill"), TOLD)
-def test_story(vms: VmLab, name: str, kill: str) -> None:
+def test_scenario_passes_on_a_real_kernel(vms: VmLab, name: str, kill: str) -> None:
     guest = vms.guest()
     with guest.scene(f"story {name}, killed: {kill}"):
         vms.load(guest, Regions.LINKING, "ocfs2", "loop")

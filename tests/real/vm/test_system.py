@@ -1,6 +1,6 @@
 """Our services under a real systemd, with the files and the commands of docs/install.md.
 
-The volume is in fstab and mounted by systemd. It has to stay as it was mounted at first, whatever becomes of a daemon.
+The volume is in fstab and mounted by systemd. It must stay mounted, whatever happens to a daemon.
 """
 
 import re
@@ -39,7 +39,7 @@ def written() -> dict[str, str | bytes]:
 
 
 def enabled() -> dict[str, str]:
-    """What the manual's commands make of the services."""
+    """The state of the services after the manual's commands."""
     return {
         **{f"/etc/systemd/system/{unit}": text(unit, Path(PROGRAMS, "bin")) for unit in UNITS},
         "/etc/systemd/system/multi-user.target.d/enabled.conf": f"[Unit]\nWants={O2CB}\n",
@@ -89,14 +89,14 @@ def booted(vms: VmLab, files: Mapping[str, str | bytes], stack: str = "o2cb") ->
 
 
 def refuses_to_stop(machine: System, unit: str = O2CB) -> None:
-    """Say `systemctl stop` while the volume is mounted: it fails at once, and says so."""
+    """Check that `systemctl stop` fails at once, with a message, while the volume is mounted."""
     stop = machine.run(f"systemctl stop {unit}")
     assert (stop.code, stop.out) == (1, f"Job for {unit} canceled.\n")
     assert stop.seconds < QUICKLY
 
 
 def shuts_down(machine: System, *units: str) -> None:
-    """Have it switched off: the volume goes first, then each daemon that the one before needs."""
+    """Shut down, and check that the volume stops first, and then each daemon after its dependents."""
     said = machine.shut_down()
     order = re.findall(rf"(?:Unmounted|Stopped) ({'|'.join(units)})", said)
     assert order == list(units), said
@@ -111,7 +111,7 @@ def test_a_volume_in_fstab_outlives_its_daemon_and_a_refused_stop(vms: VmLab) ->
             refuses_to_stop(machine)
             pid(machine, first, second)
             said = machine.run(f"journalctl -b -u {O2CB}").worked()
-            assert f"{SHARED} is mounted on {POINT}" in said, "the reason is told"
+            assert f"{SHARED} is mounted on {POINT}" in said, "the reason should be logged"
         shuts_down(machine, MOUNT, O2CB)
 
 
@@ -121,7 +121,7 @@ def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLa
         with stays_mounted(machine):
             first = ready(machine)
             machine.run(f"kill -9 {first}").worked()
-            # It begins, and knows no signal yet: what it would refuse it dies of, and has to come back.
+            # While it starts it has no signal handler yet, so the stop kills it, and it must be restarted.
             second = pid(machine, first)
             refuses_to_stop(machine)
             third = ready(machine, first, second)
@@ -132,7 +132,7 @@ def test_a_daemon_is_stopped_while_it_starts_and_replaced_by_an_update(vms: VmLa
         machine.run(f"umount {POINT}").worked()
         machine.run(f"systemctl stop {O2CB}").worked()
         assert machine.run(f"systemctl is-active {O2CB}").out == "inactive\n"
-        assert not machine.run("ls /sys/kernel/config/cluster").worked(), "the nodes are gone"
+        assert not machine.run("ls /sys/kernel/config/cluster").worked(), "the nodes should be gone"
 
 
 @pytest.mark.apart
@@ -150,7 +150,7 @@ def test_with_links_a_volume_outlives_both_daemons_and_their_refused_stops(vms: 
 
 
 def update() -> list[str]:
-    """What the manual has an operator type; the new version is a package here, and not a checkout."""
+    """The manual's update commands, with a package in place of the checkout."""
     install, *rest = typed("pip")
     assert install.endswith("pip install .")
     package = f"--no-index --no-deps --force-reinstall {WHEELS}/ocfs2_controld-*.whl"

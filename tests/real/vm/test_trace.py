@@ -1,4 +1,4 @@
-"""The audit of strace's word: it reads what strace writes, and finds each way to break the rule."""
+"""The audit of strace's output: it parses that, and finds each way to violate the rule."""
 
 import pytest
 
@@ -18,7 +18,7 @@ GONE = f'10 101.000000000 unlink("{LINK}") = 0 <0.001000>'
 REMOVED = f'11 102.000000000 rmdir("{N2}") = 0 <0.001000>'
 
 
-def test_the_right_order_is_no_breach() -> None:
+def test_right_order_is_no_violation() -> None:
     found = audit(read(trace(MADE, GONE, REMOVED)))
     assert (found.breaches, found.links, found.removals, found.refused) == ((), 1, 1, 0)
 
@@ -36,7 +36,7 @@ def test_the_right_order_is_no_breach() -> None:
         f'11 100.500000000 rename("{N2}", "{N2}x") = 0 <0.000100>',
     ],
 )
-def test_what_is_done_to_a_node_under_a_link_is_a_breach(line: str) -> None:
+def test_changing_a_linked_node_is_a_violation(line: str) -> None:
     assert len(audit(read(trace(MADE, line, GONE))).breaches) == 1
 
 
@@ -48,20 +48,20 @@ def test_calls_that_were_interrupted_in_the_trace_are_put_together() -> None:
     assert not audit(read(trace(MADE, begun, ended, REMOVED.replace("102.", "103.")))).breaches
 
 
-def test_a_call_that_never_returned_counts_in_the_worse_way() -> None:
+def test_call_that_never_returned_counts_as_the_worse_case() -> None:
     killed = f'10 100.000000000 symlink("{N2}", "{LINK}" <unfinished ...>'
     assert len(audit(read(trace(killed, REMOVED))).breaches) == 1
     unfinished = f'10 101.000000000 unlink("{LINK}") = ?'
     assert len(audit(read(trace(MADE, unfinished, REMOVED))).breaches) == 1
 
 
-def test_a_refused_link_never_stood() -> None:
+def test_refused_link_never_existed() -> None:
     refused = f'10 100.000000000 symlink("{N2}", "{LINK}") = -1 EPERM (Operation not permitted) <0.001000>'
     found = audit(read(trace(refused, REMOVED)))
     assert (found.breaches, found.links) == ((), 0)
 
 
-def test_names_and_values_are_read_as_they_were() -> None:
+def test_escaped_names_and_values_are_decoded() -> None:
     name = '10 1.000000000 mkdir("/sys/kernel/config/cluster/c/node/a \\"b\\303\\274\\n", 0755) = 0 <0.000010>'
     value = '10 2.000000000 write(5</sys/kernel/config/cluster/c/node/n1/num>, "1", 1) = 1 <0.000010>'
     injected = (
@@ -74,6 +74,6 @@ def test_names_and_values_are_read_as_they_were() -> None:
     ]
 
 
-def test_what_is_elsewhere_or_no_call_is_left_out() -> None:
+def test_unrelated_lines_are_ignored() -> None:
     other = '10 1.000000000 rmdir("/tmp/x") = 0 <0.000010>'
     assert read(trace(other, "10 1.000000000 +++ killed by SIGKILL +++", "strace: Process 10 attached")) == []

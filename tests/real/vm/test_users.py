@@ -120,7 +120,7 @@ def nothing_grows_unless_all_refresh(cluster: StockCluster) -> None:
 
 
 @pytest.mark.parametrize("label", ["pcmk", "cman"])
-def test_the_tools_beside_a_live_mount(cluster, label):
+def test_offline_tools_are_refused_beside_a_live_mount(cluster, label):
     cluster.format(0, label)
     everywhere(cluster, "blockdev --flushbufs /dev/vda")
     fs = cluster.disks[0].uuid
@@ -155,7 +155,7 @@ def test_the_tools_beside_a_live_mount(cluster, label):
 THEIRS_ENDED = "while pgrep -x -r R,S,D dlm_controld >/dev/null; do sleep 0.5; done"
 
 
-def test_the_change_over_from_dlm_controld_never_has_two_lock_managers(cluster):
+def test_migration_from_dlm_controld_never_has_two_lock_managers(cluster):
     cluster.format(0, "pcmk")
     cluster.fenced.clear()
     cluster.hand_over("dlm_controld")
@@ -201,7 +201,7 @@ def test_the_change_over_from_dlm_controld_never_has_two_lock_managers(cluster):
     typed(cluster, 2, "mount -t ocfs2 /dev/vda /mnt/0", fails=True)
     one.goes_on()
 
-    # Started there while nobody could turn it away.
+    # Started there while no daemon of ours could refuse it.
     cluster.cut([1], [2])
     cluster.formed(2)
     cluster.rig = replace(cluster.rig, control="dlm_controld")

@@ -1,8 +1,8 @@
-"""What daemons really did in the kernel's tree, by the word of strace alone, and the audit of it.
+"""The daemons' real calls in the kernel's tree, from strace's output alone, and their audit.
 
-No log of ours counts. A trace is read as calls with the moments of entry and return. The audit takes the worse moment
-of each: a link stands
-from the entry of its symlink(2) to the return of its unlink(2), and a node must not be removed at any moment of that.
+None of our logs is used. A trace is read as calls with their times of entry and return. The audit assumes the worst
+case: a link exists from the entry of its symlink(2) to the return of its unlink(2), and its node must not be removed at
+any time in between.
 """
 
 import re
@@ -141,7 +141,7 @@ class Audit:
     """What the audit found.
 
     Attributes:
-        breaches: sentences; none when all is well.
+        breaches: a description of each violation.
         removals: rmdir calls of nodes that were seen.
         links: symlinks to nodes that were made.
         refused: rmdir calls that the kernel answered with EBUSY.
@@ -154,10 +154,9 @@ class Audit:
 
 
 def audit(calls: Iterable[Call]) -> Audit:
-    """See that no node was touched by rmdir, and no attribute of it written, while a link to it stood.
+    """Check that no node was removed, and none of its attributes written, while a link to it existed.
 
-    A call that never returned counts as one that worked for a link that is made, and as one that did not for a link
-    that is removed.
+    A call that never returned counts as successful if it makes a link, and as failed if it removes one.
     """
     calls = list(calls)
     links = sorted(_links(calls), key=lambda link: link[1])
@@ -182,7 +181,7 @@ def audit(calls: Iterable[Call]) -> Audit:
 
 
 def _links(calls: Iterable[Call]) -> Iterator[tuple[str, float, float, str]]:
-    """Each link's target, the first moment at which it can have stood, the last, and its path."""
+    """Each link's target, the first and the last moment at which it can have existed, and its path."""
     standing: dict[str, tuple[str, float]] = {}
     for call in calls:
         if call.name == "symlink" and call.error in ("", "KILLED"):

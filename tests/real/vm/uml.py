@@ -70,7 +70,7 @@ def fetch(suite: str = "") -> Kernel:
     """The kernel of this machine's Debian or of another release, from the cache or from the mirror.
 
     Raises:
-        Unavailable: it cannot be had.
+        Unavailable: it cannot be fetched.
     """
     package = cache.candidate("user-mode-linux", suite)
 
@@ -160,7 +160,7 @@ class UmlMachine(Machine):
         return self._agent
 
     def encode(self, request: bytes) -> bytes:
-        """The serial line goes deaf after a long input. So a request is a file, and the line gets its name."""
+        """The serial line stops working after a long input. So a request is a file, and the line gets its name."""
         name = str(next(self._requests))
         (self.home / REQUESTS / name).write_bytes(request)
         return f"{name}\n".encode()

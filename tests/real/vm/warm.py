@@ -1,8 +1,8 @@
-"""A guest that is saved once it has booted and imported our programs. Each life of a node begins as a copy of it.
+"""A guest that is saved once it has booted and imported our programs. Each boot of a node starts as a copy of it.
 
-Without KVM that spares a life two thirds of its start. The saved guest has touched no disk and no network, and has no
-boot id yet. QEMU saves no guest that has the host's files mounted: so the one process that lives on (sleeper.py) runs
-from copies of its libraries, and the host's files are unmounted under it (warm.sh).
+Without KVM that saves two thirds of a boot. The saved guest has touched no disk and no network, and has no boot id yet.
+QEMU cannot save a guest that has the host's files mounted, so the one surviving process (sleeper.py) runs from copies
+of its libraries, and the host's files are unmounted under it (warm.sh).
 """
 
 import shlex

@@ -1,4 +1,4 @@
-"""Writers on a shared volume (writer.c). What they were promised is noted on the host, and outlives their node."""
+"""Writers on a shared volume (writer.c). Their fsynced files are recorded on the host, which outlives their node."""
 
 import shlex
 from pathlib import Path
@@ -41,7 +41,7 @@ class Writers:
         return [float(words[2]) for words in _said(self._at[number]) if words[0] == "F"]
 
     def go_on(self, *numbers: int, files: int = 4) -> None:
-        """Wait until those of these nodes, or of all that are on, have written so many files more."""
+        """Wait until the writers on these nodes, or on all running ones, have written this many more files."""
         wanted = {number: len(self.rounds(number)) + files for number in numbers or self._cluster.on}
         self._cluster.until(
             f"the writers of {list(wanted)} go on", lambda: all(len(self.rounds(it)) >= wanted[it] for it in wanted)
@@ -70,7 +70,7 @@ class Writers:
 
 
 def _said(log: Path) -> list[list[str]]:
-    """The whole lines of a writer, which must have met no error."""
+    """The complete lines of a writer, which must have had no error."""
     lines = log.read_text().split("\n")[:-1] if log.exists() else []
     assert all(line.startswith(("F ", "END")) for line in lines), f"{log}: {lines[-1]}"
     return [line.split() for line in lines]

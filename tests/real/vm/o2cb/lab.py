@@ -48,7 +48,7 @@ class O2cbCluster(StockCluster):
     networks = ("10.9.0.",)
     packages = PACKAGES
     dead_threshold = 8
-    """Beats of two seconds. O2CB's default is 31, and its minimum 7."""
+    """In heartbeats of two seconds. O2CB's default is 31, and its minimum 7."""
     idle_timeout_ms = 8000
     step_seconds = 150
     block_bytes = 4096

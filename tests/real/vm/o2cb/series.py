@@ -41,7 +41,7 @@ EVENTS: Final = re.findall(r"(?m)^    (\w+)  ", __doc__)
 
 
 class Series:
-    """Strikes one cluster again and again. Nodes that are off come back before an event that needs them."""
+    """Injects failures into one cluster repeatedly. Nodes that are off return before an event that needs them."""
 
     def __init__(self, cluster: O2cbCluster) -> None:
         self._cluster = cluster
@@ -51,7 +51,7 @@ class Series:
         self._begin_writers(*cluster.on)
 
     def strike(self, event: str) -> str:
-        """Cause one event, and judge what follows; a line about it."""
+        """Cause one event, check the recovery, and return a line about it."""
         cluster = self._cluster
         # Of three nodes, a second one fails before the first is back: the last node must go on alone.
         if len(cluster.on) < 2:

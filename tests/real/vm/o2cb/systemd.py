@@ -140,10 +140,10 @@ class SystemdCluster(O2cbCluster):
     # The volumes.
 
     def _start_lvmlockd(self, node: int) -> None:
-        """The setup has."""
+        """The setup has already started it."""
 
     def _activate(self, node: int) -> None:
-        """The mounts require the unit that does."""
+        """The mounts require the unit that activates the volumes."""
 
     def _mount(self, numbers: Iterable[int]) -> None:
         fstab = f"grep -q /dev/vg/ /etc/fstab || {{ printf '{_FSTAB}' >>/etc/fstab; systemctl daemon-reload; sync; }}"

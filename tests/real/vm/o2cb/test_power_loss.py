@@ -30,7 +30,7 @@ def cluster():
 
 
 def await_beats(cluster, node, count):
-    """Silence proves a reset only to a daemon that has seen the node beat."""
+    """Silence proves a reset only to a daemon that has seen the node's heartbeat."""
     disk, stamps = cluster.disks[0], set()
     where = cluster.do(1, f"cd {TREE}/{NAME}/heartbeat/{disk.uuid}; cat start_block block_bytes")
     start, size = map(int, where.split())

@@ -92,7 +92,7 @@ class Lio:
         self.guest.run(f"dmsetup suspend --nolockfs --noudevsync lun{lun}").worked()
 
     def release(self, lun: int) -> None:
-        """They go on to the disk."""
+        """Let them proceed to the disk."""
         self.guest.run(f"dmsetup resume --noudevsync lun{lun}").worked()
 
     def restart(self, *, keeps_keys: bool = True) -> None:
