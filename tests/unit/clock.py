@@ -1,4 +1,4 @@
-"""An event loop whose time passes only while nothing happens: an hour of silence takes no time at all."""
+"""An event loop whose clock advances only when it is idle, so that waiting takes no real time."""
 
 import asyncio
 import selectors
@@ -6,12 +6,12 @@ from typing import Any
 
 
 class _Selector(selectors.DefaultSelector):
-    """Finds what is ready now; where nothing is, the time that was to be waited has passed."""
+    """Returns what is ready now. If nothing is, it advances the clock by the time-out."""
 
     passed = 0.0
 
     def select(self, timeout: float | None = None) -> Any:
-        """What is ready."""
+        """Return the ready descriptors."""
         ready = super().select(0)
         if ready or timeout is None or timeout <= 0:
             return ready or super().select(timeout)

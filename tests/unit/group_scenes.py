@@ -1,4 +1,4 @@
-"""A small cluster on its real minds, in states in which something waits."""
+"""A small cluster of real controllers, in states in which something waits."""
 
 from libo2cb.engine.port import ChannelDown
 from libo2cb.events import Log
@@ -11,7 +11,7 @@ from tests.support.reports import cluster
 
 
 class Heard(World):
-    """Keeps what the daemons log: the cause of each line."""
+    """Records the cause of each line that the daemons log."""
 
     causes: tuple[str, ...] = ()
 
@@ -29,7 +29,7 @@ def heard(driver: str) -> type[Heard]:
 
 
 def mounted(setup: Setup = DEFAULT_SETUP, fencing: FencingKind = FencingKind.COMMAND) -> World:
-    """Three nodes; n1 and n2 have F mounted. A fence is answered when the scene says so."""
+    """Three nodes; n1 and n2 have F mounted. Fences are answered only when the scenario says so."""
     world = cluster(3, heard(setup.driver), fencing=fencing, setup=setup)
     world.manual_fences = True
     for number in (1, 2):
@@ -118,7 +118,7 @@ def daemon_away(setup: Setup = DEFAULT_SETUP) -> World:
 
 
 def needed_for_its_vote(setup: Setup = DEFAULT_SETUP) -> World:
-    """n4 is off and n3's daemon hangs: n3 has to go, and is the third of four."""
+    """n4 is off and n3's daemon hangs. n3 should be evicted, but has the third of four votes."""
     world = cluster(4, heard(setup.driver), setup=setup)
     world.client(1, "F")
     world.settle()

@@ -1,4 +1,4 @@
-"""o2cb_controld's real mind on one node, on a kernel that answers as a scene says, and the scenes."""
+"""o2cb_controld's real controller on one node with a scripted kernel, and its scenarios."""
 
 from collections import deque
 from dataclasses import dataclass, field, replace
@@ -35,14 +35,14 @@ def with_node(number: int, **changes: str) -> tuple[ConfiguredNode, ...]:
 
 @dataclass
 class Node:
-    """o2cb_controld's real mind on one node, and a kernel that does what a scene says.
+    """o2cb_controld's real controller on one node, with a scripted kernel.
 
     Attributes:
         setup: what the node runs with.
         refused: errno with which the kernel refuses to make or remove the node of a number.
         pinned: numbers whose lock ocfs2_controld holds.
-        beats: regions in which the kernel sees a number beat; `blind` when it cannot tell.
-        tree: errno with which the kernel answers for the whole tree; 0 when it stands.
+        beats: the regions in which the kernel sees each number's heartbeat; `blind` if it cannot tell.
+        tree: the errno with which the kernel answers for the whole tree; 0 if it exists.
         links: filesystems that link a node, by its name: for status.
     """
 
@@ -69,7 +69,7 @@ class Node:
         self.standing: dict[int, NodeEntry] | None = None  # the nodes, once there is a tree
 
     def tell(self, *events: told.ControllerEvent) -> "Node":
-        """Events, and all that follows from them."""
+        """Process these events, and all that follow from them."""
         todo = deque(events)
         while todo:
             self.state, actions = step(self.state, self.now, todo.popleft())
@@ -122,7 +122,7 @@ class Node:
         return None
 
     def after(self, seconds: float) -> tuple[Finding, ...]:
-        """What status finds by then, with a look at each second."""
+        """Advance the clock second by second, and return the status findings."""
         for _ in range(int(seconds)):
             self.now += 1.0
             self.tell(told.Tick())
@@ -139,7 +139,7 @@ CLASSIC = Setup("classic", "corosync")
 
 
 def renumbered(setup: Setup = LINKS) -> Node:
-    """The nodelist had no nodeids; a reload has brought them, and corosync runs on with those that it had made."""
+    """A reload has added nodeids to the nodelist, but corosync keeps running with those that it had derived."""
     return Node(setup).tell(up(local=174260225, renumbered=1), Members(Ring(4, 1), True, (174260225,), (), ()))
 
 
@@ -205,7 +205,7 @@ def beats_unseen(setup: Setup = CLASSIC) -> Node:
 
 
 def readdressed(setup: Setup = LINKS) -> Node:
-    """n3 lives, is in a group here, and has another address in the configuration by now."""
+    """n3 is running and in a group here, but now has another address in the configuration."""
     node = Node(setup, links={"n3": ("F",)}).tell(up(), ALL)
     node.pinned.add(3)
     return node.tell(Configured(with_node(3, address="10.0.0.33")))
@@ -224,6 +224,6 @@ def a_dead_node_is_linked(setup: Setup = LINKS) -> Node:
 
 
 def changes_places(setup: Setup = LINKS) -> Node:
-    """n2 has n3's address by now, and n3, which is linked, goes first."""
+    """n2 now has n3's address, so n3, which is linked, must be removed first."""
     node = a_dead_node_is_linked(setup)
     return node.tell(Configured(with_node(2, address="10.0.0.3")))

@@ -1,4 +1,4 @@
-"""Reports of a small cluster, as the two daemons would give them: the ground of the tests of screens and tools."""
+"""Sample reports of a small cluster, for the tests of screens and tools."""
 
 from libo2cb.status.facts import Facts
 from libo2cb.status.schema import (

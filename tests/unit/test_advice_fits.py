@@ -1,7 +1,7 @@
-"""What an operator is told fits the setup that it is told in: each sentence is made in each, and held against rules.
+"""Advice must fit the setup in which it is shown: every message is produced in every setup, and checked by rules.
 
-A rule says which words need what. A new driver or engine is tried here by itself, and each rule has to be met by some
-sentence, so that none is left over from words that nobody says any more.
+A rule says which words need which setup. A new driver or engine is covered automatically. Each rule must match some
+message, so that none remains for words that are no longer used.
 """
 
 import re
@@ -62,7 +62,7 @@ VOTES: Final[Mapping[str, Votes]] = {
 
 
 class Rule(NamedTuple):
-    """Words, and where they may be said."""
+    """A pattern, and the setups in which it may appear."""
 
     words: str
     fits: Callable[[Case], bool]
@@ -77,7 +77,7 @@ def systemd(case: Case) -> bool:
 
 
 def links(case: Case) -> bool:
-    """Whether links say who lives; with disk heartbeat the kernels do, and ask no daemon."""
+    """Whether links determine liveness. With disk heartbeat the kernels do, without a daemon."""
     return case.setup.driver != "classic"
 
 
@@ -115,7 +115,7 @@ RULES: Final = (
 
 
 def of_nodes(case: Case) -> Iterator[node_scenes.Node]:
-    """Each scene of o2cb_controld that this driver can come to, after some times."""
+    """Each scenario of o2cb_controld that this driver can reach, at several times."""
     setup = case.setup
     scenes = [
         scene
@@ -169,7 +169,7 @@ def as_corosync_tells() -> EngineUp:
 
 @cache
 def worlds(setup: Setup) -> tuple[World, ...]:
-    """Each scene of ocfs2_controld."""
+    """Each scenario of ocfs2_controld."""
     scenes = [
         scene
         for scene in vars(group_scenes).values()
@@ -184,7 +184,7 @@ def has_quorum(world: World) -> bool:
 
 
 def of_groups(case: Case) -> Iterator[Facts]:
-    """Each scene of ocfs2_controld, as each node sees it."""
+    """Each scenario of ocfs2_controld, as each node sees it."""
     for world in worlds(case.setup) if links(case) else ():
         for number, node in world.nodes.items():
             if node.power and node.ocfs2 is not None:
@@ -261,7 +261,7 @@ def cases() -> list[Case]:
 
 
 @pytest.mark.parametrize("case", cases(), ids=str)
-def test_no_sentence_names_what_its_setup_does_not_have(case: Case) -> None:
+def test_no_message_names_what_its_setup_lacks(case: Case) -> None:
     wrong = [
         f"{rule.words}: {line}"
         for rule in RULES
@@ -273,5 +273,5 @@ def test_no_sentence_names_what_its_setup_does_not_have(case: Case) -> None:
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.words)
-def test_each_rule_is_of_words_that_are_said(rule: Rule) -> None:
+def test_each_rule_matches_some_message(rule: Rule) -> None:
     assert any(re.search(rule.words, line) for case in cases() if rule.fits(case) for line in said(case))

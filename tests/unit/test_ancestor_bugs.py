@@ -1,7 +1,7 @@
-"""What was wrong with the daemons of 2007, line by line: each input with its right behaviour.
+"""The bugs of the daemons of 2007, one by one: each input with its correct behaviour.
 
-The numbers are those of the list that was made by running them. Each is tried where it can occur: in a mind, in the
-records, or on real sockets.
+The numbers are those of a list that was made by running them. Each bug is tested where it can occur: in a controller,
+in the records, or on real sockets.
 """
 
 import asyncio
@@ -46,12 +46,12 @@ NOT_APPLICABLE = {
     23: "arrays of clients and of poll descriptors that are grown without being initialised: the connections here are"
     " a dict of objects, and the loop keeps the descriptors; nothing is grown by hand",
 }
-"""Lines that cannot occur here, with the reason."""
+"""Bugs that cannot occur here, with the reason."""
 BUSY = (EBUSY, "Another mount is in progress")
 
 
 class Shop(ManualCluster):
-    """The mind of a node of one behind the real socket of its clients."""
+    """The controller of a single node, behind a real client socket."""
 
     def __init__(self, name: str) -> None:
         super().__init__()
@@ -115,7 +115,7 @@ def joined(desk: ManualCluster, fs: str = "F") -> ManualCluster:
 
 
 def story(*lines: str) -> World:
-    """A life of o2cb_controld on n1, which is up with n2; what was done before is forgotten."""
+    """Run o2cb_controld on n1 through these transcript lines, starting with n2 up. Earlier output is dropped."""
     world = World(ScriptedOcfs2)
     world.command("running n1 n2")
     for line in lines:
@@ -138,7 +138,7 @@ def test_01_a_second_mount_that_was_told_114_ends_with_its_mresult() -> None:
     assert desk.usage() is Usage.USED
 
 
-def test_02_after_an_unmount_everybody_is_served_as_before() -> None:
+def test_02_requests_are_served_as_before_after_an_unmount() -> None:
     desk = joined(ManualCluster())
     desk.mounted()
     caller = desk.call()
@@ -238,7 +238,7 @@ def test_10_a_client_that_dies_before_its_mresult_keeps_nobody_out(mounted: bool
     assert following.codes == [114 if mounted else 0]
 
 
-def test_11_a_connection_is_never_taken_for_one_that_had_its_place(tmp_path: Path) -> None:
+def test_11_connection_is_never_confused_with_one_that_had_its_descriptor(tmp_path: Path) -> None:
     desk = ManualCluster()
     dead = desk.call()
     dead.mount()
@@ -247,7 +247,7 @@ def test_11_a_connection_is_never_taken_for_one_that_had_its_place(tmp_path: Pat
     heir = desk.call()
     assert heir.result()[0][0] == EINVAL, "another's MRESULT"
     desk.settle()
-    assert dead.codes == [0], "nothing is written to who has gone"
+    assert dead.codes == [0], "nothing may be written to a closed connection"
 
     async def scene(server: RecordServer, handler: Echo, name: str) -> None:
         places = []
@@ -256,7 +256,7 @@ def test_11_a_connection_is_never_taken_for_one_that_had_its_place(tmp_path: Pat
                 await ask(sock, b"x")
                 places.append(next(iter(server.connections.values()))._stream._sock.fileno())
             await eventually(lambda: len(handler.closed_connections) == count)  # noqa: B023 (awaited in this round)
-        assert len(set(places)) < 3, "the kernel gave a descriptor again, or this proves nothing"
+        assert len(set(places)) < 3, "the test needs the kernel to reuse a descriptor"
         assert handler.opened_ids == [1, 2, 3]
 
     run(tmp_path, scene)
@@ -309,14 +309,14 @@ def test_15_a_failed_mount_is_answered_also_when_its_leave_fails() -> None:
     assert desk.left
 
 
-def test_16_an_unmount_whose_leave_fails_is_finished_later_and_may_be_said_again() -> None:
+def test_16_failed_leave_after_an_unmount_completes_later_and_may_be_repeated() -> None:
     desk = joined(ManualCluster())
     desk.here.refusals["UNLINK", "n1", ""] = EIO
     desk.mounted()
     for _ in range(3):
         assert desk.call().unmount() == [(0, "OK")]
         desk.wait(1)
-    assert F in desk.state.locals, "kept until it is left"
+    assert F in desk.state.locals, "it should be kept until it is left"
     desk.here.refusals.clear()
     desk.wait(60)
     assert desk.left
@@ -375,7 +375,7 @@ def test_20_a_full_socket_cuts_no_record(tmp_path: Path) -> None:
     serve(tmp_path, scene)
 
 
-def test_21_two_answers_at_once_are_two_and_a_link_that_fails_makes_no_member() -> None:
+def test_21_simultaneous_replies_are_separate_and_a_failed_link_makes_no_member() -> None:
     desk = ManualCluster()
     f, g = desk.call(), desk.call()
     said = [
@@ -401,7 +401,7 @@ def test_21_two_answers_at_once_are_two_and_a_link_that_fails_makes_no_member() 
     assert desk.state.engine.name(254).endswith("254"), "more than 1024 bytes of names"
 
 
-def test_22_the_end_of_a_connection_is_told_once(tmp_path: Path) -> None:
+def test_22_connection_close_is_reported_once(tmp_path: Path) -> None:
     async def scene(shop: Shop, name: str) -> None:
         with client(name) as first, client(name) as second:
             await listed(first)
@@ -437,7 +437,9 @@ def test_24_nothing_is_logged_in_a_signal_handler_and_errors_have_their_own_errn
         "asyncio.run(main())\n"
     )
     done = subprocess.run([sys.executable, "-c", code], timeout=60, check=True, capture_output=True, text=True)
-    assert done.stdout.split() == ["SIGTERM", "False", "True"], "told from the loop, not from within busy()"
+    assert done.stdout.split() == ["SIGTERM", "False", "True"], (
+        "the callback should run from the loop, not within busy()"
+    )
 
     async def listen(name: Path) -> None:
         RecordServer(Echo(), str(name)).listen()
@@ -460,7 +462,7 @@ def test_25_a_clean_end_by_sigterm_is_exit_0() -> None:
     assert "o2cb: exit 0" in world.lines
 
 
-def test_26_readiness_is_told_when_it_is_true_and_what_is_late_is_waited_for() -> None:
+def test_26_readiness_is_truthful_and_waits_for_late_dependencies() -> None:
     desk = ManualCluster(1, up=())
     desk.here.power = True
 
@@ -515,7 +517,7 @@ def test_28_bytes_from_a_client_are_read_and_do_not_spin(tmp_path: Path) -> None
                 await asyncio.sleep(0.2)
             finally:
                 selector.select = select
-            assert wakes < 20, "one byte of a record lies there, and a loop that did not read it would never rest"
+            assert wakes < 20, "a loop that did not read the pending byte would spin"
 
     run(tmp_path, scene, descriptors=True)
 
@@ -546,10 +548,10 @@ def test_30_a_node_that_the_kernel_cannot_hold_is_named_and_left_out(node: Confi
     assert [u["number"] for u in unfit] == [node.number]
     assert str(unfit[0]["cause"])
     locked = [a.number for a in (*actions, *more, *most) if isinstance(a, o2do.TryLock)]
-    assert locked == [1], "nothing is tried for it"
+    assert locked == [1], "no call should be tried for it"
 
 
-def test_31_a_start_removes_no_cluster_of_others_and_nothing_of_its_own_before_it_knows() -> None:
+def test_31_startup_removes_no_foreign_cluster_and_nothing_before_the_engine_answers() -> None:
     nodes = (ConfiguredNode(1, "n1", "10.0.0.1"),)
     state, _ = o2cb.step(O2State("links", 7777), 0.0, EngineUp("prod", 1, nodes))
     _, actions = o2cb.step(state, 0.0, o2told.KernelRead(("another",), ()))
@@ -568,7 +570,7 @@ def test_31_a_start_removes_no_cluster_of_others_and_nothing_of_its_own_before_i
 
 @pytest.mark.parametrize("ask_it", ["signal SIGTERM", "shutdown asked"])
 @pytest.mark.parametrize("use", ["a region", "a mount", "the service lock"])
-def test_32_nobody_ends_o2cb_controld_under_a_region(ask_it: str, use: str) -> None:
+def test_32_o2cb_controld_refuses_to_exit_under_a_region(ask_it: str, use: str) -> None:
     world = story()
     match use:
         case "a region":
@@ -580,13 +582,13 @@ def test_32_nobody_ends_o2cb_controld_under_a_region(ask_it: str, use: str) -> N
     before = world.kernel.nodes
     world.command(ask_it)
     world.command("wait 30")
-    assert world.state is not None, "it stays"
+    assert world.state is not None, "it should keep running"
     assert world.kernel.nodes == before
     assert not [line for line in world.lines if line.startswith(("o2cb: rmdir", "o2cb: exit"))]
     said = "o2cb log: signal_refused: " if ask_it.startswith("signal") else "o2cb -> engine: no, "
     reasons = {"a region": "region F stands", "a mount": "F is mounted", "the service lock": "unmount it first"}
     assert any(line.startswith(said) and line.endswith(reasons[use]) for line in world.lines)
-    assert not world.state.exit_requests, "none is remembered"
+    assert not world.state.exit_requests, "the signal should not be remembered"
 
 
 @pytest.mark.parametrize("hint", ["ocfs2 closes lock n2", "ocfs2 closes lock n2 silently"])
@@ -622,7 +624,7 @@ def test_34_nothing_is_ready_or_granted_before_the_membership_is_known() -> None
     assert [type(m) for m in answers] == [Queued]
 
 
-def test_35_an_engine_that_cannot_answer_empties_nothing_and_makes_nothing_new() -> None:
+def test_35_unavailable_engine_removes_and_recreates_nothing() -> None:
     world = story("engine down it cannot be asked", "wait 60")
     before = world.kernel.nodes
     assert {n.name for n in before} == {"n1", "n2"}
@@ -632,7 +634,7 @@ def test_35_an_engine_that_cannot_answer_empties_nothing_and_makes_nothing_new()
     assert not [line for line in world.lines if line.startswith(("o2cb: mkdir", "o2cb: rmdir"))]
 
 
-def test_every_line_of_the_list_is_here_exactly_once() -> None:
+def test_every_bug_is_tested_or_listed_as_not_applicable() -> None:
     tried = {int(match[1]) for name in globals() if (match := re.match(r"test_(\d\d)_", name))}
     assert not tried & set(NOT_APPLICABLE)
     assert tried | set(NOT_APPLICABLE) == set(range(1, 36))

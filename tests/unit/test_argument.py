@@ -1,4 +1,4 @@
-"""The race, played without the queue and with it: the naive world ends wrong, and the real one right."""
+"""The race without the queue and with it: the naive daemons end in a wrong state, and the real ones do not."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def real() -> Played:
     return play(Story())
 
 
-def test_it_is_played_as_it_was_read() -> None:
+def test_output_matches_the_expected_text() -> None:
     check(EXPECTED, text())
 
 
@@ -41,6 +41,6 @@ def test_with_the_queue_the_node_goes_after_its_link_and_comes_back_new(real: Pl
     assert real.breaches == ()
 
 
-def test_both_worlds_are_told_the_same(naive: Played, real: Played) -> None:
+def test_both_runs_get_the_same_events(naive: Played, real: Played) -> None:
     told = [[line for line in p.lines if line.startswith(("> ", "# "))] for p in (naive, real)]
     assert told[0] == told[1]

@@ -1,4 +1,4 @@
-"""Every queue, buffer and table has a limit and says when it is reached; the numbers in the docs are right."""
+"""Every queue, buffer and table has a limit and reports reaching it, and the manual has the right numbers."""
 
 import ast
 import asyncio
@@ -56,7 +56,7 @@ B = "ocfs2_controld"
 # The page.
 
 
-def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
+def test_documented_limits_match_the_code() -> None:
     named = re.findall(r"`([\w.]+)\.([A-Z_]+)` = (\d+)", PAGE.read_text())
     assert len(named) > 10
     wrong = {f"{m}.{n}": v for m, n, v in named if str(getattr(importlib.import_module(m), n)).partition(".")[0] != v}
@@ -74,7 +74,7 @@ def test_the_page_gives_each_limit_as_the_code_has_it() -> None:
         ("docs/operations.md", "does not answer in {} s", "protocol.grow.SECONDS"),
     ],
 )
-def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, constant: str) -> None:
+def test_limits_in_the_operator_pages_match_the_code(page: str, words: str, constant: str) -> None:
     module, _, name = constant.rpartition(".")
     value = int(getattr(importlib.import_module(module), name))
     assert words.format(value) in " ".join((ROOT / page).read_text().split())
@@ -83,7 +83,7 @@ def test_an_operator_reads_each_limit_as_the_code_has_it(page: str, words: str, 
 # ocfs2_controld: clients and filesystems.
 
 
-def test_one_filesystem_too_many_is_refused_with_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_filesystem_beyond_the_limit_is_refused_with_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_FILESYSTEMS", 2)
     desk = ManualCluster()
     desk.used("ocfs2")
@@ -112,7 +112,7 @@ def test_a_cluster_with_too_many_groups_takes_no_new_one(monkeypatch: pytest.Mon
     assert here.codes == [0], "a group that is there already may have one more member"
 
 
-def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_service_beyond_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.mount.limits.MAX_SERVICES", 2)
     desk = ManualCluster()
     desk.used("ocfs2", "by hand")
@@ -122,8 +122,8 @@ def test_one_service_too_many_of_a_filesystem_is_refused(monkeypatch: pytest.Mon
     assert desk.call().mount("ocfs2") == [(114, "Already mounted, go ahead")]
 
 
-def test_counts_have_fixed_names() -> None:
-    """A counter whose name came from outside would grow with what strangers send."""
+def test_counters_have_fixed_names() -> None:
+    """Counter names from outside would let clients grow the table."""
     names: set[str] = set()
     for path in (ROOT / "ocfs2_controld").rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
@@ -134,7 +134,7 @@ def test_counts_have_fixed_names() -> None:
     assert names == {"kernel_refusals", "signals_refused", "surprises", "violations"}
 
 
-def test_what_was_sighted_is_forgotten_with_its_cause() -> None:
+def test_first_seen_times_are_dropped_with_their_cause() -> None:
     desk, sightings = ManualCluster(3, up=(1, 2)), FirstSeen()
     sightings.update(desk.state, 1.0)
     assert set(sightings.daemons) == {1, 2}
@@ -152,8 +152,8 @@ def test_what_was_sighted_is_forgotten_with_its_cause() -> None:
     assert sightings.joiners == {}
 
 
-def test_a_long_life_leaves_nothing_in_either_mind() -> None:
-    """Mounts, unmounts, deaths and returns: all states are then as large as they were, but for longer numbers."""
+def test_controller_state_does_not_grow_over_time() -> None:
+    """After mounts, unmounts, failures and returns, all states have their earlier size, apart from longer numbers."""
     desk = ManualCluster(3)
 
     def live(rounds: int) -> None:
@@ -181,7 +181,7 @@ def test_a_long_life_leaves_nothing_in_either_mind() -> None:
     assert all(after < size + 100 for size, after in zip(before, sizes(), strict=True)), (before, sizes())
 
 
-# ocfs2_controld: o2cb_controld's words.
+# ocfs2_controld: messages from o2cb_controld.
 
 
 @pytest.mark.parametrize("number", [0, 255, 2**31 - 1])
@@ -193,7 +193,7 @@ def test_a_hint_about_a_number_that_no_node_has_is_a_violation(number: int) -> N
     assert desk.state.counts["violations"] == 1
 
 
-def test_grants_that_nobody_takes_are_given_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_grants_beyond_the_queue_limit_are_released(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.runtime.ordering_client.MAX_QUEUED_GRANTS", 2)
 
     async def scene() -> None:
@@ -279,8 +279,8 @@ def test_a_statement_with_too_many_groups_claims_or_lives_expels_its_sender(monk
         _reread(Statement(**{**{f: getattr(most, f) for f in most.__slots__}, "configured": (1, 2, 3)}))
 
 
-def test_the_largest_table_that_mounts_can_make_fits_a_statement() -> None:
-    """Every group with every node in it, in the midst of an answer; ids as long as real ones."""
+def test_largest_table_fits_in_a_state_message() -> None:
+    """Every group has every node and pending answers, and the ids are as long as real ones."""
     lives = tuple(Life(n, "01234567-89ab-cdef-0123-456789abcdef") for n in range(1, 255))
     group = words.Group(members=lives, answers=lives)
     one = len(next(words.encode(Envelope(None, (_with(group, 1),)), 1)))
@@ -297,7 +297,7 @@ def _with(group: words.Group, count: int) -> Statement:
 
 
 class Fed:
-    """A channel port that says what a test makes it say."""
+    """A channel port whose events come from the test."""
 
     def __init__(self) -> None:
         self.sink: Callable[[ChannelEvent], None] = lambda _: None
@@ -306,13 +306,13 @@ class Fed:
         self.sink = sink
 
     def send(self, payload: bytes) -> None:
-        """Nothing."""
+        """Ignore it."""
 
     async def close(self) -> None:
-        """Nothing."""
+        """Do nothing."""
 
 
-def test_half_an_envelope_goes_with_its_sender() -> None:
+def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
     async def scene() -> None:
         port, heard = Fed(), list[TransportEvent]()
         voice = Transport(port, heard.append, lambda: len(heard), lambda: None)
@@ -326,14 +326,14 @@ def test_half_an_envelope_goes_with_its_sender() -> None:
         port.sink(ChannelMembers((a, b), ((b, Reason.JOIN),), ()))
         heard.clear()
         port.sink(Delivered(b, second))
-        assert heard == [], "the rest of an envelope whose beginning is forgotten is skipped"
+        assert heard == [], "the rest of a dropped envelope should be skipped"
         port.sink(Delivered(a, second))
-        assert [type(e) for e in heard] == [told.MessageDelivered], "another's is untouched"
+        assert [type(e) for e in heard] == [told.MessageDelivered], "another sender's envelope should be unaffected"
 
     asyncio.run(scene())
 
 
-def test_a_daemon_that_cannot_follow_leaves_the_channel(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_daemon_that_falls_behind_leaves_the_channel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.runtime.transport.MAX_EVENTS", 3)
 
     async def scene() -> None:
@@ -349,7 +349,7 @@ def test_a_daemon_that_cannot_follow_leaves_the_channel(monkeypatch: pytest.Monk
         assert "3 events are queued" in inbox[-1].reason
         inbox.clear()
         port.sink(ChannelMembers((member,), ((member, Reason.JOIN),), ()))
-        assert (inbox, gone) == ([], ["left"]), "it does not come back by itself"
+        assert (inbox, gone) == ([], ["left"]), "it must not rejoin by itself"
 
     asyncio.run(scene())
 
@@ -359,7 +359,7 @@ def _big() -> words.Expel:
     return words.Expel(view, ViewMember(1, 1), "x" * words.MAX_PIECE)
 
 
-def test_statements_are_kept_of_members_only() -> None:
+def test_state_messages_of_nonmembers_are_not_kept() -> None:
     desk = ManualCluster(2)
     before = desk.state.channel
     stranger = ViewMember(9, 999)
@@ -375,8 +375,8 @@ def test_statements_are_kept_of_members_only() -> None:
 # o2cb_controld.
 
 
-def test_a_signal_said_many_times_is_one_wish() -> None:
-    """While the daemon empties the tree, whoever is impatient must not make it remember each press of a key."""
+def test_repeated_signals_count_as_one_exit_request() -> None:
+    """While the daemon empties the tree, repeated signals must not accumulate."""
     state = settled()
     for event in (o2told.Signal("SIGTERM"), o2told.ServiceLockResult(ok=True), o2told.UsersFound(())):
         state, _ = o2step(state, 0.0, event)
@@ -387,7 +387,7 @@ def test_a_signal_said_many_times_is_one_wish() -> None:
     assert len(state.exit_requests) <= 2
 
 
-def test_who_says_more_than_the_mind_can_take_is_told_and_closed(
+def test_client_exceeding_the_event_queue_is_refused_and_closed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scene(lab: Lab, peer: Peer) -> None:
@@ -436,10 +436,10 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
         await say(op="hold", node="n2", what=f"{B}.channel")
         left = False
         for i in range(30):
-            a.send(b"%d" % i)  # one at a time, or its own words would wait for their sender as well
+            a.send(b"%d" % i)  # one at a time, or the sender's own queue would overflow too
             heard = await ear.until(_has_heard(b"%d" % i))
             left = left or any(isinstance(e, ChannelMembers) and e.left for e in heard)
-        assert left, "for the others it is a dead process"
+        assert left, "the others should see a failed process"
         await a.close()
         await b.close()
         writer.write(line({"op": "quit"}))
@@ -457,7 +457,7 @@ def _has_heard(payload: bytes) -> Callable[[list[ChannelEvent]], bool]:
     return lambda heard: any(isinstance(e, Delivered) and e.payload == payload for e in heard)
 
 
-def test_who_asks_the_hub_without_end_is_told_and_closed() -> None:
+def test_client_flooding_the_hub_is_refused_and_closed() -> None:
     async def scene() -> None:
         async with running_hub(1) as hub:
             listener = SandboxChannel(hub.path, "n1", B)
@@ -489,7 +489,7 @@ def _all_of(sock: socket.socket) -> bytes:
     return got
 
 
-def test_a_payload_has_its_size(tmp_path: Path) -> None:
+def test_oversized_payload_is_refused(tmp_path: Path) -> None:
     channel = SandboxChannel(str(tmp_path / "hub"), "n1", B)
     with pytest.raises(ValueError, match="at most 65536 bytes, not 65537"):
         channel.send(b"x" * (MAX_PAYLOAD + 1))
@@ -527,7 +527,7 @@ def test_a_hub_that_does_not_read_is_given_up(tmp_path: Path, monkeypatch: pytes
     asyncio.run(scene())
 
 
-def test_lock_files_are_one_a_number(tmp_path: Path) -> None:
+def test_each_number_has_one_lock_file(tmp_path: Path) -> None:
     locks = LockDirectory(tmp_path)
     held = [locks.shared(n) for n in (1, 1, 2)]
     assert all(held)

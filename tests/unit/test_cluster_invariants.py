@@ -1,4 +1,4 @@
-"""Each law that simulation, stories and search judge at a deed, broken once: in the world of either."""
+"""Violates once each invariant that simulation, transcripts and search check at an action, with either driver."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -21,12 +21,12 @@ LIVES = ["1/boot1", "2/boot1", "3/boot1"]
 
 
 def says(world: InvariantWorld, number: int, event: Event, **fields: object) -> None:
-    """A line of ocfs2_controld."""
+    """Add a log line of ocfs2_controld."""
     world._note(world.nodes[number], OCFS2, log(event, fs=F, **fields))
 
 
 def does(world: InvariantWorld, number: int, action: object) -> None:
-    """A deed of ocfs2_controld, or of o2cb_controld."""
+    """Perform an action of ocfs2_controld or o2cb_controld."""
     node = world.nodes[number]
     if isinstance(action, o2do.Action):
         node.o2cb_todo.append(action)
@@ -42,7 +42,7 @@ def starts(world: InvariantWorld, number: int, members: list[str], lost: list[st
 
 
 def stop(world: InvariantWorld, *numbers: int) -> None:
-    """These have stopped the group, in their minds."""
+    """Mark the group as stopped in these nodes' states."""
     for number in numbers:
         node = world.nodes[number]
         assert node.ocfs2 is not None
@@ -51,7 +51,7 @@ def stop(world: InvariantWorld, *numbers: int) -> None:
 
 
 def cut_off(world: InvariantWorld) -> None:
-    """n1 loses sight of the others, and is told."""
+    """Partition n1 from the others, and deliver the events."""
     world.engine.cut([[1], [2, 3]])
     world.settle()
 
@@ -191,7 +191,7 @@ BREAKS: dict[Callable[[InvariantWorld], None], str] = {
 
 @pytest.mark.parametrize("kind", [Judged, JudgedWorld])
 @pytest.mark.parametrize("breaks", BREAKS, ids=lambda it: it.__name__)
-def test_a_deed_that_breaks_a_law_is_found(
+def test_action_that_violates_an_invariant_is_detected(
     kind: type[InvariantWorld], breaks: Callable[[InvariantWorld], None]
 ) -> None:
     world = kind(3)

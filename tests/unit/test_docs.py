@@ -1,4 +1,4 @@
-"""README and docs say what the code does: keys, events, codes, screens, laws are compared; the walk-through is run."""
+"""README and the manual match the code: keys, events, codes, screens and invariants. The walk-through is run."""
 
 import argparse
 import ast
@@ -89,14 +89,14 @@ def test_the_examples_of_the_configuration_load() -> None:
     assert {(e.engine.kind, e.kernel.driver) for e in examples} == {("corosync", "dlm")}
 
 
-def test_the_error_is_the_one_that_is_shown() -> None:
+def test_documented_error_matches_the_real_one() -> None:
     by_info = dict(blocks(DOCS / "configuration.md"))
     with pytest.raises(ConfigError) as caught:
         parse('[cluster]\nprot = 7777\n[engine]\nkind = "pacemaker"\n[kernel]\ndriver = "links"\n')
     assert str(caught.value) == by_info["text error"].rstrip("\n")
 
 
-def test_what_is_said_of_a_text_without_quotes_is_what_is_shown() -> None:
+def test_documented_error_for_missing_quotes_matches_the_real_one() -> None:
     with pytest.raises(ConfigError) as caught:
         parse("[engine]\nkind = corosync\n")
     assert str(caught.value) == dict(blocks(DOCS / "configuration.md"))["text typed"].rstrip("\n")
@@ -122,7 +122,7 @@ def listed() -> list[list[str]]:
     return [cells for cells in rows(text) if len(cells) == 4 and cells[0].startswith("`")]
 
 
-def test_what_the_log_asks_for_is_listed_in_the_order_of_the_code():
+def test_documented_events_are_in_the_order_of_the_code():
     found = [cells[0].strip("`") for cells in listed()]
     assert found == [event.value for event in Event if event.value in found]
     assert len(found) > 20
@@ -176,7 +176,7 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 # The design.
 
 
-def test_every_law_is_listed_with_its_judge():
+def test_every_invariant_is_listed_with_its_checker():
     text = section((DOCS / "invariants.md").read_text(), "## Invariants")
     table = {int(cells[0]): cells for cells in rows(text) if cells[0].isdigit()}
     assert list(table) == list(range(1, len(table) + 1))
@@ -189,7 +189,7 @@ def test_every_law_is_listed_with_its_judge():
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_link_leads_somewhere(page: Path) -> None:
+def test_every_link_has_a_target(page: Path) -> None:
     for target, anchor in re.findall(r"\]\((?!\w+://)([^)#]*)(?:#([^)]*))?\)", page.read_text()):
         path = page.parent / target if target else page
         assert path.exists(), target
@@ -199,7 +199,7 @@ def test_every_link_leads_somewhere(page: Path) -> None:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_module_and_target_that_is_named_is_there(page: Path) -> None:
+def test_every_named_module_and_make_target_exists(page: Path) -> None:
     text = page.read_text()
     modules = set(re.findall(r"python -m ([\w.]+)", text)) - {"venv", "pip"}
     assert [m for m in modules if importlib.util.find_spec(m) is None] == []
@@ -207,7 +207,7 @@ def test_every_module_and_target_that_is_named_is_there(page: Path) -> None:
     assert set(re.findall(r"(?:`|^)make ([a-z]+)", text, re.MULTILINE)) <= made
 
 
-def test_every_page_that_a_message_or_a_unit_names_is_there() -> None:
+def test_every_page_that_a_message_or_unit_names_exists() -> None:
     files = [path for top in (*PACKAGES, "debian") for path in (ROOT / top).rglob("*") if path.is_file()]
     texts = (path.read_text(errors="replace").replace("\\-", "-") for path in files if path.suffix != ".pyc")
     named = {name for text in texts for name in re.findall(r"\b[a-z][a-z-]+\.md\b", text)}
@@ -221,7 +221,7 @@ def test_every_page_is_short_and_listed_in_the_readme(page: Path) -> None:
     assert f"(docs/{page.name})" in (ROOT / "README.md").read_text()
 
 
-def test_the_commands_of_the_sandbox_that_are_named_are_there() -> None:
+def test_every_named_sandbox_command_exists() -> None:
     named = set(re.findall(r"`([a-z]+)`", section((DOCS / "sandbox.md").read_text(), "## Commands")))
     words = next(a for a in sandbox_parser()._actions if isinstance(a, argparse._SubParsersAction)).choices
     assert named
@@ -257,5 +257,5 @@ def home() -> Iterator[Path]:
 
 
 @pytest.mark.process
-def test_the_walk_through_goes_as_it_stands_there(home: Path) -> None:
+def test_walk_through_prints_what_the_page_shows(home: Path) -> None:
     walk_through(home, home / "bin", {"PYTHONPATH": str(ROOT)})

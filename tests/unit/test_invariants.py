@@ -1,4 +1,4 @@
-"""Each judge is seen to pass a history that keeps its law, and to fail one that breaks it."""
+"""Each checker passes a history that satisfies its invariant, and fails one that violates it."""
 
 import json
 import time
@@ -43,7 +43,7 @@ from tests.invariants.verdict import Hearing, Key
 from tests.invariants.world import World
 
 NOT_AT_REST = frozenset({ready_with_queue})
-"""Kept stories that end with something queued, which would be due at rest."""
+"""Passing scenarios that end with something queued, which a settled cluster must not have."""
 
 BROKEN = [(law, story) for law, stories in BREAKS.items() for story in stories]
 
@@ -53,13 +53,13 @@ def told(breaches: list[Breach]) -> str:
 
 
 @pytest.mark.parametrize("story", KEEPS, ids=lambda story: story.__name__)
-def test_a_story_that_keeps_every_law(story: Telling) -> None:
+def test_passing_scenario_violates_no_invariant(story: Telling) -> None:
     history = story().history(at_rest=story not in NOT_AT_REST)
     assert told([b for verdict in judge(history) for b in verdict.breaches]) == ""
 
 
 @pytest.mark.parametrize(("law", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
-def test_a_story_that_breaks_the_law(law: int, story: Telling) -> None:
+def test_failing_scenario_violates_its_invariant(law: int, story: Telling) -> None:
     s = story()
     history = s.history(at_rest=True)
     breaches = list(LAWS[law](history))
@@ -73,8 +73,8 @@ def test_a_story_that_breaks_the_law(law: int, story: Telling) -> None:
 
 
 @pytest.mark.parametrize(("law", "story"), BROKEN, ids=lambda it: getattr(it, "__name__", str(it)))
-def test_what_leads_to_the_breach_is_lawful(law: int, story: Telling) -> None:
-    """A judge that fails for something else than the end of the story would not be seen otherwise."""
+def test_violation_is_found_only_at_the_end_of_its_scenario(law: int, story: Telling) -> None:
+    """Otherwise a checker that fails for another reason would go unnoticed."""
     facts = story().facts
     bench = Judge([rule for rule in RULES if rule.law == law])
     at = [fact.order for fact in facts if bench.feed(fact)]
@@ -82,12 +82,15 @@ def test_what_leads_to_the_breach_is_lawful(law: int, story: Telling) -> None:
 
 
 FORGETTING = frozenset({Event.STARTING, *Process, Engine.PAUSED, Engine.RESUMED, Engine.DIED, Client.MOUNTED})
-"""Facts that end what a judge remembers of an incarnation or a life: any of them does, so each alone can be missed."""
+"""Facts that reset what a checker remembers of a run or a boot. Any of them does, so each alone is redundant."""
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: f"{rule.law} {rule.__name__}")
-def test_each_hearing_of_a_judge_is_needed_by_a_story(rule: type[Rule]) -> None:
-    """A judge that is deaf to one kind of fact comes to another verdict on some story: else nothing shows its use."""
+def test_each_handler_of_a_checker_is_needed_by_a_scenario(rule: type[Rule]) -> None:
+    """Without one handler, a checker must reach another verdict on some scenario.
+
+    Otherwise that handler is untested.
+    """
     stories = [story().history(at_rest=True) for story in BREAKS[rule.law]]
     stories += [story().history(at_rest=story not in NOT_AT_REST) for story in KEEPS]
     verdicts = [tuple(judged(rule, history)) for history in stories]
@@ -102,14 +105,14 @@ def test_each_hearing_of_a_judge_is_needed_by_a_story(rule: type[Rule]) -> None:
         assert [tuple(judged(Deaf, history)) for history in stories] != verdicts, f"nothing needs {key}"
 
 
-def test_every_law_has_a_judge() -> None:
+def test_every_invariant_has_a_checker() -> None:
     laws = set(range(1, NUMBER_OF_LAWS + 1))
     assert set(LAWS) == laws
     assert set(BREAKS) == set(LAWS)
     assert [rule.law for rule in RULES] == sorted(LAWS)
 
 
-def test_fact_by_fact_is_the_same_as_at_once() -> None:
+def test_incremental_and_batch_checks_agree() -> None:
     s = start_before_all_stopped()
     bench = Judge(RULES)
     found = [breach for fact in s.facts for breach in bench.feed(fact)]
@@ -117,7 +120,7 @@ def test_fact_by_fact_is_the_same_as_at_once() -> None:
     assert sorted(found, key=str) == sorted([b for v in judge(s.history(at_rest=True)) for b in v.breaches], key=str)
 
 
-def test_a_doubt_that_the_daemon_survives_is_a_breach() -> None:
+def test_doubt_becomes_a_violation_if_the_daemon_logs_again() -> None:
     s = mounted_three()
     s.lose(3, 1)
     s.fenced(3, 1)
@@ -130,7 +133,7 @@ def test_a_doubt_that_the_daemon_survives_is_a_breach() -> None:
     assert "n2 still runs" in breach.sentence
 
 
-def test_what_is_due_sometime_is_judged_only_at_rest() -> None:
+def test_eventual_conditions_are_checked_only_when_settled() -> None:
     assert not list(LAWS[3](forgotten_removal().history()))
     assert list(LAWS[3](forgotten_removal().history(at_rest=True)))
 
@@ -139,13 +142,13 @@ def test_the_owner_of_a_sandbox_counts_as_root() -> None:
     assert not list(LAWS[14](stranger_mounts().history(owner=1000)))
 
 
-def test_lines_of_a_mind_can_be_added() -> None:
+def test_controller_log_entries_can_be_added() -> None:
     s = Story()
     fact = s.log("n1", OCFS2, log(Event.GROUP_STOPPED, fs="ab", cause="x"), incarnation="i1")
     assert (fact.kind, fact.fs, fact.daemon, fact.source) == ("group_stopped", "AB", OCFS2, Source.DAEMON)
 
 
-def test_a_field_that_is_no_life_is_an_error() -> None:
+def test_invalid_boot_field_is_an_error() -> None:
     bench = Judge(RULES)
     s = mounted_pair()
     for fact in s.facts:
@@ -157,7 +160,7 @@ def test_a_field_that_is_no_life_is_an_error() -> None:
 @pytest.mark.parametrize(
     ("name", "key"), [("1.8#2", (8, 2)), ("1.8#x", ()), ("abc", ()), ("", ()), ("3.12#0", (12, 0))]
 )
-def test_names_of_starts(name: str, key: tuple[int, ...]) -> None:
+def test_start_names_give_their_sort_keys(name: str, key: tuple[int, ...]) -> None:
     assert start_key(name) == key
 
 
@@ -199,7 +202,7 @@ def hub_line(fact: Fact) -> dict[str, object] | None:
 
 
 def write_home(home: Path, s: Story) -> None:
-    """A sandbox home with what this story would have recorded."""
+    """Write a sandbox directory with what this scenario would have recorded."""
     nodes = [[n, f"n{n}", f"10.0.0.{n}"] for n in (1, 2, 3)]
     journal = {"hub.jsonl": [json.dumps({"time": 1, "op": "hub_up", "nodes": nodes})]}
     paths = {
@@ -238,7 +241,7 @@ def write_home(home: Path, s: Story) -> None:
         (home / name).write_text("\n".join(texts) + "\n")
 
 
-def test_a_recorded_home_is_judged(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_recorded_sandbox_is_checked(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     s = return_and_leave()
     write_home(tmp_path, s)
     history = load(tmp_path)
@@ -249,7 +252,7 @@ def test_a_recorded_home_is_judged(tmp_path: Path, capsys: pytest.CaptureFixture
     assert capsys.readouterr().out.startswith("0 laws broken")
 
 
-def test_a_recorded_breach_is_told_with_its_story(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_recorded_violation_is_printed_with_its_facts(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_home(tmp_path, rmdir_under_link())
     assert main([str(tmp_path)]) == 1
     out = capsys.readouterr().out
@@ -258,7 +261,7 @@ def test_a_recorded_breach_is_told_with_its_story(tmp_path: Path, capsys: pytest
     assert "remove_node name=n2 errno=16" in out
 
 
-def test_a_home_with_gaps_says_so(tmp_path: Path) -> None:
+def test_gaps_in_a_recorded_sandbox_are_reported(tmp_path: Path) -> None:
     write_home(tmp_path, mounted_pair())
     (tmp_path / "hub.jsonl").unlink()
     (tmp_path / "n1/log/mounts.jsonl").unlink()
@@ -272,7 +275,7 @@ def test_a_home_with_gaps_says_so(tmp_path: Path) -> None:
     assert "not read" in report(history, judge(history))
 
 
-def test_nothing_to_judge(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_directory_exits_with_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([str(tmp_path)]) == 2
     assert "a sandbox home is expected" in capsys.readouterr().err
     (tmp_path / "n1/log").mkdir(parents=True)
@@ -293,7 +296,7 @@ def test_without_a_mount_table_the_log_stands_in(tmp_path: Path) -> None:
 
 
 def test_the_real_journal_and_the_real_log_are_read(tmp_path: Path) -> None:
-    """What the sandbox's kernel and the daemons' log really write is what the loader takes."""
+    """The loader accepts what the sandbox's kernel and the daemons' log really write."""
     home = tmp_path / "n1"
     boot_id = boot(home)
     tree = SandboxFs(home)
@@ -326,7 +329,7 @@ def test_the_real_journal_and_the_real_log_are_read(tmp_path: Path) -> None:
     assert str(bench.world.node("n1").life) == f"1/{boot_id[:8]}"
 
 
-def test_lines_of_the_kernels_journal() -> None:
+def test_kernel_journal_lines_become_facts() -> None:
     assert kernel_fact({"call": "boot", "path": "", "errno": 0, "boot": "b1"}) == (Engine.BOOTED, {"boot": "b1"})
     assert kernel_fact({"call": "clear", "path": "", "errno": 0}) == (Engine.DIED, {"cause": "its tree was cleared"})
     assert kernel_fact({"call": "power_off", "path": "", "errno": 0, "why": "w"}) == (

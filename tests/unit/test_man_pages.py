@@ -15,5 +15,5 @@ def test_every_key_has_a_paragraph_in_its_table_and_no_markdown_is_left():
     assert [mark for mark in ("`", "**", "](", "\n|", "\n#") if mark in page.partition(".SH KEYS")[2]] == []
 
 
-def test_text_is_never_taken_for_a_request():
+def test_text_is_never_taken_for_a_roff_request():
     assert "\n\\&.so a\\eb\\-c\n" in PAGE("```\n.so a\\b-c\n```\n", "1", "2026-01-01")

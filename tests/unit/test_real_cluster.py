@@ -52,7 +52,7 @@ def test_corosync_accepts_its_configuration(tmp_path: Path) -> None:
     assert done.returncode != 0, "corosync -t sees nothing"
 
 
-def test_the_nodes_of_the_example_can_be_held_and_have_the_name_of_the_volume() -> None:
+def test_example_nodes_are_valid_and_the_cluster_names_agree() -> None:
     [conf] = snippets("text corosync.conf")
     nodes = [
         ConfiguredNode(int(number), name, address)
@@ -65,7 +65,7 @@ def test_the_nodes_of_the_example_can_be_held_and_have_the_name_of_the_volume() 
     assert set(re.findall(r"--cluster-name=([a-z]+)", TEXT)) == set(cluster)
 
 
-def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_and_the_words_name() -> None:
+def test_fstab_line_and_modules_match_the_units() -> None:
     [line] = snippets("text fstab")
     options = line.split()[3].split(",")
     # requires= would do, too; but with the daemon's restart, also after a crash, systemd restarts the mount.
@@ -77,7 +77,7 @@ def test_the_mount_waits_for_the_unit_and_the_modules_are_those_that_the_unit_an
     assert f"modprobe@{modules[0]}.service" in text(UNITS[0], Path("/"))
 
 
-def test_each_block_of_commands_is_typed_by_a_test() -> None:
+def test_each_block_of_commands_is_run_by_a_test() -> None:
     tests = ("real/vm/test_package.py", "real/vm/pair.py", "real/vm/test_system.py", "package/chroot.py")
     tests += (
         "real/vm/test_setup_o2cb.py",
@@ -97,7 +97,7 @@ def test_the_first_volume_takes_three_commands_and_the_configuration_of_the_pack
     assert (config.engine.kind, config.kernel.driver, config.fencing.kind) == ("corosync", "dlm", "manual")
 
 
-def test_the_units_that_it_names_are_those_of_the_package() -> None:
+def test_named_units_are_those_of_the_package() -> None:
     named = {re.sub(r"@\w+", "@", unit) for unit in re.findall(r"ocfs2-[\w@]+\.service", TEXT)}
     assert named == {unit.name for unit in (ROOT / "debian" / "system").glob("*.service")}
 
@@ -109,7 +109,7 @@ def test_the_package_has_a_place_for_each_command() -> None:
 
 
 def sentences() -> list[str]:
-    """What the daemons say in the cases of the table of startup problems, each made by the code that says it."""
+    """The daemons' messages for the table of startup problems, each produced by the real code."""
     up = EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))
     state, _ = step(State("classic", 7777), 0.0, up)
     absent, _ = step(state, 0.0, told.KernelReadFailed(ENOENT))
@@ -127,7 +127,7 @@ def sentences() -> list[str]:
     ]
 
 
-def test_each_trouble_is_named_in_the_words_that_are_said() -> None:
+def test_each_documented_startup_problem_matches_a_real_message() -> None:
     said = sentences()
     table = [
         cells[0].strip("`")

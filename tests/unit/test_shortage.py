@@ -42,7 +42,7 @@ def test_the_daemons_find_each_other_when_there_are_descriptors_again(tmp_path: 
         with no_descriptors():
             client.start()
             await eventually(lambda: asking.events)
-            await asyncio.sleep(0.05)  # it tries again and again, and says one reason once
+            await asyncio.sleep(0.05)  # it keeps retrying, and reports each reason once
         assert asking.events[0] == f"{server.name}: {WHY}; {DO} in its unit, ulimit -n in a shell"
         await eventually(lambda: client.is_connected)
         assert asking.events[1:] == ["connected"]
@@ -52,10 +52,10 @@ def test_the_daemons_find_each_other_when_there_are_descriptors_again(tmp_path: 
     asyncio.run(run())
 
 
-def test_a_lock_that_this_process_has_no_descriptor_for_is_asked_for_again_after_a_while(
+def test_lock_without_a_free_descriptor_is_requested_again_later(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Asked for again at once, the two daemons would spin, and fill the log with a cause that is none."""
+    """An immediate retry would make the two daemons spin, and fill the log with a wrong cause."""
     monkeypatch.setattr(neighbour_module, "RETRY_SECONDS", 0.2)
 
     async def run() -> None:
@@ -102,7 +102,7 @@ def test_a_port_of_the_sandbox_connects_when_there_are_descriptors_again() -> No
     asyncio.run(run())
 
 
-def test_a_tool_does_not_say_that_the_daemon_has_to_be_started(tmp_path: Path) -> None:
+def test_tool_reports_the_shortage_and_does_not_advise_starting_the_daemon(tmp_path: Path) -> None:
     name = str(tmp_path / "nobody")
     with no_descriptors():
         errors: list[Any] = []
@@ -118,4 +118,4 @@ def test_a_tool_does_not_say_that_the_daemon_has_to_be_started(tmp_path: Path) -
             ask(tmp_path / "hub", "state")
     for each in (*errors, away.value):
         assert WHY in str(each)
-        assert str(each).endswith(f"{DO} in its unit, ulimit -n in a shell"), "and no other advice"
+        assert str(each).endswith(f"{DO} in its unit, ulimit -n in a shell"), "there should be no other advice"

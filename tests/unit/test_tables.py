@@ -1,4 +1,4 @@
-"""The tables of both minds are complete, drawn as they are, and true: each rule leads where its cell says."""
+"""The transition tables of both controllers are complete, documented, and match what their rules do."""
 
 import importlib
 import pkgutil
@@ -84,7 +84,7 @@ ROUNDS = 150
 SEEDS = range(16)
 
 After = Callable[[Any, Any], Enum | None]
-"""The state that a rule has led to, from its arguments and its result; None for none any more."""
+"""Returns the state after a rule, from its arguments and result; None if there is no state any more."""
 
 
 def request_after(arguments, _):
@@ -120,7 +120,7 @@ ENDS = {("SESSIONS", "CLOSED"), ("FENCING", "UNNEEDED"), ("FENCING", "TAKEN_OVER
 
 
 class Spy:
-    """Stands in for a table, and judges where each rule leads."""
+    """Stands in for a table, and checks where each rule leads."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -148,7 +148,7 @@ class Spy:
 
     @property
     def unseen(self) -> list[str]:
-        """Arrows that no situation has led along."""
+        """The transitions that no situation has taken."""
         drawn = {(s, e, end) for s, e, move in self.table for end in move.to}
         return sorted(f"{s.name} {e.name} -> {end.name}" for s, e, end in drawn - self.seen)
 
@@ -170,7 +170,7 @@ FURTHER = {
         ("answer", next(c.further for c in tables.CHAPTERS if c.table is SESSIONS)),
     )
 }
-"""Arrows that no cell makes: those of `advance`, of `reconcile`, and of the answers to a MOUNT that waits."""
+"""Transitions outside the tables: those of `advance`, of `reconcile`, and of the replies to a waiting MOUNT."""
 
 
 @pytest.fixture
@@ -221,7 +221,7 @@ def test_every_table_of_both_daemons_is_drawn() -> None:
 
 
 @pytest.mark.parametrize("chapter", tables.CHAPTERS, ids=lambda c: c.module)
-def test_every_pair_is_decided_and_every_arrow_drawn(chapter: tables.Chapter) -> None:
+def test_every_pair_is_decided_and_every_transition_drawn(chapter: tables.Chapter) -> None:
     decided = {(state, event) for state, event, _ in chapter.table}
     assert decided == {(s, e) for s in chapter.table.states for e in chapter.table.events}
     text = tables.diagram(chapter)
@@ -232,14 +232,14 @@ def test_every_pair_is_decided_and_every_arrow_drawn(chapter: tables.Chapter) ->
     assert text.startswith("```mermaid\nstateDiagram-v2\n")
 
 
-def test_a_missing_pair_is_no_table() -> None:
+def test_missing_pair_is_refused() -> None:
     moves = {(s, e): m for s, e, m in mounts.USAGE}
     del moves[Usage.IDLE, filesystem.MountEvent.MOUNT]
     with pytest.raises(ValueError, match=r"undecided pairs: \(IDLE, MOUNT\)"):
         Table("broken", Usage, filesystem.MountEvent, moves)
 
 
-# truth, in random single situations
+# random single situations
 
 NODES = tuple(ConfiguredNode(i, f"n{i}", f"10.0.0.{i}") for i in (1, 2, 3))
 RING = Ring(4, 1)
@@ -263,7 +263,7 @@ def a_group(r: random.Random, phase: Phase) -> Group:
     return Group(members, lost, away, phase, joiner, some(r, members), queue, r.random() < 0.2, START)
 
 
-def test_every_word_leads_a_group_where_the_table_says(
+def test_every_message_moves_a_group_as_the_table_says(
     spies: dict[str, Spy], moved: dict[str, set[tuple[Enum, Enum]]]
 ) -> None:
     r = random.Random(1)  # noqa: S311 (a seed is a situation)
@@ -289,7 +289,9 @@ def test_every_word_leads_a_group_where_the_table_says(
     assert moved["advance"] == FURTHER["advance"]
 
 
-def test_every_change_leads_a_group_along_an_arrow(moved: dict[str, set[tuple[Enum, Enum]]]) -> None:
+def test_every_membership_change_moves_a_group_along_a_known_transition(
+    moved: dict[str, set[tuple[Enum, Enum]]],
+) -> None:
     r = random.Random(8)  # noqa: S311 (a seed is a situation)
     for phase in Phase:
         for _ in range(ROUNDS * 4):
@@ -367,7 +369,7 @@ def a_state(r: random.Random, local: Local, fencing_kind: FencingKind = FencingK
     )
 
 
-def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: dict[str, Spy]) -> None:
+def test_every_event_moves_a_filesystem_as_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(2)  # noqa: S311 (a seed is a situation)
     others = {filesystem.MountEvent.MOUNT, filesystem.MountEvent.UNMOUNT}
     for state in Usage:
@@ -389,7 +391,7 @@ def test_everything_that_happens_leads_a_filesystem_where_the_table_says(spies: 
     assert not spies["USAGE"].unseen
 
 
-def test_every_request_leads_a_connection_where_the_table_says(spies: dict[str, Spy]) -> None:
+def test_every_request_moves_a_connection_as_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(3)  # noqa: S311 (a seed is a situation)
     for _ in range(ROUNDS * 60):
         local = a_local(r, r.choice(tuple(Usage)))
@@ -418,7 +420,7 @@ def test_every_request_leads_a_connection_where_the_table_says(spies: dict[str, 
     assert {(s, e) for s, e, _ in spies["SESSIONS"].seen} == {(s, e) for s, e, _ in spies["SESSIONS"].table}
 
 
-def test_everything_that_moves_a_fencing_leads_where_the_table_says(spies: dict[str, Spy]) -> None:
+def test_every_input_moves_a_fence_as_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(4)  # noqa: S311 (a seed is a situation)
     life = Life(2, "b2")
     for phase in FencePhase:
@@ -455,7 +457,7 @@ def a_tree(r: random.Random) -> o2.State:
     )
 
 
-def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[str, Spy]) -> None:
+def test_every_result_moves_a_node_change_as_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(5)  # noqa: S311 (a seed is a situation)
     rest = (o2.Phase.ABSENT, o2.Phase.CORRECT)
     wishes = (changes.Input.MATCHES, changes.Input.DIFFERS, changes.Input.DEFERRED)
@@ -464,9 +466,9 @@ def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[st
             for _ in range(ROUNDS):
                 s = o2.Step(a_tree(r), 10.0)
                 if isinstance(s.state.need(2), Nothing) != (cue is changes.Input.MATCHES) and cue in wishes:
-                    continue  # the wish is taken from the difference
+                    continue  # the wanted state comes from the difference
                 if phase in rest and s.state.phase(2) is not phase:
-                    continue  # and so is which of the two rests it is
+                    continue  # and so does which of the two idle phases applies
                 if phase not in rest:
                     directory = r.choice(("n2", "n3"))
                     cause = r.choice((None, o2.Cause(o2.Pin.LOCK)))
@@ -475,7 +477,7 @@ def test_every_answer_leads_a_numbers_change_where_the_table_says(spies: dict[st
     assert not spies["NODE"].unseen
 
 
-def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, Spy]) -> None:
+def test_every_input_moves_a_lock_request_as_the_table_says(spies: dict[str, Spy]) -> None:
     for phase in o2.LockState:
         for cue in lock_requests.Input:
             for reason in ("", "as before"):
@@ -487,7 +489,7 @@ def test_everything_leads_a_lock_request_where_the_table_says(spies: dict[str, S
     assert not spies["REQUEST"].unseen
 
 
-def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: dict[str, Spy]) -> None:
+def test_every_input_moves_o2cb_controlds_shutdown_as_the_table_says(spies: dict[str, Spy]) -> None:
     r = random.Random(6)  # noqa: S311 (a seed is a situation)
     wishes = (o2.ExitRequest(signal="SIGTERM"), o2.ExitRequest(signal=replacement.SIGNAL), o2.ExitRequest(question=1))
     for state in o2.ShutdownPhase:
@@ -500,11 +502,11 @@ def test_everything_leads_the_end_of_o2cb_controld_where_the_table_says(spies: d
     assert not spies["SHUTDOWN"].unseen
 
 
-# truth, in whole lives of clusters
+# whole simulated runs
 
 
 def live(spies: dict[str, Spy]) -> None:
-    """A plain life, lives with all kinds of trouble, and walks of o2cb_controld."""
+    """A plain run, runs with all kinds of faults, and walks of o2cb_controld."""
     desk = ManualCluster(3)
     desk.used("ocfs2")
     desk.client(2, "F")
@@ -512,7 +514,7 @@ def live(spies: dict[str, Spy]) -> None:
     desk.umount(2, "F")
     desk.settle()
     for seed in SEEDS:
-        # Whether the laws hold in it is judged elsewhere; a cell that lies is an AssertionError of another kind.
+        # Other tests check the invariants. A wrong cell raises another kind of AssertionError.
         with suppress(Broken):
             Run(seed, steps=250).go()
     r = random.Random(7)  # noqa: S311 (a seed is a walk)
@@ -527,16 +529,16 @@ def live(spies: dict[str, Spy]) -> None:
     assert all(spy.seen for spy in spies.values())
 
 
-def test_whole_lives_of_clusters_follow_the_tables_and_the_further_arrows(
+def test_simulated_runs_follow_the_tables_and_the_further_transitions(
     spies: dict[str, Spy], moved: dict[str, set[tuple[Enum, Enum]]]
 ) -> None:
     live(spies)
     for name, arrows in FURTHER.items():
         assert moved[name] <= arrows, f"{name}: not drawn: {moved[name] - arrows}"
-        assert moved[name], f"{name}: the lives were too short"
+        assert moved[name], f"{name}: the runs were too short"
 
 
-def test_a_cell_that_lies_is_found() -> None:
+def test_wrong_cell_is_detected() -> None:
     spy = Spy("USAGE")
     pair = Usage.IDLE, filesystem.MountEvent.MOUNT
     with pytest.raises(AssertionError, match="IDLE MOUNT leads to MOUNTING"):

@@ -1,4 +1,4 @@
-"""Two daemons for the tests of the tools: the real server of records on real sockets, answering by a script."""
+"""Two scripted daemons for the tests of the tools: the real record server on real sockets."""
 
 import asyncio
 import tempfile
@@ -39,9 +39,9 @@ class Script:
     Attributes:
         o2cb, ocfs2: their reports; text is sent as it is.
         mount: answer to MOUNT; None holds it until `release`.
-        others: answers to other words, by word; (0, "OK") unless said.
-        on: called on the daemon's thread before a word is answered.
-        region: whether a region stands for a filesystem since its MOUNT.
+        others: the answers to other requests, by command; (0, "OK") by default.
+        on: called on the daemon's thread before a request is answered.
+        region: whether a MOUNT creates the filesystem's region.
     """
 
     o2cb: O2cbReport | str | None = None
@@ -53,7 +53,7 @@ class Script:
 
 
 class Node:
-    """A sandbox node's home with its two daemons' sockets."""
+    """A sandbox node's directory with its two daemons' sockets."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -127,11 +127,11 @@ command = ["/bin/true"]
             assert self.changed.wait_for(condition, DEADLINE), f"seen only: {self.seen}"
 
     def words(self) -> list[str]:
-        """The words that came, REPORTs left out."""
+        """The commands that were received, without REPORT."""
         return [message.word for message in self.seen if message.word != "REPORT"]
 
     def make_region(self, fs: str) -> None:
-        """What stands in the kernel when a MOUNT is answered 0."""
+        """Create what the kernel has after a MOUNT was answered with 0."""
         if "demo" not in self.kernel.clusters():
             self.kernel.create_cluster("demo")
         if fs not in self.kernel.regions("demo"):
@@ -161,7 +161,7 @@ class _Handler:
         """Nothing to do."""
 
     def closed(self, connection: Connection) -> None:  # noqa: ARG002 (the handler's signature)
-        """Somebody went."""
+        """Count a closed connection."""
         with self.node.changed:
             self.node.closed += 1
             self.node.changed.notify_all()
@@ -194,7 +194,7 @@ class _Handler:
 
 @pytest.fixture
 def node() -> Iterator[Node]:
-    """A node whose home has a volume, demo.img."""
+    """A node whose directory has a volume, demo.img."""
     with tempfile.TemporaryDirectory(prefix="o2-") as home:  # short: a socket's path has 107 bytes
         node = Node(Path(home))
         (node.home / "demo.img").write_bytes(IMAGE.read_bytes())

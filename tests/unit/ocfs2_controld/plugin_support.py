@@ -38,7 +38,7 @@ def context_on(hub, node, run):
 
 
 def state_of(*daemons: ChannelMember, **lockspaces: tuple[int, ...]) -> State:
-    """That of the first of these daemons, with quorum, and with these nodes in each lockspace."""
+    """The state of the first of these daemons, with quorum, and with these nodes in each lockspace."""
     ring, me = Ring(4, 1), daemons[0]
     nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in (1, 2, 3))
     groups = {name: Group(tuple(Life(n, "boot") for n in members)) for name, members in lockspaces.items()}

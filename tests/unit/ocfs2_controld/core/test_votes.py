@@ -1,4 +1,4 @@
-"""Who has to go is evicted by the engine only as long as the cluster keeps its quorum without it."""
+"""A node is evicted only if the cluster keeps its quorum without it."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,7 +15,7 @@ NOW = 100.0
 
 
 def state(configured: int, members: set[int], going: dict[int, float], *, two_node: bool = False) -> State:
-    """The mind of the lowest member. going: when each that has to go is due."""
+    """The state of the lowest member. `going` has the time at which each eviction is due."""
     nodes = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in range(1, configured + 1))
     engine = Engine(up=True, local=min(members), nodes=nodes, two_node=two_node, members=frozenset(members))
     must = FrozenMap({n: Eviction(at, "others have recovered it", daemon=False) for n, at in going.items()})
@@ -28,27 +28,27 @@ def due(
     return votes.due_evictions(state(configured, members, going, two_node=two_node), NOW)
 
 
-def test_whose_vote_is_needed_stays() -> None:
+def test_node_whose_vote_is_needed_is_not_evicted() -> None:
     assert due(3, {1, 2, 3}, {2: 0.0}) == ((2,), ())
     assert due(3, {1, 2}, {2: 0.0}) == ((), (2,))
     assert due(2, {1, 2}, {2: 0.0}) == ((), (2,))
     assert due(2, {1, 2}, {2: 0.0}, two_node=True) == ((2,), ())
 
 
-def test_of_five_of_eight_nobody_is_put_out_and_of_eight_as_many_as_leave_five() -> None:
+def test_evictions_stop_at_the_quorum() -> None:
     four = {2: 0.0, 3: 0.0, 4: 0.0, 5: 0.0}
     assert due(8, {1, 2, 3, 4, 5}, four) == ((), (2, 3, 4, 5))
     assert due(8, {1, 2, 3, 4, 5, 6, 7}, four) == ((2, 3), (4, 5))
     assert due(8, {1, 2, 3, 4, 5, 6, 7, 8}, four) == ((2, 3, 4), (5,))
 
 
-def test_who_may_still_go_by_itself_counts_as_gone() -> None:
-    # n2 was asked for, and n3 was told that it has to go a moment ago.
+def test_pending_eviction_counts_as_a_lost_vote() -> None:
+    # n2's eviction was requested, and n3 was asked to leave a moment ago.
     assert due(5, {1, 2, 3, 4, 5}, {2: NOW + 30, 3: NOW + 1, 4: 0.0}) == ((), (4,))
     assert due(5, {1, 2, 3, 4, 5}, {3: NOW + 1, 4: 0.0}) == ((4,), ())
 
 
-def test_who_is_gone_already_and_this_node_itself_are_not_put_out() -> None:
+def test_absent_node_and_local_node_are_not_evicted() -> None:
     assert due(5, {1, 2, 3, 4}, {5: 0.0}) == ((), ())
     assert due(5, {1, 2, 3, 4}, {1: 0.0, 2: 0.0}) == ((), (2,))
 
@@ -63,7 +63,7 @@ def test_who_is_gone_already_and_this_node_itself_are_not_put_out() -> None:
     ),
     st.booleans(),
 )
-def test_what_goes_never_costs_a_quorum_that_is_there(
+def test_eviction_never_costs_an_existing_quorum(
     cluster: tuple[int, set[int], dict[int, float]], two_node: bool
 ) -> None:
     count, members, going = cluster

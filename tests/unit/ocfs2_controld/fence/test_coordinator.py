@@ -1,4 +1,4 @@
-"""What the stories of tests/transcripts/fencing cannot tell: other ways to count votes, and other users."""
+"""Cases beyond tests/transcripts/fencing: other ways to count votes, and other users."""
 
 from dataclasses import replace
 from errno import EPERM
@@ -30,7 +30,7 @@ def test_a_tie_breaker_and_uneven_votes_are_real_majorities():
     assert not votes.votes_lowered(after(Votes(uneven=((1, 4),)), (1, True, (1,))))
 
 
-def test_last_man_standing_is_told_from_an_operator():
+def test_last_man_standing_is_distinguished_from_lowered_votes():
     shrinking = Votes(shrinking=True)
     assert not votes.votes_lowered(after(shrinking, (1, True, (1, 2, 3)), (2, True, (1, 2))))
     forced = ((1, False, (1, 2)), (1, True, (1, 2)), (2, True, (1,)))

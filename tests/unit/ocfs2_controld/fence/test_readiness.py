@@ -1,4 +1,4 @@
-"""The controller hears "not ready" from the start, and then each change once."""
+"""The controller gets "not ready" at the start, and then each change once."""
 
 import asyncio
 

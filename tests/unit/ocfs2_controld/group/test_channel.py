@@ -1,4 +1,4 @@
-"""What ocfs2_controld makes of the channel, word for word, where no story of the engine's model comes to."""
+"""How ocfs2_controld handles CPG events, in cases that the engine's model does not produce."""
 
 from dataclasses import replace
 
@@ -65,20 +65,20 @@ def spoken(done: list[do.Action]) -> list[object]:
     return [w for a in done if isinstance(a, do.Multicast) for w in a.envelope.words]
 
 
-def test_between_a_death_and_the_next_ring_nothing_is_known_and_nothing_said() -> None:
-    # n3 dies. The channel tells of it first, its ring later, and the quorum service last of all: for a while all ring
-    # numbers that n1 has agree, and are those of a cluster that is no more. A change in that ring would have quorum.
+def test_no_state_exchange_or_quorum_between_a_failure_and_the_next_ring() -> None:
+    # n3 dies. The CPG group reports that first, its ring later, and the quorum service last. For a while all of n1's
+    # ring numbers agree, but are stale, and a change in that ring would have quorum.
     down = ChannelMembers((member(1), member(2)), (), ((member(3), Reason.NODEDOWN),))
     state, done = told(running(), down, *(statement(n, view(OLD, 1, 2)) for n in (1, 2)))
     assert state.view is None
-    assert not spoken(done), "a statement for a ring that is over"
+    assert not spoken(done), "a state message was sent for a stale ring"
     assert not state.complete
     assert not state.has_quorum
     state, done = told(state, ChannelRing(NEW, (1, 2)))
     assert [w.view for w in spoken(done) if isinstance(w, Statement)] == [view(NEW, 1, 2)]
     state, _ = told(state, *(statement(n, view(NEW, 1, 2)) for n in (1, 2)))
     assert state.complete
-    assert not state.has_quorum, "the last word on quorum is of another ring"
+    assert not state.has_quorum, "the last quorum event is for another ring"
     state, _ = told(state, Members(NEW, True, (1, 2), (), (3,)))
     assert state.has_quorum
 
@@ -98,15 +98,14 @@ def test_an_answer_to_an_older_start_is_recognised_and_ignored(answer: type[Star
     group = Group(members=(A, B), phase=phase, answers=(A,), start=present)
     table = GroupTable(groups=FrozenMap({F: group}), named=present)
     assert apply(table, NEW, B, answer(F, older)) is table
-    assert apply(table, NEW, C, answer(F, present)) is table, "nor does anybody else's answer count"
+    assert apply(table, NEW, C, answer(F, present)) is table, "a nonmember's answer must not count either"
     after = apply(table, NEW, B, answer(F, present)).groups[F]
-    assert after.phase is not phase, "the right one is the last that was owed"
+    assert after.phase is not phase, "the right answer should complete the phase"
     assert replace(after, answers=()).members == (A, B)
 
 
-def test_a_link_goes_by_its_life_and_not_by_its_name() -> None:
-    # n2 has died and come back at its old address, and is let in again. Whatever has happened in between, the link that
-    # was made for its old life is not taken for the new one's.
+def test_link_to_an_old_boot_is_not_reused_for_the_new_one() -> None:
+    # n2 has died, returned at its old address, and is admitted again.
     again = Life(2, "boot2'")
     group = Group(members=(A, again), phase=Phase.START, joiner=again, start=StartName(OLD, 2))
     identities = [NodeIdentity(n.number, n.address, 7777, n.name) for n in NODES[:2]]
@@ -124,8 +123,8 @@ def test_a_link_goes_by_its_life_and_not_by_its_name() -> None:
     assert [(a.call, a.number) for a in turn.actions if isinstance(a, do.CallKernel)] == [(Call.UNLINK, 2)]
 
 
-def test_what_runs_by_an_elder_start_is_stopped_before_it_starts_anew() -> None:
-    # Whatever has put the group into RECOVER, n1 runs it by a START that is over: it stops, and makes this one.
+def test_group_with_a_stale_start_stops_before_restarting() -> None:
+    # The group is in RECOVER, but n1 runs it under an older START. It must stop before it performs this one.
     group = Group(members=(A,), phase=Phase.RECOVER, start=StartName(OLD, 2))
     running_by = Local(Usage.USED, region=True, links=FrozenMap({1: A}), running=True, started=StartName(OLD, 1))
     state = replace(running(), table=GroupTable(groups=FrozenMap({F: group})), locals=FrozenMap({F: running_by}))
@@ -140,9 +139,9 @@ def test_what_runs_by_an_elder_start_is_stopped_before_it_starts_anew() -> None:
 OTHER = "protocol 2.0 is incompatible with our version, 1.0"
 
 
-def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:
-    # n1 is of another major version than n2 and n3. Were it to put them out of its view, it would be alone with the
-    # engine's quorum, and have both switched off before its first mount.
+def test_newcomer_that_cannot_decode_its_peers_exits() -> None:
+    # n1 has another major version than n2 and n3. If it expelled them, it would be alone with the engine's quorum, and
+    # would fence both before its first mount.
     state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
     state, done = told(state, BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert not any(isinstance(w, Expel) for w in spoken(done))
@@ -153,18 +152,18 @@ def test_who_understands_nobody_and_has_no_table_yet_does_not_join() -> None:
     assert not state.complete
 
 
-def test_who_has_a_table_puts_out_whom_it_does_not_understand() -> None:
+def test_established_member_expels_a_peer_that_it_cannot_decode() -> None:
     _, done = told(running(), BadMessageDelivered(ViewMember(2, 102), OTHER))
     assert [w.member for w in spoken(done) if isinstance(w, Expel)] == [ViewMember(2, 102)]
     assert not any(isinstance(a, do.Exit) for a in done)
     _, done = told(
         running(), BadMessageDelivered(ViewMember(1, 101), OTHER), BadMessageDelivered(ViewMember(9, 109), OTHER)
     )
-    assert not spoken(done), "neither itself, nor who is not there"
+    assert not spoken(done), "it must expel neither itself nor a nonmember"
 
 
-def test_a_newcomer_cannot_put_out_who_has_a_table() -> None:
-    # n3's daemon is started anew, of a build that understands nobody, and wants n2 out. n1 and n2 have a table.
+def test_newcomer_cannot_expel_an_established_member() -> None:
+    # n3's daemon restarts as an incompatible build, and tries to expel n2. n1 and n2 have a table.
     new = ViewMember(3, 999)
     now = View(OLD, (ViewMember(1, 101), ViewMember(2, 102), new))
     left = ChannelMembers((member(1), member(2)), (), ((member(3), Reason.PROCDOWN),))
@@ -175,10 +174,10 @@ def test_a_newcomer_cannot_put_out_who_has_a_table() -> None:
     state, _ = told(state, MessageDelivered(new, expelled))
     assert not state.channel.expelled
     state, _ = told(state, MessageDelivered(ViewMember(1, 101), expelled))
-    assert state.channel.expelled == {ViewMember(2, 102)}, "who has a table may"
+    assert state.channel.expelled == {ViewMember(2, 102)}, "a member with a table may expel"
 
 
-def test_what_the_engine_says_of_its_configuration_is_kept() -> None:
+def test_engine_configuration_is_stored() -> None:
     up = EngineUp("demo", 1, NODES[:2], two_node=True)
     state, _ = told(controller.begin(Settings("boot1", "run1", 101, LINKS)), up)
     assert state.engine.two_node
@@ -187,7 +186,7 @@ def test_what_the_engine_says_of_its_configuration_is_kept() -> None:
 
 
 @pytest.mark.parametrize("number", [0, 255, 300, 174260255])
-def test_a_number_that_ocfs2_cannot_have_is_not_stated_as_a_node_that_may_write(number: int) -> None:
+def test_invalid_node_number_is_not_announced_as_configured(number: int) -> None:
     odd = ConfiguredNode(number, "odd", "10.0.0.99")
     _, done = told(started(), Configured((*NODES, odd), two_node=False), ChannelRing(OLD, (1, 2, 3)))
     (word,) = spoken(done)
@@ -209,7 +208,7 @@ def test_a_number_that_ocfs2_cannot_have_is_not_stated_as_a_node_that_may_write(
         (Votes(uneven=((3, 3),)), 3, (1, 2), True),
     ],
 )
-def test_who_is_absent_is_doubted_if_it_could_have_a_quorum_by_the_engines_count(votes, nodes, here, doubts):
+def test_absent_nodes_are_doubted_if_they_could_have_quorum(votes, nodes, here, doubts):
     configured = tuple(ConfiguredNode(n, f"n{n}", f"10.0.0.{n}") for n in range(1, nodes + 1))
     events = (EngineUp("demo", 1, configured, votes=votes), ChannelRing(Ring(8, 1), here))
     state, _ = step(begin(Settings("boot", "run", 1, LINKS)), 0.0, events)

@@ -1,4 +1,4 @@
-"""What ocfs2_controld does about a node that no LOCK can name."""
+"""What ocfs2_controld does about a node that a LOCK message cannot name."""
 
 from errno import EINVAL
 
@@ -39,9 +39,7 @@ def asked_for(identity: NodeIdentity) -> Step:
         (NodeIdentity(3, "a host", 7777, "n3"), "not a dotted IPv4 address"),
     ],
 )
-def test_what_no_lock_can_name_is_refused_here_and_everything_that_is_said_can_be_said(
-    identity: NodeIdentity, why: str
-) -> None:
+def test_unencodable_node_is_refused_locally_and_other_locks_are_requested(identity: NodeIdentity, why: str) -> None:
     turn = asked_for(identity)
     said = [a.message for a in turn.actions if isinstance(a, do.SendOrdering)]
     assert [ordering.parse(ordering.encode(m).rstrip(b"\0")) for m in said] == said == [ordering.Lock(1, GOOD)]

@@ -1,4 +1,4 @@
-"""A daemon that comes back takes over what runs in its kernel, if that is what the group needs."""
+"""A restarted daemon takes over what runs in its kernel, if that matches what the group needs."""
 
 from collections.abc import Sequence
 
@@ -32,7 +32,7 @@ def world() -> Judged:
 
 
 def heard(world: Judged, number: int, monkeypatch: pytest.MonkeyPatch) -> list[Event]:
-    """What this node's ocfs2_controld logs of its groups from here on."""
+    """Record what this node's ocfs2_controld logs about its groups from now on."""
     said: list[Event] = []
     real = world._note
 
@@ -45,7 +45,9 @@ def heard(world: Judged, number: int, monkeypatch: pytest.MonkeyPatch) -> list[E
     return said
 
 
-def test_what_the_last_start_made_goes_on(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_group_keeps_running_if_the_kernel_matches_the_last_start(
+    world: Judged, monkeypatch: pytest.MonkeyPatch
+) -> None:
     here, there = heard(world, 2, monkeypatch), heard(world, 1, monkeypatch)
     world.start_ocfs2(2)
     world.settle()
@@ -53,18 +55,20 @@ def test_what_the_last_start_made_goes_on(world: Judged, monkeypatch: pytest.Mon
     assert there == []
 
 
-def test_a_link_that_somebody_took_away_has_all_start_again(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_link_makes_all_members_start_again(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
     node = world.nodes[2]
     node.kernel = replace(node.kernel, links=node.kernel.links - {(F, "n1")})
     said = heard(world, 2, monkeypatch)
-    monkeypatch.setattr(world, "judge", lambda: None)  # until then n2 writes without a link to n1, as somebody made it
+    monkeypatch.setattr(
+        world, "judge", lambda: None
+    )  # until then n2 writes without a link to n1, which the test caused
     world.start_ocfs2(2)
     world.settle()
     assert said == [Event.GROUP_STARTED, Event.GROUP_FINISHED]
     assert set(node.linked(F)) == {1, 2}
 
 
-def test_who_has_lost_its_quorum_since_has_stopped(world: Judged) -> None:
+def test_adopted_group_counts_as_stopped_after_quorum_is_lost(world: Judged) -> None:
     world.held.update({"n1 ocfs2_controld", "n2 ocfs2_controld", "n3 ocfs2_controld"})
     world.start_ocfs2(2)
     state = world.nodes[2].ocfs2
@@ -76,8 +80,11 @@ def test_who_has_lost_its_quorum_since_has_stopped(world: Judged) -> None:
     assert not state.local(F).found_running
 
 
-def test_who_is_back_when_another_dies_owes_a_stop(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
-    """n2's kernel ran on without its daemon. With a driver that freezes, n1 must not start before that has stopped."""
+def test_daemon_returning_during_a_failure_must_stop_first(world: Judged, monkeypatch: pytest.MonkeyPatch) -> None:
+    """n2's kernel kept running without its daemon.
+
+    With a driver that freezes, n1 must not start until that has stopped.
+    """
     world.start_ocfs2(2)
     world.settle()
     world.client(3, "F")

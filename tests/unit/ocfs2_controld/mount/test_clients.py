@@ -1,4 +1,4 @@
-"""Random walks of clients and of the kernel on one node: everybody is answered, and nothing is left behind."""
+"""Random walks of clients and the kernel on one node: every request is answered, and nothing is left behind."""
 
 import random
 
@@ -19,12 +19,12 @@ WHATS = (
     *("kernel mounts", "kernel mounts", "kernel unmounts", "kernel unmounts", "busy", "free", "refuse", "let"),
     *("settle", "settle", "settle", "one thing", "wait", "long wait"),
 )
-"""What may happen next; what happens more often stands there more often."""
+"""The possible steps. More frequent ones are listed more often."""
 Op = tuple[str, int, str]
 
 
 class Walk:
-    """Clients that do anything at any time, but for this: who says that it has mounted, has mounted."""
+    """Clients that do anything at any time, except report a mount that did not happen."""
 
     def __init__(self) -> None:
         self.desk = ManualCluster()
@@ -37,12 +37,12 @@ class Walk:
         self.asked[caller.connection] = self.asked.get(caller.connection, 0) + 1
 
     def told(self, caller: Caller) -> str:
-        """The service for which it was told to go on; empty if it was not."""
+        """The service for which this client was told to mount; empty if there is none."""
         session = self.desk.state.sessions.get(caller.connection)
         return session.service if session is not None and session.role is Role.MOUNTING else ""
 
     def mount(self, caller: Caller) -> None:
-        """What a client does that was told to go on; once."""
+        """Mount once, as a client does after it was told to."""
         service = self.told(caller)
         if kind_of(service) is not ServiceKind.MOUNT or caller.connection in self.mounted:
             return
@@ -102,14 +102,16 @@ class Walk:
                 pass
 
     def end(self) -> None:
-        """All trouble ends: what is open is closed, unmounted, ended."""
+        """End all faults, and close, unmount and end everything."""
         desk = self.desk
         desk.here.refusals.clear()
         desk.here.busy.clear()
         desk.wait(400)
         for caller in self.callers:
             if caller.connection not in self.gone:
-                assert len(caller.statuses) == self.asked.get(caller.connection, 0), "each request has its one answer"
+                assert len(caller.statuses) == self.asked.get(caller.connection, 0), (
+                    "each request needs exactly one reply"
+                )
         for caller in self.callers:
             if caller.connection not in self.gone:
                 caller.close()
@@ -131,7 +133,7 @@ def test_every_request_has_its_one_answer_and_nothing_is_left_behind(seed: int) 
     walk.end()
     desk = walk.desk
     assert desk.left, desk.local
-    assert not any(desk.here.refs.values()), "the kernel counts nobody any more"
+    assert not any(desk.here.refs.values()), "the kernel should have no references left"
     assert not [a for a in desk.done if isinstance(a, Log) and a.event is Event.SURPRISE]
     assert not [a for a in desk.done if isinstance(a, do.Exit | do.Reset)]
     assert not [s for s in desk.state.sessions.values() if s.fs and s.role.name != "FREE"]

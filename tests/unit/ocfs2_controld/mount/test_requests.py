@@ -1,6 +1,6 @@
-"""The mind's side of the client protocol: mounts, holders and their clients' deaths, from MOUNT to the leave.
+"""The controller's side of the client protocol: mounts, holders and client exits, from MOUNT to the leave.
 
-Wrong requests, deadlines and what only root may say: test_ocfs2_requests.
+runtime/test_client_server.py covers invalid requests, deadlines and requests that only root may send.
 """
 
 from errno import EBUSY, EINVAL, ENOENT, ETIMEDOUT
@@ -24,7 +24,7 @@ MINE = "a region of my own"
 
 
 def told_caller(desk: ManualCluster, service: str = "ocfs2") -> Caller:
-    """A client whose MOUNT was answered 0 or 114, and that has not said MRESULT."""
+    """A client whose MOUNT was answered with 0 or 114, and that has not sent MRESULT."""
     caller = desk.call()
     caller.mount(service)
     desk.settle()
@@ -50,7 +50,7 @@ def test_the_first_mount_waits_for_the_join_and_ends_with_mresult() -> None:
     assert desk.local.label == "F"
 
 
-def test_the_mounter_hears_last() -> None:
+def test_mounter_is_answered_after_all_links_exist() -> None:
     desk = ManualCluster(2)
     other = desk.client(2, "F")
     desk.settle()
@@ -63,7 +63,7 @@ def test_the_mounter_hears_last() -> None:
     assert {(F, "n1"), (F, "n2")} <= desk.here.kernel.links
 
 
-def test_a_further_mount_is_told_114_and_one_unmount_does_not_end_the_others() -> None:
+def test_further_mount_gets_114_and_one_unmount_does_not_end_the_others() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     caller = desk.call()
@@ -83,14 +83,14 @@ def test_a_further_mount_is_told_114_and_one_unmount_does_not_end_the_others() -
     assert desk.left
 
 
-def test_an_unmount_counts_by_the_mount_table_however_often_it_is_said() -> None:
+def test_repeated_unmount_is_decided_by_the_mount_table() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     for _ in range(3):
         assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
         desk.settle()
         assert desk.usage() is Usage.USED
-        assert list(desk.services) == ["ocfs2"], "who lists the mounts still sees it"
+        assert list(desk.services) == ["ocfs2"], "the mount should still be listed"
     desk.mounted()
     desk.settle()
     assert desk.left
@@ -106,7 +106,7 @@ def test_an_unmount_is_answered_at_once_without_quorum() -> None:
     desk.mounted()
     assert desk.call("ocfs2_hb_ctl").unmount() == [(0, "OK")]
     desk.settle()
-    assert desk.left, "a leave waits for no one (law 18)"
+    assert desk.left, "a leave must not wait for other nodes (invariant 18)"
 
 
 def test_a_filesystem_seen_mounted_and_then_gone_is_left_without_an_unmount() -> None:
@@ -135,7 +135,7 @@ def test_a_stopped_group_is_reported_beside_the_wait_for_its_client_or_device(us
     assert [what.split()[0] for what in waits] == ["leave" if usage is Usage.RELEASING else "mount", "the", "START"]
 
 
-def test_umount_l_keeps_the_group_until_the_kernel_says_that_the_device_is_free() -> None:
+def test_lazy_unmount_keeps_the_group_until_the_device_is_free() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
@@ -148,7 +148,7 @@ def test_umount_l_keeps_the_group_until_the_kernel_says_that_the_device_is_free(
     assert any(
         isinstance(a, Log) and a.event is Event.WAITING and "somebody holds it" in dict(a.fields)["cause"]  # type: ignore[operator]
         for a in desk.done
-    ), "what waits says why (law 17)"
+    ), "a wait must be logged with its reason (invariant 17)"
     desk.here.busy.clear()
     desk.wait(2)
     assert desk.left
@@ -164,7 +164,7 @@ def test_the_device_is_never_opened_exclusively_between_mount_and_its_outcome() 
     assert not [a for a in desk.done if isinstance(a, do.CheckDevice)]
 
 
-def test_a_mount_that_shows_up_again_while_the_device_is_waited_for_is_kept() -> None:
+def test_mount_that_reappears_while_the_device_is_awaited_is_kept() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
@@ -181,7 +181,7 @@ def test_a_mount_that_shows_up_again_while_the_device_is_waited_for_is_kept() ->
     assert desk.usage() is Usage.USED
 
 
-# a mount in the midst of a leave
+# a mount during a leave
 
 
 @pytest.mark.parametrize("busy", [True, False], ids=["releasing", "leaving"])
@@ -206,7 +206,7 @@ def test_a_mount_during_a_leave_waits_for_the_leave_and_then_joins(busy: bool) -
     assert desk.usage() is Usage.USED
 
 
-def test_who_waits_for_a_leave_may_go_away() -> None:
+def test_client_waiting_for_a_leave_may_disconnect() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
@@ -220,7 +220,7 @@ def test_who_waits_for_a_leave_may_go_away() -> None:
     assert waiter.codes == []
 
 
-def test_who_waits_for_a_leave_is_told_at_its_deadline_what_uses_the_device() -> None:
+def test_client_waiting_for_a_leave_learns_at_its_deadline_what_uses_the_device() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
@@ -237,7 +237,7 @@ def test_who_waits_for_a_leave_is_told_at_its_deadline_what_uses_the_device() ->
 
 
 def test_another_device_with_the_same_uuid_does_not_end_the_wait_for_the_first() -> None:
-    """A snapshot of F is mounted while `umount -l` still holds F: what is looked at must go on being F."""
+    """A snapshot of F is mounted while `umount -l` still holds F. The daemon must keep checking F's device."""
     desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.busy.add("F")
@@ -286,7 +286,7 @@ def test_a_mount_point_that_the_table_no_longer_shows_can_be_mounted_again() -> 
     assert again.result(0, "/mnt/a") == [(0, "OK")]
 
 
-def test_a_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
+def test_dead_client_of_2007_has_mounted_only_what_the_table_shows() -> None:
     desk = ManualCluster()
     desk.used("/mnt/a")
     told_caller(desk, "/mnt/b").close()
@@ -309,7 +309,7 @@ def test_a_tool_holds_until_unmount_or_the_end_of_its_process(tool: str, end: st
     assert [(a.pid, a.started) for a in watched] == [(caller.peer.pid, caller.peer.started)]
     caller.close()
     desk.settle()
-    assert desk.usage() is Usage.USED, "the end of the connection is not the end of the tool"
+    assert desk.usage() is Usage.USED, "closing the connection must not end the tool's hold"
     if end == "unmount":
         assert desk.call(tool).unmount(tool) == [(0, "OK")]
     else:
@@ -321,7 +321,7 @@ def test_a_tool_holds_until_unmount_or_the_end_of_its_process(tool: str, end: st
     assert desk.left
 
 
-def test_a_tool_that_runs_already_is_named_to_the_next() -> None:
+def test_second_tool_is_told_the_pid_of_the_running_one() -> None:
     desk = ManualCluster()
     desk.used("fsck.ocfs2")
     code, text = desk.call("fsck.ocfs2").mount("fsck.ocfs2")[0]
@@ -330,7 +330,7 @@ def test_a_tool_that_runs_already_is_named_to_the_next() -> None:
     assert "pid" in text
 
 
-def test_a_tool_whose_dlm_failed_says_so_with_a_com_err_code() -> None:
+def test_tool_can_report_a_dlm_failure_as_a_com_err_code() -> None:
     desk = ManualCluster()
     caller = told_caller(desk, "fsck.ocfs2")
     assert caller.result(-1485330940, "fsck.ocfs2") == [(0, "OK")]
@@ -338,7 +338,7 @@ def test_a_tool_whose_dlm_failed_says_so_with_a_com_err_code() -> None:
     assert desk.left
 
 
-def test_a_region_started_by_hand_ends_by_unmount_alone() -> None:
+def test_manual_region_ends_only_by_unmount() -> None:
     desk = ManualCluster()
     caller = told_caller(desk, MINE)
     assert caller.result(0, MINE) == [(0, "OK")]
@@ -418,7 +418,7 @@ def test_a_client_that_dies_after_its_status_is_resolved_by_the_kernel(mounted: 
 
 @pytest.mark.parametrize("mounted", [True, False])
 @pytest.mark.parametrize("service", ["ocfs2", "/mnt/b", "fsck.ocfs2"])
-def test_a_client_that_dies_after_114_costs_the_others_nothing(mounted: bool, service: str) -> None:
+def test_client_dying_after_114_does_not_affect_the_others(mounted: bool, service: str) -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     caller = told_caller(desk, service)
@@ -427,11 +427,11 @@ def test_a_client_that_dies_after_114_costs_the_others_nothing(mounted: bool, se
     caller.close()
     desk.settle()
     assert desk.usage() is Usage.USED
-    assert "fsck.ocfs2" not in desk.services, "a tool's word is MRESULT"
-    assert desk.call().mount()[0][0] == ALREADY, "and the next is served"
+    assert "fsck.ocfs2" not in desk.services, "a tool holds only after its MRESULT"
+    assert desk.call().mount()[0][0] == ALREADY, "the next client should be served"
 
 
-def test_the_table_may_be_seen_after_the_clients_end() -> None:
+def test_mount_may_appear_in_the_table_after_the_client_has_exited() -> None:
     """The device is still in use, so the group is kept until the table is read, and then for good."""
     desk = ManualCluster()
     caller = told_caller(desk)
@@ -444,7 +444,7 @@ def test_the_table_may_be_seen_after_the_clients_end() -> None:
     assert desk.here.kernel.links
 
 
-def test_a_client_that_ends_after_mresult_changes_nothing() -> None:
+def test_client_exit_after_mresult_changes_nothing() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     caller = desk.call()
@@ -476,8 +476,8 @@ def test_a_further_mount_that_failed_keeps_the_first() -> None:
     assert desk.usage() is Usage.USED
 
 
-def test_a_mount_that_went_before_its_mresult_is_left() -> None:
-    """A has mounted, B unmounts it at once, and only now A's MRESULT 0 comes: seen mounted and gone (law 12)."""
+def test_mount_that_is_gone_before_its_mresult_is_left() -> None:
+    """A mounts, B unmounts at once, and only then A's MRESULT 0 arrives. The table decides (invariant 12)."""
     desk = ManualCluster()
     caller = told_caller(desk)
     desk.mounted("/mnt")
@@ -488,8 +488,8 @@ def test_a_mount_that_went_before_its_mresult_is_left() -> None:
     assert desk.left
 
 
-def test_a_mount_that_no_table_shows_is_believed_and_ends_by_unmount() -> None:
-    """In a mount namespace of its own the daemon cannot see it."""
+def test_mount_that_no_table_shows_is_trusted_until_unmount() -> None:
+    """The daemon cannot see a mount in another mount namespace."""
     desk = ManualCluster()
     caller = told_caller(desk)
     assert caller.result() == [(0, "OK")]
@@ -509,7 +509,7 @@ def test_a_mount_that_no_table_shows_is_believed_and_ends_by_unmount() -> None:
         (MountResult("ext4", F, 0, "ocfs2"), EINVAL),
     ],
 )
-def test_an_mresult_that_does_not_fit_is_answered_and_the_operation_stays_open(message: MountResult, code: int) -> None:
+def test_mismatched_mresult_is_refused_and_the_operation_stays_open(message: MountResult, code: int) -> None:
     desk = ManualCluster()
     caller = told_caller(desk)
     for _ in range(3):
@@ -535,10 +535,10 @@ def test_an_mresult_without_its_mount_is_answered_22() -> None:
     caller.mount()
     assert caller.result() == [(EINVAL, "MRESULT before the answer to MOUNT")]
     desk.settle()
-    assert caller.codes == [EINVAL, 0], "its MOUNT is answered all the same"
-    assert desk.call().result()[0][0] == EINVAL, "of another connection"
+    assert caller.codes == [EINVAL, 0], "its MOUNT should still be answered"
+    assert desk.call().result()[0][0] == EINVAL, "another connection cannot send the result"
     caller.result(5)
-    assert caller.result()[0][0] == EINVAL, "once is enough"
+    assert caller.result()[0][0] == EINVAL, "a second MRESULT should be refused"
 
 
 # busy
@@ -558,10 +558,10 @@ def test_one_connection_mounts_one_thing_at_a_time(waits: bool) -> None:
     assert caller.result() == [(0, "OK")]
     assert caller.mount(fs="G") == []
     desk.settle()
-    assert caller.codes[-1] == 0, "one connection after another"
+    assert caller.codes[-1] == 0, "a connection can mount again afterwards"
 
 
-def test_of_500_clients_that_mount_first_one_gets_it_and_the_others_16_at_once() -> None:
+def test_one_of_500_concurrent_first_mounts_wins_and_the_others_get_16() -> None:
     desk = ManualCluster()
     callers = [desk.call() for _ in range(500)]
     at_once = [c.mount() for c in callers]

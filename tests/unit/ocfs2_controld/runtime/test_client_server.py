@@ -1,4 +1,4 @@
-"""Requests that are wrong or not allowed, deadlines, lists, and what root may say to the mind of ocfs2_controld."""
+"""Invalid and forbidden requests, deadlines, lists, and root's requests to ocfs2_controld's controller."""
 
 from errno import EBUSY, EINVAL, ENAMETOOLONG, ENOENT, EPERM, ESHUTDOWN, ETIMEDOUT
 
@@ -58,9 +58,7 @@ def wrong(**changes: str) -> dict[str, str]:
         (wrong(service=""), EINVAL, "service"),
     ],
 )
-def test_a_wrong_mount_is_refused_at_once_and_nothing_is_remembered(
-    fields: dict[str, str], code: int, words: str
-) -> None:
+def test_invalid_mount_is_refused_at_once_and_leaves_no_state(fields: dict[str, str], code: int, words: str) -> None:
     desk = ManualCluster()
     caller = desk.call()
     answer = caller.send(Mount(**fields), device="devF")
@@ -73,7 +71,7 @@ def test_a_wrong_mount_is_refused_at_once_and_nothing_is_remembered(
     assert caller.codes == [code, 0], "the same connection may try again"
 
 
-def test_a_device_that_cannot_be_looked_at_refuses_its_own_mount_with_the_reason() -> None:
+def test_inaccessible_device_refuses_its_mount_with_the_reason() -> None:
     desk = ManualCluster()
     problem = ENOENT, 'Failed to stat device "/dev/F": No such file or directory'
     message = Mount("ocfs2", F, CLUSTER, "/dev/F", "ocfs2")
@@ -81,17 +79,17 @@ def test_a_device_that_cannot_be_looked_at_refuses_its_own_mount_with_the_reason
     assert not desk.state.locals
 
 
-def test_another_device_of_the_same_uuid_is_refused_by_both_names() -> None:
+def test_second_device_with_the_same_uuid_is_refused_naming_both() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     code, text = desk.call().mount(device="G")[0]
     assert code == EINVAL
     assert text == f'Trying to mount fs "{F}" on device /dev/G, but it is in use on /dev/F'
-    assert desk.call().mount()[0][0] == ALREADY, "and the right one is not hurt"
+    assert desk.call().mount()[0][0] == ALREADY, "the right device should still work"
 
 
 @pytest.mark.parametrize("service", ["ocfs2", "/mnt/a", "fsck.ocfs2", MINE])
-def test_an_unmount_of_what_is_not_mounted_is_answered_2(service: str) -> None:
+def test_unmount_of_an_unmounted_filesystem_gets_enoent(service: str) -> None:
     desk = ManualCluster()
     assert desk.call().unmount(service) == [(ENOENT, f"Filesystem {F} is unknown or not mounted anywhere")]
     desk.used(MINE if service != MINE else "ocfs2")
@@ -115,7 +113,7 @@ def test_an_unmount_of_what_is_not_mounted_is_answered_2(service: str) -> None:
         (Fenced("n1", "*"), ENOENT),
     ],
 )
-def test_every_wrong_request_is_answered_and_changes_nothing(message: ClientMessage, code: int) -> None:
+def test_invalid_request_is_answered_and_changes_nothing(message: ClientMessage, code: int) -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     before = desk.state.locals
@@ -124,7 +122,7 @@ def test_every_wrong_request_is_answered_and_changes_nothing(message: ClientMess
     assert desk.state.locals == before
 
 
-def test_small_and_large_hexadecimal_digits_are_one_filesystem() -> None:
+def test_uuid_case_does_not_matter() -> None:
     desk = ManualCluster()
     small = desk.call()
     small.send(Mount("ocfs2", F.lower(), CLUSTER, "/dev/F", "ocfs2"), device="devF")
@@ -149,7 +147,7 @@ def test_a_mount_of_another_cluster_is_refused_also_when_it_came_before_the_engi
 
 @pytest.mark.parametrize("errno", [1, 108, 0, -16, 2**31, 10**30])
 @pytest.mark.parametrize("reason", ["n2 cannot link n1: no", ""])
-def test_a_peer_that_refuses_the_join_cannot_make_an_answer_that_no_client_reads(errno: int, reason: str) -> None:
+def test_peers_refusal_always_becomes_a_reply_that_clients_can_parse(errno: int, reason: str) -> None:
     desk = ManualCluster(2)
     desk.client(2, "F")
     desk.settle()
@@ -191,7 +189,7 @@ def test_only_root_changes_anything(message: ClientMessage) -> None:
     assert desk.state.shutdown is None
 
 
-def test_anybody_is_served_lists() -> None:
+def test_any_user_is_served_lists() -> None:
     desk = ManualCluster()
     desk.used("ocfs2", "/mnt/b", "fsck.ocfs2")
     caller = desk.call(uid=1000, trusted=False)
@@ -201,7 +199,7 @@ def test_anybody_is_served_lists() -> None:
     assert {"/mnt/b", "fsck.ocfs2"} <= set(caller.lists[2])
 
 
-def test_lists_are_true_before_the_engine_has_answered_and_after_everything_was_left() -> None:
+def test_lists_are_empty_before_the_engine_is_up_and_without_mounts() -> None:
     desk = ManualCluster(1, up=())
     desk.here.power = True
     desk.start_ocfs2(1)
@@ -215,7 +213,7 @@ def test_lists_are_true_before_the_engine_has_answered_and_after_everything_was_
 
 
 @pytest.mark.parametrize("role", ["waiting", "told"])
-def test_lists_are_served_in_the_midst_of_a_mount(role: str) -> None:
+def test_lists_are_served_during_a_mount(role: str) -> None:
     desk = ManualCluster()
     caller = desk.call()
     caller.mount()
@@ -231,7 +229,7 @@ def test_lists_are_served_in_the_midst_of_a_mount(role: str) -> None:
 # deadlines
 
 
-def test_a_mount_without_quorum_says_so_at_its_deadline() -> None:
+def test_mount_without_quorum_names_that_at_its_deadline() -> None:
     desk = ManualCluster(3, up=(1,))
     caller = desk.call()
     caller.mount()
@@ -244,7 +242,7 @@ def test_a_mount_without_quorum_says_so_at_its_deadline() -> None:
     assert not desk.here.kernel.regions
 
 
-def test_a_mount_without_o2cb_controld_says_so_at_its_deadline() -> None:
+def test_mount_without_o2cb_controld_names_that_at_its_deadline() -> None:
     desk = ManualCluster()
     desk.kill_o2cb(1)
     desk.settle()
@@ -256,7 +254,7 @@ def test_a_mount_without_o2cb_controld_says_so_at_its_deadline() -> None:
     assert F not in desk.here.kernel.regions
 
 
-def test_a_mount_without_an_engine_says_so_at_its_deadline() -> None:
+def test_mount_without_an_engine_names_that_at_its_deadline() -> None:
     desk = ManualCluster(1, up=())
     desk.here.power = True
     desk.start_ocfs2(1)
@@ -279,7 +277,7 @@ def test_a_mount_is_answered_within_its_deadline_while_the_engine_hangs() -> Non
     desk.wait(60)
     assert F not in desk.state.locals
     assert F not in desk.here.kernel.regions
-    assert caller.codes == [ETIMEDOUT], "nothing is said twice"
+    assert caller.codes == [ETIMEDOUT], "the mount should be answered only once"
 
 
 def test_a_mount_that_waits_for_a_lost_node_names_it_at_its_deadline() -> None:
@@ -349,7 +347,7 @@ def test_no_signal_ends_the_daemon_while_a_group_is_live_and_none_is_remembered(
     assert not exits(desk)
 
 
-def test_the_service_managers_stop_under_a_live_group_makes_way_for_a_successor() -> None:
+def test_systemd_stop_under_a_live_group_exits_for_a_successor() -> None:
     desk = ManualCluster()
     caller = desk.call()
     caller.mount()
@@ -374,7 +372,7 @@ def test_a_signal_ends_an_idle_daemon_with_0_after_its_goodbye(name: str) -> Non
     assert exits(desk)[0].code == 0
 
 
-def test_the_engines_question_is_answered_no_with_the_reason_while_a_group_is_live() -> None:
+def test_shutdown_request_is_vetoed_with_the_reason_while_a_group_is_live() -> None:
     desk = ManualCluster()
     desk.ocfs2(1, ShutdownAsked(1))
     desk.used("ocfs2")
@@ -385,7 +383,7 @@ def test_the_engines_question_is_answered_no_with_the_reason_while_a_group_is_li
     assert "unmount first" in answer.reason
 
 
-def test_the_engines_question_is_answered_yes_while_nothing_is_live() -> None:
+def test_shutdown_request_is_allowed_while_nothing_is_live() -> None:
     desk = ManualCluster()
     desk.ocfs2(1, ShutdownAsked(7))
     answer = next(a for a in desk.done if isinstance(a, do.AnswerShutdown))
@@ -393,7 +391,7 @@ def test_the_engines_question_is_answered_yes_while_nothing_is_live() -> None:
     assert answer.reason
 
 
-def test_replace_ends_the_daemon_and_leaves_everything_standing_for_its_successor() -> None:
+def test_replace_exits_and_leaves_the_kernel_state_to_the_successor() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     links = desk.here.kernel.links
@@ -415,7 +413,7 @@ def test_replace_ends_the_daemon_and_leaves_everything_standing_for_its_successo
 
 
 def lost_node() -> ManualCluster:
-    """n1 and n2 have F mounted, n3 watches; n2 is lost, and an operator has to say that it is off."""
+    """n1 and n2 have F mounted, and n3 has not. n2 has failed, and waits for the operator's acknowledgement."""
     desk = ManualCluster(3, fencing=FencingKind.MANUAL)
     desk.used("ocfs2")
     desk.client(2, "F")
@@ -427,7 +425,7 @@ def lost_node() -> ManualCluster:
 
 
 @pytest.mark.parametrize(("node", "life"), [("n2", "*"), ("n2", "-"), ("n2", ""), ("2", ""), ("n2", "boot1")])
-def test_an_operators_word_fences_a_lost_node(node: str, life: str) -> None:
+def test_acknowledgement_fences_a_failed_node(node: str, life: str) -> None:
     desk = lost_node()
     assert desk.call("ocfs2_hb_ctl").send(Fenced(node, life)) == [(0, f"{node} is recorded as fenced")]
     desk.settle()
@@ -437,7 +435,7 @@ def test_an_operators_word_fences_a_lost_node(node: str, life: str) -> None:
 
 
 @pytest.mark.parametrize(("node", "life"), [("n3", "*"), ("n1", "*"), ("n9", "*"), ("", ""), ("n2", "an older boot")])
-def test_a_fence_that_nobody_waits_for_is_not_believed(node: str, life: str) -> None:
+def test_acknowledgement_that_nobody_waits_for_is_refused(node: str, life: str) -> None:
     desk = lost_node()
     code, text = desk.call("ocfs2_hb_ctl").send(Fenced(node, life))[0]
     assert code == ENOENT
@@ -446,7 +444,7 @@ def test_a_fence_that_nobody_waits_for_is_not_believed(node: str, life: str) -> 
     assert not desk.local.running
 
 
-def test_a_fence_in_the_midst_of_a_change_is_to_be_said_again() -> None:
+def test_acknowledgement_during_a_membership_change_gets_ebusy() -> None:
     desk = lost_node()
     desk.engine.stop_engine(3)
     while desk.state.complete:

@@ -1,4 +1,4 @@
-"""The parts of the shell of ocfs2_controld, each with the real thing behind it."""
+"""The parts of ocfs2_controld's runtime, each against its real counterpart."""
 
 import asyncio
 import errno
@@ -79,7 +79,7 @@ LINKED = (CallKernel(Call.MAKE_REGION, F), CallKernel(Call.LINK, F, 1), CallKern
 UNLINKED = (CallKernel(Call.UNLINK, F, 1), CallKernel(Call.UNLINK, F, 2), CallKernel(Call.REMOVE_REGION, F))
 
 
-def test_calls_are_made_in_order_and_found_again(hands: RegionCalls) -> None:
+def test_kernel_calls_are_made_in_order_and_read_back(hands: RegionCalls) -> None:
     assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
     assert hands.kernel.links("demo", F) == ["node 1", "node 2"]
     hands.carry_out("demo", [CallKernel(Call.MAKE_REGION, G)])
@@ -88,7 +88,7 @@ def test_calls_are_made_in_order_and_found_again(hands: RegionCalls) -> None:
     assert hands.kernel.regions("demo") == [G]
 
 
-def test_what_stands_already_is_done(hands: RegionCalls) -> None:
+def test_repeated_kernel_calls_succeed(hands: RegionCalls) -> None:
     hands.carry_out("demo", LINKED)
     assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
     hands.carry_out("demo", UNLINKED)
@@ -103,7 +103,7 @@ def test_a_number_without_a_complete_node_is_refused(hands: RegionCalls) -> None
     assert (done.call, done.fs, done.number) == (Call.LINK, F, 3)
 
 
-def test_a_number_that_has_moved_is_looked_for_again(hands: RegionCalls) -> None:
+def test_node_number_is_looked_up_again_after_its_directory_changed(hands: RegionCalls) -> None:
     assert codes(hands.carry_out("demo", LINKED)) == [0, 0, 0]
     hands.carry_out("demo", UNLINKED)
     for name in ("node 1", "node 2"):
@@ -117,7 +117,7 @@ def test_a_number_that_has_moved_is_looked_for_again(hands: RegionCalls) -> None
     assert hands.kernel.links("demo", F) == ["another", "node 1"]
 
 
-def test_a_refusal_is_an_answer_and_the_next_call_is_made(hands: RegionCalls, tmp_path: Path) -> None:
+def test_refused_call_is_reported_and_the_next_one_is_made(hands: RegionCalls, tmp_path: Path) -> None:
     set_fault(tmp_path, "symlink", "*/node 1", errno.EPERM)
     done = hands.carry_out("demo", LINKED)
     assert codes(done) == [0, errno.EPERM, 0]
@@ -126,7 +126,7 @@ def test_a_refusal_is_an_answer_and_the_next_call_is_made(hands: RegionCalls, tm
     assert full.errno == errno.ENOTEMPTY
 
 
-def test_a_link_of_another_name_is_not_called_gone(hands: RegionCalls, tmp_path: Path) -> None:
+def test_link_with_another_name_is_not_reported_as_removed(hands: RegionCalls, tmp_path: Path) -> None:
     hands.carry_out("demo", LINKED[:1])
     SandboxFs(tmp_path).symlink("demo/node/node 1", f"demo/heartbeat/{F}/alias")
     assert hands.found().regions[F] == (1,)
@@ -135,7 +135,7 @@ def test_a_link_of_another_name_is_not_called_gone(hands: RegionCalls, tmp_path:
     assert "manually" in done.why
 
 
-def test_a_tree_that_cannot_be_read_is_not_empty(hands: RegionCalls, tmp_path: Path) -> None:
+def test_unreadable_tree_is_an_error_and_not_empty(hands: RegionCalls, tmp_path: Path) -> None:
     hands.carry_out("demo", LINKED)
     set_fault(tmp_path, "listdir", "demo/heartbeat*", errno.EIO)
     with pytest.raises(KernelRefusal):
@@ -150,7 +150,7 @@ def volume(tmp_path: Path) -> Path:
     return Path(shutil.copy(VOLUME, tmp_path / "my disk.img"))
 
 
-def test_a_path_is_looked_at(volume: Path, tmp_path: Path) -> None:
+def test_device_path_is_resolved_or_refused_with_the_reason(volume: Path, tmp_path: Path) -> None:
     found = resolve_device(str(volume))
     assert found == ResolvedDevice(str(identify(str(volume))), None, "demo")
     missing = resolve_device(str(tmp_path / "none"))
@@ -189,14 +189,14 @@ def test_the_sandbox_table_answers_by_uuid_also_without_a_path(tmp_path: Path, v
     assert volumes.busy(uuid, "", "").free
 
 
-def test_a_mount_that_goes_while_the_daemon_starts_is_told_as_gone(tmp_path: Path, volume: Path) -> None:
+def test_mount_that_goes_during_startup_is_reported_as_gone(tmp_path: Path, volume: Path) -> None:
     table, uuid = SandboxMounts(tmp_path / "mounts"), read_superblock(volume).uuid
     table.enter(str(volume), "/mnt/a", uuid)
 
     async def scene() -> None:
         mounted = MountMonitor(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None)
         assert await mounted.read() == told.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
-        table.leave("/mnt/a")  # before anybody watches, and before the mind has been told the first table
+        table.leave("/mnt/a")  # before the watch starts, and before the controller has the first table
         assert await mounted.changes_before([]) == [told.MountsRead(EMPTY)]
         assert await mounted.changes_before([]) == []
 
@@ -204,7 +204,7 @@ def test_a_mount_that_goes_while_the_daemon_starts_is_told_as_gone(tmp_path: Pat
 
 
 class Table:
-    """A mount table of the kernel's kind, with the mounts that the test says."""
+    """A mount table like the kernel's, with mounts set by the test."""
 
     def __init__(self, *mounts: Mount, busy: Busy = Busy.FREE) -> None:
         self.found = list(mounts)
@@ -221,14 +221,14 @@ class Table:
         return False
 
     def close(self) -> None:
-        """Nothing is open."""
+        """There is nothing to close."""
 
     def busy(self, path: str, device: DeviceId | None = None) -> Busy:
         assert device == identify(path)
         return self.answers.get(path, self.answer)
 
 
-def test_a_table_of_devices_is_told_by_the_superblocks(volume: Path, tmp_path: Path) -> None:
+def test_mounted_devices_are_identified_by_their_superblocks(volume: Path, tmp_path: Path) -> None:
     empty = tmp_path / "empty.img"
     empty.write_bytes(bytes(100))
     device = identify(str(volume))
@@ -237,7 +237,7 @@ def test_a_table_of_devices_is_told_by_the_superblocks(volume: Path, tmp_path: P
     volumes = KernelVolumes(table)
     uuid = read_superblock(volume).uuid
     assert volumes.mounts() == FrozenMap({uuid: ("/a", "/b")})
-    # Read once: what is mounted keeps its name while it is.
+    # The superblock is read once, and cached while the device is mounted.
     volume.write_bytes(bytes(100))
     assert volumes.mounts() == FrozenMap({uuid: ("/a", "/b")})
     table.found.clear()
@@ -246,7 +246,7 @@ def test_a_table_of_devices_is_told_by_the_superblocks(volume: Path, tmp_path: P
     assert volumes.mounts() == FrozenMap()
 
 
-def test_a_local_volume_needs_no_group_and_is_not_told(volume: Path, tmp_path: Path) -> None:
+def test_local_volume_needs_no_group_and_is_not_reported(volume: Path, tmp_path: Path) -> None:
     local = tmp_path / "local.img"
     local.write_bytes(made_local(volume.read_bytes()))
     assert read_superblock(local).local
@@ -263,7 +263,7 @@ def test_a_local_volume_needs_no_group_and_is_not_told(volume: Path, tmp_path: P
     local.write_bytes(volume.read_bytes())
     assert volumes.mounts() == mine
     table.enter(str(local), "/local", uuid)
-    assert volumes.mounts() == FrozenMap({uuid: (f"/{volume.stem}", "/local")}), "it is another volume by now"
+    assert volumes.mounts() == FrozenMap({uuid: (f"/{volume.stem}", "/local")}), "the device now holds another volume"
 
 
 def made_local(image: bytes) -> bytes:
@@ -274,9 +274,7 @@ def made_local(image: bytes) -> bytes:
     return image[:at] + features.to_bytes(4, "little") + image[at + 4 :]
 
 
-def test_a_device_that_does_not_answer_holds_up_no_other(
-    volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unresponsive_device_delays_no_other(volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mount_table, "LOOKUP_SECONDS", 0.05)
     fifo = tmp_path / "dead.img"
     fifo.write_bytes(VOLUME.read_bytes())
@@ -316,7 +314,7 @@ def test_only_a_device_that_is_known_to_be_free_is_free(volume: Path, answer: Bu
     assert not volumes.busy(F, f"{volume}.gone", "").free
 
 
-def test_a_device_whose_path_nobody_knows_any_more_is_found_by_its_superblock(volume: Path, tmp_path: Path) -> None:
+def test_device_with_an_unknown_path_is_found_by_its_superblock(volume: Path, tmp_path: Path) -> None:
     fs = read_superblock(volume).uuid.upper()
     other = tmp_path / "other.img"
     other.write_bytes(bytes(100))
@@ -337,7 +335,7 @@ def test_a_device_whose_path_nobody_knows_any_more_is_found_by_its_superblock(vo
     assert not volumes.busy(fs, "", "").free, "either may be the one that was mounted"
 
 
-def test_devices_are_those_of_the_kernel_without_what_lies_below_others(tmp_path: Path) -> None:
+def test_block_devices_exclude_those_with_holders(tmp_path: Path) -> None:
     partitions = tmp_path / "partitions"
     partitions.write_text("major minor  #blocks  name\n\n 254 0 10 vda\n   8 0 10 sda\n 253 0 10 dm-0\n")
     for name, holder in (("vda", None), ("sda", "dm-0"), ("dm-0", None)):
@@ -351,7 +349,7 @@ def test_devices_are_those_of_the_kernel_without_what_lies_below_others(tmp_path
 # Processes.
 
 
-def test_the_end_of_a_process_is_told_once_also_when_it_came_before() -> None:
+def test_process_exit_is_reported_once_even_if_it_came_before_the_watch() -> None:
     async def scene() -> None:
         ended: asyncio.Queue[ProcessEnded] = asyncio.Queue()
         watch = ProcessWatch(ended.put_nowait)
@@ -367,7 +365,7 @@ def test_the_end_of_a_process_is_told_once_also_when_it_came_before() -> None:
         await child.wait()
         watch.watch(process.pid, float(process.started))
         assert await asyncio.wait_for(ended.get(), DEADLINE) == gone
-        # A pid that somebody else has by now names nobody.
+        # A pid that has been reused counts as an exited process.
         watch.watch(os.getpid(), 1.0)
         assert await asyncio.wait_for(ended.get(), DEADLINE) == ProcessEnded(os.getpid(), 1.0)
         watch.close()
@@ -427,7 +425,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
         to.close()
         gone = await following()
         assert isinstance(gone, told.OrderingDown)
-        # A lock is a descriptor: it outlives the connection, and ends with us.
+        # A lock is a descriptor, so it outlives the connection, and ends with us.
         assert not granter.is_free(3)
         neighbour.close()
         assert granter.is_free(3)
@@ -441,7 +439,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
 
 
 class Desk:
-    """The clients' socket, and what the mind would be told."""
+    """The client socket, and the events that the controller would get."""
 
     def __init__(
         self,
@@ -507,7 +505,7 @@ def mount(device: Path) -> client.Mount:
     return client.Mount("ocfs2", F, "demo", str(device), "ocfs2")
 
 
-def test_a_mount_is_told_with_its_device_and_what_follows_keeps_its_place(tmp_path: Path, volume: Path) -> None:
+def test_mount_is_passed_on_with_its_device_and_later_requests_stay_in_order(tmp_path: Path, volume: Path) -> None:
     async def scene(desk: Desk) -> None:
         sock, number = await desk.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
@@ -526,7 +524,7 @@ def test_a_mount_is_told_with_its_device_and_what_follows_keeps_its_place(tmp_pa
     at_desk(tmp_path, scene)
 
 
-def test_while_the_kernel_can_serve_no_mount_each_is_told_with_the_refusal(tmp_path: Path, volume: Path) -> None:
+def test_mounts_carry_the_kernels_refusal_while_it_cannot_serve_them(tmp_path: Path, volume: Path) -> None:
     refusals: list[tuple[int, str] | None] = [(errno.EPERM, "this kernel takes no links"), None]
 
     async def scene() -> None:
@@ -546,7 +544,7 @@ def test_while_the_kernel_can_serve_no_mount_each_is_told_with_the_refusal(tmp_p
     asyncio.run(scene())
 
 
-def test_a_device_that_does_not_answer_keeps_its_own_client_waiting_only(
+def test_unresponsive_device_blocks_only_its_own_client(
     tmp_path: Path, volume: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     go = threading.Event()
@@ -575,14 +573,14 @@ def test_a_device_that_does_not_answer_keeps_its_own_client_waiting_only(
         assert isinstance(said, told.ClientRequest)
         assert (said.connection, said.message.word) == (slow_number, "MOUNT")
         assert client.Item("the answer to LISTCLUSTERS") in await answers(slow_sock, 3)
-        assert desk.told.empty()  # of the client that went nothing is told any more
+        assert desk.told.empty()  # nothing more is reported for the client that left
         for each in (sock, slow_sock):
             each.close()
 
     at_desk(tmp_path, scene)
 
 
-def test_a_stranger_is_not_trusted_and_gets_no_device_looked_at(
+def test_untrusted_client_causes_no_device_lookup(
     tmp_path: Path, volume: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(clients_module, "resolve_device", lambda _path: pytest.fail("looked"))
@@ -603,7 +601,7 @@ def test_a_stranger_is_not_trusted_and_gets_no_device_looked_at(
     at_desk(tmp_path, scene, trusted=frozenset({os.geteuid() + 1}))
 
 
-def test_reports_are_answered_at_once_and_behind_what_waits_in_their_place(tmp_path: Path) -> None:
+def test_reports_are_answered_at_once_but_after_earlier_replies(tmp_path: Path) -> None:
     async def scene(desk: Desk) -> None:
         sock, number = await desk.connect()
         await send(sock, client.Report())
@@ -624,12 +622,12 @@ def test_reports_are_answered_at_once_and_behind_what_waits_in_their_place(tmp_p
     at_desk(tmp_path, scene)
 
 
-def test_lists_are_answered_at_once_also_while_the_mind_waits_for_the_kernel(tmp_path: Path) -> None:
+def test_lists_are_answered_while_the_controller_waits_for_the_kernel(tmp_path: Path) -> None:
     async def scene(desk: Desk) -> None:
         busy, number = await desk.connect()
         sock, _ = await desk.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
-        await send(busy, unmount)  # the mind takes it only below
+        await send(busy, unmount)  # the controller takes it only below
         asked = (client.ListFs("ocfs2", "demo"), client.ListMounts("ocfs2", F), client.ListClusters())
         await send(sock, *asked)
         texts = [m.text for m in await answers(sock, 9) if isinstance(m, client.Item)]
@@ -642,7 +640,7 @@ def test_lists_are_answered_at_once_also_while_the_mind_waits_for_the_kernel(tmp
     at_desk(tmp_path, scene)
 
 
-def test_who_asks_without_end_while_the_mind_is_busy_is_told_and_closed(tmp_path: Path) -> None:
+def test_client_flooding_a_busy_controller_is_refused_and_closed(tmp_path: Path) -> None:
     async def scene(desk: Desk) -> None:
         sock, number = await desk.connect()
         other, other_number = await desk.connect()
@@ -663,7 +661,7 @@ def test_who_asks_without_end_while_the_mind_is_busy_is_told_and_closed(tmp_path
     at_desk(tmp_path, scene)
 
 
-def test_bytes_that_are_no_request_are_told_as_such(tmp_path: Path) -> None:
+def test_garbage_is_reported_as_a_bad_request(tmp_path: Path) -> None:
     async def scene(desk: Desk) -> None:
         sock, number = await desk.connect()
         await asyncio.get_running_loop().sock_sendall(sock, b"\xff\xfe nonsense".ljust(RECORD, b"\0"))
@@ -675,7 +673,7 @@ def test_bytes_that_are_no_request_are_told_as_such(tmp_path: Path) -> None:
     at_desk(tmp_path, scene)
 
 
-def test_last_answers_are_read_before_the_end(tmp_path: Path) -> None:
+def test_last_replies_are_delivered_before_the_close(tmp_path: Path) -> None:
     async def whole() -> None:
         desk = Desk(tmp_path / "clients")
         desk.clients.server.listen()
@@ -703,13 +701,13 @@ def test_a_thread_gives_its_result_or_its_error() -> None:
     asyncio.run(scene())
 
 
-def test_a_thread_that_came_back_serves_the_next_call_and_few_are_kept() -> None:
+def test_threads_are_reused_and_few_stay_idle() -> None:
     async def scene() -> None:
         used = [await in_thread(threading.get_native_id) for _ in range(100)]
         assert len(set(used)) < 50
         go, before = threading.Event(), threading.active_count()
         together = [in_thread(go.wait) for _ in range(20)]
-        assert await in_thread(lambda: 7) == 7, "calls that hang hold up no other"
+        assert await in_thread(lambda: 7) == 7, "hung calls must not delay others"
         assert threading.active_count() > before
         go.set()
         assert all(await asyncio.gather(*together))
@@ -720,7 +718,7 @@ def test_a_thread_that_came_back_serves_the_next_call_and_few_are_kept() -> None
     asyncio.run(scene())
 
 
-def test_a_call_that_never_returns_keeps_nobody_from_ending() -> None:
+def test_hung_call_does_not_prevent_exit() -> None:
     program = (
         "import asyncio, threading\n"
         "from libo2cb.threads import in_thread\n"

@@ -31,7 +31,7 @@ NOTES = Handover(
 )
 
 
-def test_version_1_is_read_and_written_as_it_was():
+def test_version_1_round_trips_unchanged():
     assert decode(VERSION_1, "b", 100.0) == NOTES
     assert json.loads(encode(NOTES, "b", 100.0)) == json.loads(VERSION_1)
 
@@ -41,11 +41,11 @@ def test_deadlines_stay_the_same_on_the_clock_of_a_later_daemon():
 
 
 @pytest.mark.parametrize("content", [b"", b"[]", b"\xff", VERSION_1[:-9], VERSION_1.replace(b"[8, 1]", b"[8]")])
-def test_a_damaged_file_says_nothing(content):
+def test_damaged_file_is_ignored(content):
     assert decode(content, "b", 0.0) == NO_HANDOVER
 
 
-def test_the_file_of_another_boot_or_version_says_nothing():
+def test_file_of_another_boot_or_version_is_ignored():
     assert decode(VERSION_1, "another", 0.0) == NO_HANDOVER
     assert decode(VERSION_1.replace(b'"version": 1', b'"version": 2'), "b", 0.0) == NO_HANDOVER
 

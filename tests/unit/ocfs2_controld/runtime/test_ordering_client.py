@@ -1,4 +1,4 @@
-"""Which descriptor is whose, while grants come in and the mind's actions are being carried out."""
+"""Matching descriptors to grants that arrive while the controller's actions are being carried out."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ ONE, TWO, THREE = (1, "10.0.0.11", 7777), (2, "10.0.0.12", 7777), (3, "10.0.0.13
 
 
 def come(neighbour: OrderingClient, locks: LockDirectory, number: int) -> None:
-    """A grant of this number's lock comes in."""
+    """Deliver a grant of this number's lock."""
     descriptor = locks.shared(number)
     assert descriptor is not None
     (text,) = framing.Decoder().feed(ordering.encode(ordering.Locked(number)))
@@ -27,7 +27,7 @@ def free(locks: LockDirectory, number: int) -> bool:
     return True
 
 
-def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_path: Path) -> None:
+def test_grant_arriving_while_another_is_stored_is_not_confused_with_it(tmp_path: Path) -> None:
     told: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
     neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
@@ -35,7 +35,7 @@ def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_
     come(neighbour, locks, 1)
     neighbour.next_descriptor()
     neighbour.keep(ONE)
-    # The actions of that step are still being carried out: in a thread, say, with the loop at work.
+    # The actions of that step are still in progress, for example in a thread, while the loop runs.
     come(neighbour, locks, 2)
     come(neighbour, locks, 3)
     neighbour.drop()
@@ -53,7 +53,7 @@ def test_a_grant_that_comes_while_another_is_being_kept_is_not_taken_for_it(tmp_
     assert [free(locks, number) for number in (1, 2, 3)] == [True, True, True]
 
 
-def test_what_the_mind_does_not_keep_is_closed(tmp_path: Path) -> None:
+def test_descriptor_that_the_controller_does_not_keep_is_closed(tmp_path: Path) -> None:
     told: list[OrderingUp | OrderingDown | OrderingReceived] = []
     locks = LockDirectory(tmp_path)
     neighbour = OrderingClient(str(tmp_path / "ordering.sock"), frozenset({0}), told.append, lambda _: None)
@@ -63,7 +63,7 @@ def test_what_the_mind_does_not_keep_is_closed(tmp_path: Path) -> None:
     neighbour.drop()
     assert [free(locks, number) for number in (1, 2)] == [True, False]
     neighbour.next_descriptor()
-    neighbour.next_descriptor()  # nothing more has come: what was judged, and not kept, goes
+    neighbour.next_descriptor()  # nothing more has arrived, so a descriptor that was not kept is closed
     assert free(locks, 2)
     assert all(isinstance(event, OrderingReceived) and event.descriptor for event in told)
     neighbour.close()

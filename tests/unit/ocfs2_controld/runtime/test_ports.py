@@ -1,4 +1,4 @@
-"""What the daemon says of its configuration."""
+"""What the daemon's handshake says about its configuration."""
 
 from pathlib import Path
 
@@ -32,7 +32,7 @@ def configured(home: Path, driver: str) -> Config:
     return config.model_copy(update={"kernel": config.kernel.model_copy(update={"driver": driver})})
 
 
-def test_with_the_driver_dlm_the_handshake_says_what_the_kernel_is_set_up_for(tmp_path: Path) -> None:
+def test_dlm_handshake_matches_the_kernels_transport_and_port(tmp_path: Path) -> None:
     boot(tmp_path)
     config = configured(tmp_path, "dlm")
     choose_tree(config, choose_kernel(config)).create_cluster("demo")
@@ -42,6 +42,6 @@ def test_with_the_driver_dlm_the_handshake_says_what_the_kernel_is_set_up_for(tm
 
 
 @pytest.mark.parametrize("driver", ["links", "classic", "sandbox"])
-def test_with_another_driver_it_says_nothing_of_locks(tmp_path: Path, driver: str) -> None:
+def test_other_drivers_send_no_lock_manager_block(tmp_path: Path, driver: str) -> None:
     said = settings(configured(tmp_path, driver), LINKS, Logger(Origin("ocfs2_controld", "1"))).blocks
     assert LOCK_MANAGER not in decode(said)

@@ -1,4 +1,4 @@
-"""Who waits outside of the kernel, and who is refused inside."""
+"""Which joins wait outside the kernel, and which are refused inside it."""
 
 from errno import EAGAIN, EBUSY, EHOSTUNREACH, ENOTCONN, ETIMEDOUT
 
@@ -62,7 +62,7 @@ def test_a_join_does_not_wait_for_an_operator():
     assert refused(world, 1) == [EAGAIN]
 
 
-def test_another_lock_manager_bars_joins_until_it_is_gone():
+def test_another_lock_manager_blocks_joins_until_it_is_gone():
     world = cluster(1, 2, 3)
     world.ocfs2(1, JoinBlock("it is being looked for"))
     mounter = client(world, 1)

@@ -1,4 +1,4 @@
-"""What no story can tell: the engine's model never loses one node and gains another in the same ring."""
+"""A case without a transcript: the engine's model never loses one node and gains another in the same ring."""
 
 from ocfs2_controld.core.table import needs_fence
 from ocfs2_controld.drivers.dlm.driver import DLM
@@ -7,7 +7,7 @@ from protocol.frozen import replace
 from tests.transcripts.cluster_story import Story
 
 
-def test_who_has_answered_knows_better_than_a_node_that_was_apart():
+def test_table_of_a_node_that_answered_wins_over_that_of_a_partitioned_one():
     story = Story()
     for line in ("set driver dlm", "running 3", "cut n1 | n2 n3", "hold n2 ocfs2.channel", "join n3 F"):
         story.command(line)

@@ -1,4 +1,4 @@
-"""The hands on the sandbox's fs/dlm, where it refuses."""
+"""The kernel executor on the sandbox's fs/dlm, when calls fail."""
 
 from errno import EBUSY, EMFILE, ENOENT
 
@@ -26,7 +26,7 @@ def errnos(of, *calls):
     return [done.errno for done in of.carry_out("", [CallKernel(call, "F") for call in calls])]
 
 
-def test_a_stop_returns_only_when_it_was_made(lab, monkeypatch):
+def test_stop_is_retried_until_it_succeeds(lab, monkeypatch):
     def write(*_):
         raise OSError(EMFILE, "no descriptor is left")
 
@@ -43,18 +43,18 @@ def test_a_stop_returns_only_when_it_was_made(lab, monkeypatch):
     assert lab.lockspaces.lockspaces()[0].running is Running.STOPPED
 
 
-def test_a_lockspace_that_is_gone_is_stopped_and_answered_and_cannot_start(lab):
+def test_vanished_lockspace_accepts_stop_and_answer_but_not_start(lab):
     assert errnos(hands(lab), Call.STOP, Call.ANSWER, Call.START) == [ENOENT]
 
 
-def test_a_join_that_cannot_be_let_in_fails_and_does_not_wait(lab):
+def test_join_that_cannot_be_accepted_fails_at_once(lab):
     program = lab.join("F")
     lab.event("F", Waits.JOIN)
     assert errnos(hands(lab), Call.ANSWER) == [EBUSY]
     assert program.answer() == "EIO"
 
 
-def test_a_link_whose_maker_was_killed_is_completed(lab):
+def test_half_created_link_is_completed(lab):
     lab.joined()
     lab.lockspaces.stop("F")
     lab.fs.mkdir(f"{CLUSTER}/spaces/F/nodes/2")

@@ -11,7 +11,7 @@ from ocfs2_controld.drivers.dlm.monitor import Monitor
 from tests.kernel.dlm_lab import PATIENCE, dlm_lab
 
 
-def test_a_join_that_comes_while_the_daemon_ends_for_good_is_refused(tmp_path):
+def test_join_during_the_daemons_final_exit_is_refused(tmp_path):
     async def live():
         stirred = asyncio.Event()
         presence = Monitor(lockspaces, locks, print, claim=0)

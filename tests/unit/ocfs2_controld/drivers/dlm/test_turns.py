@@ -16,7 +16,7 @@ def test_the_turns_of_the_others_do_not_count():
     assert all(node.mounts.get("F") for node in nodes.values())
 
 
-def test_nor_do_the_earlier_phases_of_a_join():
+def test_earlier_phases_of_a_join_do_not_count():
     story = Story()
     slow_lock = ("kill n1 o2cb", "join n1 F", "wait 8")
     slow_stop = ("hold n2 ocfs2.channel", "start n1 o2cb", "wait 8", "release n2 ocfs2.channel", "wait 1")

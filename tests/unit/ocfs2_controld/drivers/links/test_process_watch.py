@@ -1,4 +1,4 @@
-"""Holders: what the kernel counts of them, and what a restarted daemon knows of them."""
+"""Holders: the kernel's count of them, and what a restarted daemon knows of them."""
 
 import json
 import shutil
@@ -42,12 +42,12 @@ def hold(desk: ManualCluster, *names: str) -> None:
 
 
 def kept(desk: ManualCluster) -> list[int]:
-    """The counts that the kernel was told, in order."""
+    """The counts that were written to the kernel, in order."""
     return [a.count for a in desk.done if isinstance(a, do.KeepRefs)]
 
 
 def restarted(desk: ManualCluster) -> ManualCluster:
-    """The daemon of n1 is killed, and another begins."""
+    """Kill the daemon of n1, and start another."""
     desk.kill_ocfs2(1)
     desk.settle()
     desk.start_ocfs2(1)
@@ -58,7 +58,7 @@ def restarted(desk: ManualCluster) -> ManualCluster:
 # the kernel's count
 
 
-def test_only_holders_by_hand_are_counted_and_before_they_are_answered() -> None:
+def test_only_manual_holders_are_counted_and_before_the_reply() -> None:
     desk = ManualCluster()
     desk.used("ocfs2", "fsck.ocfs2")
     assert kept(desk) == []
@@ -74,8 +74,8 @@ def test_only_holders_by_hand_are_counted_and_before_they_are_answered() -> None
     assert kept(desk) == [1, 2, 1, 0]
 
 
-def test_a_region_held_by_hand_outlives_the_daemon_and_ends_by_any_name() -> None:
-    """The kernel counts and knows no names: which of two names is told twice cannot be known, and need not be."""
+def test_manual_region_outlives_the_daemon_and_is_released_by_any_name() -> None:
+    """The kernel keeps only a count, so the daemon cannot know which names it stands for, and does not need to."""
     desk = ManualCluster()
     desk.used(MINE, YOURS)
     restarted(desk)
@@ -83,7 +83,7 @@ def test_a_region_held_by_hand_outlives_the_daemon_and_ends_by_any_name() -> Non
     assert desk.here.kernel.links == {(F, "n1")}
     names = [f"{holders.UNNAMED} #{n}" for n in (1, 2)]
     assert sorted(desk.services) == names
-    assert desk.call("fsck.ocfs2").unmount("fsck.ocfs2")[0][0] == ENOENT, "a tool is not held by hand"
+    assert desk.call("fsck.ocfs2").unmount("fsck.ocfs2")[0][0] == ENOENT, "a tool is not a manual holder"
     assert desk.call().unmount()[0][0] == ENOENT, "nor is a mount"
     assert desk.call().unmount(MINE) == [(0, "OK")]
     assert list(desk.services) == names[1:]
@@ -95,20 +95,20 @@ def test_a_region_held_by_hand_outlives_the_daemon_and_ends_by_any_name() -> Non
     assert desk.here.refs == {F: 0}
 
 
-def test_a_name_that_is_known_ends_itself_and_no_unnamed_one() -> None:
+def test_known_name_releases_itself_and_no_unnamed_holder() -> None:
     desk = ManualCluster()
     desk.used(MINE)
     restarted(desk)
     hold(desk, YOURS)
-    assert kept(desk) == [2], "the old one counts on"
+    assert kept(desk) == [2], "the old holder should still be counted"
     assert desk.call().unmount(YOURS) == [(0, "OK")]
     assert [s.named for s in desk.services.values()] == [False]
-    assert desk.call().unmount(YOURS) == [(0, "OK")], "said again it ends the old one: nobody can tell them apart"
+    assert desk.call().unmount(YOURS) == [(0, "OK")], "a second UNMOUNT should release the unnamed holder"
     desk.settle()
     assert desk.left
 
 
-def test_a_region_that_nobody_is_counted_for_is_left_at_a_restart() -> None:
+def test_region_without_references_is_left_at_a_restart() -> None:
     desk = ManualCluster()
     desk.used("ocfs2")
     desk.here.mounts.clear()
@@ -130,7 +130,7 @@ def test_a_power_off_forgets_the_counts() -> None:
 # tools at a restart
 
 
-def test_a_tool_that_is_found_at_work_holds_until_its_process_ends() -> None:
+def test_running_tool_found_at_restart_holds_until_it_exits() -> None:
     desk = ManualCluster()
     desk.used("fsck.ocfs2")
     desk.here.tools[F] = (told.Tool("fsck.ocfs2", 4711, 12.0),)
@@ -160,7 +160,7 @@ def program(name: str, directory: Path, volume: Path) -> Iterator[Process]:
             child.kill()
 
 
-def test_tools_are_found_by_what_they_have_open(tmp_path: Path) -> None:
+def test_tools_are_found_by_their_open_files(tmp_path: Path) -> None:
     uuid = read_superblock(str(VOLUME)).uuid
     with program("fsck.ocfs2", tmp_path, VOLUME) as fsck, program("vi", tmp_path, VOLUME):
         found = {fs: [t for t in tools if t.pid == fsck.pid] for fs, tools in running_tools([uuid]).items()}
@@ -188,7 +188,7 @@ def test_counts_are_kept_by_region_in_either_case(home: Path) -> None:
     assert (SandboxRefs(home).count("AB" * 16), SandboxRefs(home).count("CD" * 16)) == (2, 0)
 
 
-def test_counts_end_with_the_life_of_the_node(home: Path) -> None:
+def test_counts_end_with_the_nodes_boot(home: Path) -> None:
     SandboxRefs(home).keep("A", 2)
     clear(home)
     boot(home)
@@ -198,7 +198,7 @@ def test_counts_end_with_the_life_of_the_node(home: Path) -> None:
 
 
 @given(st.recursive(st.none() | st.integers() | st.text(), lambda x: st.lists(x) | st.dictionaries(st.text(), x)))
-def test_a_damaged_file_is_said_to_be_damaged(tmp_path_factory: pytest.TempPathFactory, what: object) -> None:
+def test_damaged_count_file_is_reported(tmp_path_factory: pytest.TempPathFactory, what: object) -> None:
     home = tmp_path_factory.mktemp("home")
     (home / "log").mkdir()
     boot(home)

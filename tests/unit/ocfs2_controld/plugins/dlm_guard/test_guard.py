@@ -33,7 +33,7 @@ def test_nothing_is_joined_before_the_group_is_known_to_be_ours():
     assert play(IDLE, group(A, B, C))[2] == ("n3: dlm_controld may be running there; stop it", False)
 
 
-def test_a_daemon_of_ours_that_ends_is_no_rival():
+def test_exit_of_one_of_our_daemons_is_not_a_conflict():
     known, _, _ = play(IDLE, group(A, B))
     assert play(state_of(A), group(A, B), known=known)[1:] == ([], FREE)
 
@@ -44,11 +44,11 @@ def test_our_own_handshake_and_garbage_change_nothing(payload):
 
 
 @pytest.mark.parametrize("state", [IDLE, MOUNTED])
-def test_one_that_starts_is_turned_away(state):
+def test_starting_dlm_controld_is_rejected(state):
     assert play(state, group(A, B, C), STARTS, group(A, B))[1:] == ([RejectStart(3)], FREE)
 
 
-def test_one_that_was_first_is_left_alone_until_it_ends():
+def test_dlm_controld_that_was_first_is_left_alone_until_it_exits():
     known, done, (why, sure) = play(IDLE, group(A, C), RUNS, group(C))
     assert (known.joined, done, sure) == (False, [], True)
     assert why.startswith("dlm_controld runs on n3")
@@ -56,14 +56,14 @@ def test_one_that_was_first_is_left_alone_until_it_ends():
     assert (known.joined, barred) == (True, (NOT_CHECKED, False))
 
 
-def test_one_that_runs_beside_our_mounts_is_evicted_once_and_only_with_quorum():
+def test_dlm_controld_beside_our_mounts_is_evicted_once_and_only_with_quorum():
     alone = replace(MOUNTED, engine=replace(MOUNTED.engine, quorate=False))
     known, done, _ = play(alone, group(A, B, C), RUNS)
     assert done == []
     assert play(MOUNTED, RUNS, RUNS, group(A, B), known=known)[1:] == ([EvictNode(3)], FREE)
 
 
-def test_mounts_wait_for_a_node_between_the_two_kinds_of_daemon():
+def test_mounts_wait_for_a_node_that_is_switching_daemons():
     three = replace(IDLE.engine, members=frozenset({1, 2, 3}))
     known, _, (why, _) = play(replace(IDLE, engine=three), group(A, C), RUNS, group(), group(A, B))
     assert why.startswith("n3: dlm_controld has exited")

@@ -1,4 +1,4 @@
-"""libdlmcontrol believes what it is told: no answer may be larger than its buffers."""
+"""libdlmcontrol trusts the replies, so none may be larger than its buffers."""
 
 from itertools import repeat
 
@@ -9,19 +9,19 @@ from protocol.dlm_tool import HEADER, ToolCommand, ToolRequest
 from tests.unit.ocfs2_controld.plugin_support import A, state_of
 
 
-def test_no_more_lockspaces_than_were_asked_for():
+def test_reply_has_no_more_lockspaces_than_requested():
     state = state_of(A, **{f"space{n}": (1,) for n in range(1024)})
     answer = listing.answer(state, ToolRequest(ToolCommand.LOCKSPACES, data=128), len)
     assert (HEADER.unpack_from(answer)[5], len(answer)) == (128, 96 + 128 * 140)
 
 
-def test_no_more_than_64_nodes():
+def test_reply_has_at_most_64_nodes():
     state, times = state_of(*(ChannelMember(n, 1) for n in range(1, 129))), NodeTimes()
     times.update(state, 1)
     assert times.records(state, 2, 0).count(b"member=1") == 64
 
 
-def test_texts_are_cut_between_lines():
+def test_long_texts_are_truncated_at_a_line_boundary():
     line = "x" * 999
     locks, log = server._head(repeat(line)), server._tail(f"{line}\n".encode() * 2000)
     assert 1_000_000 < len(log) <= len(locks) < 1 << 20

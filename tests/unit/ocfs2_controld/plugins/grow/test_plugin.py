@@ -1,4 +1,4 @@
-"""Two sides on the sandbox's engine, asked as ocfs2_grow asks. Real logical volumes are tried in guests."""
+"""The plugin on two sandbox nodes, called as ocfs2_grow calls it. Guests test real logical volumes."""
 
 import asyncio
 import os

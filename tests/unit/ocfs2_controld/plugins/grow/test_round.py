@@ -1,4 +1,4 @@
-"""Whose answer a refresh needs."""
+"""Which nodes must answer a refresh."""
 
 from dataclasses import replace
 from errno import EAGAIN, EHOSTDOWN
