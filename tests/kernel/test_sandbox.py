@@ -210,7 +210,7 @@ def test_attribute_write_is_atomic_for_readers(home: Path) -> None:
 def test_sequence_continues_after_a_very_long_journal_line(home: Path) -> None:
     fs = SandboxFs(home)
     long = "\udcff" * 255  # six characters each
-    assert answer(fs.symlink, "c/node/n1", f"{R}/{long}/x") != "0"
+    assert answer(fs.symlink, "c/node/n1", f"{R}/{long}/x") == "ENOENT"
     assert len((home / "log" / "kernel.jsonl").read_bytes().splitlines()[-1]) > 1024
     fs.unlink(f"{R}/n1")
     assert [e["seq"] for e in lines(home)] == list(range(1, len(lines(home)) + 1))

@@ -25,9 +25,17 @@ from libo2cb.kernel.limits import (
     name_warnings,
     node_limits,
 )
+from libo2cb.kernel.nodes import o2cb_add_node
+from libo2cb.kernel.tree import TreeKernel
+from libo2cb.sandbox.kernel.tree import SandboxFs, boot
 from protocol.identity import NodeIdentity
 
 GOOD = NodeIdentity(3, "10.0.0.3", 7777, "n3")
+
+
+def sandbox_kernel(home: Path) -> TreeKernel:
+    boot(home)
+    return TreeKernel(SandboxFs(home))
 
 
 @pytest.mark.parametrize(
@@ -39,8 +47,12 @@ GOOD = NodeIdentity(3, "10.0.0.3", 7777, "n3")
         NodeIdentity(9, "10.0.0.9", 7777, os.fsdecode(b"\xff\xfe")),
     ],
 )
-def test_valid_identity_is_accepted(identity: NodeIdentity) -> None:
+def test_valid_identity_is_accepted(identity: NodeIdentity, tmp_path: Path) -> None:
     check_identity(identity)
+    kernel = sandbox_kernel(tmp_path)
+    kernel.create_cluster("c")
+    o2cb_add_node(kernel, "c", identity)
+    assert [node.identity for node in kernel.nodes("c")] == [identity]
 
 
 @pytest.mark.parametrize(
@@ -103,6 +115,8 @@ def test_conflicting_identities_are_refused(other: NodeIdentity, words: str) -> 
 
 def test_one_address_with_two_ports_is_two_nodes() -> None:
     check_identities([GOOD, NodeIdentity(4, "10.0.0.3", 7778, "n4")])
+    with pytest.raises(ConfigurationError, match="address"):
+        check_identities([GOOD, NodeIdentity(4, "10.0.0.3", GOOD.port, "n4")])
 
 
 @given(st.integers(-1, 300), st.from_regex(r"\A[0-9.]{0,12}\Z"), st.integers(-1, 66000), st.text())
@@ -116,8 +130,11 @@ def test_any_identity_is_accepted_or_raises_an_o2cb_error(number: int, address: 
 
 
 @pytest.mark.parametrize("name", ["c", "x" * 16, "größe", "a-b_c.d"])
-def test_valid_cluster_name_is_accepted(name: str) -> None:
+def test_valid_cluster_name_is_accepted(name: str, tmp_path: Path) -> None:
     check_cluster_name(name)
+    kernel = sandbox_kernel(tmp_path)
+    kernel.create_cluster(name)
+    assert kernel.clusters() == [name]
 
 
 @pytest.mark.parametrize("name", ["", "x" * 17, "ü" * 9, "a b", "a/b", "a\0", "a\n", ".", "..", "\ud800"])

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -229,4 +230,6 @@ def test_a_table_may_be_closed_after_its_loop(tmp_path: Path) -> None:
     ports: list[MountTable] = [SandboxMounts(tmp_path / "mounts"), KernelMounts()]
     for port in ports:
         asyncio.run(story(port))
+        watching = psutil.Process().num_fds()
         port.close()
+        assert psutil.Process().num_fds() < watching

@@ -1,5 +1,7 @@
 """What is refused before a filesystem grows. Growth itself is tested in guests, by real/vm/test_grow.py."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from libo2cb.kernel.cluster_groups import Geometry
@@ -10,9 +12,11 @@ GIB, TIB = 1 << 10, 1 << 20
 MEGABYTE_CLUSTERS = Geometry(4096, 1 << 20, generation=1, bitmap_inode=11, backups=(GIB, 4 * GIB), checksums=False)
 
 
-@pytest.mark.parametrize(("now", "wanted"), [(TIB, 16 * TIB - 1), (16 * TIB, 20 * TIB)])
-def test_size_within_the_limits_is_accepted(now, wanted):
-    check_limits(MEGABYTE_CLUSTERS, now, wanted)
+@pytest.mark.parametrize(("now", "largest"), [(TIB, 16 * TIB - 1), (16 * TIB, (1 << 32) - 1)])
+def test_size_is_accepted_up_to_the_limit(now, largest):
+    check_limits(MEGABYTE_CLUSTERS, now, largest)
+    with pytest.raises(CannotGrow):
+        check_limits(MEGABYTE_CLUSTERS, now, largest + 1)
 
 
 @pytest.mark.parametrize(
@@ -30,7 +34,9 @@ def disk_with_backups(*gigabytes):
 
 @pytest.mark.parametrize(("now", "backups"), [(GIB - 1, ()), (GIB + 1, (1,)), (TIB, (1, 4))])
 def test_complete_set_of_backup_superblocks_is_accepted(now, backups):
-    check_backups(MEGABYTE_CLUSTERS, now, disk_with_backups(*backups))
+    disk = Mock(side_effect=disk_with_backups(*backups))
+    check_backups(MEGABYTE_CLUSTERS, now, disk)
+    assert [block * 4096 >> 30 for (block,), _ in disk.call_args_list] == list(backups)
 
 
 @pytest.mark.parametrize(

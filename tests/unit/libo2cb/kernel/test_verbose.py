@@ -111,6 +111,9 @@ def test_broken_stream_is_ignored() -> None:
     with io.TextIOWrapper(io.BytesIO(), encoding="ascii") as narrow:
         o2cb_set_verbose(narrow)
         verbosef(Scope.O2CB, "mkdir", "größer")
+        verbosef(Scope.O2CB, "mkdir", "b")
+        narrow.seek(0)
+        assert narrow.read() == 'o2cb: mkdir("b") = 0\n'
 
 
 @given(st.text(), st.text())

@@ -142,6 +142,9 @@ def test_unexpected_os_error_gives_a_one_line_error(capsys: pytest.CaptureFixtur
 def test_powered_off_node_is_reported_without_system_call_details(
     node: Node, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    config = str(node.config)
+    assert hb_ctl.main(["-I", "-u", UUID, "--config", config]) == 3
+    assert "no region" in capsys.readouterr().out
     (node.home / "kernel" / "tree").rmdir()
     view = common.kernel_view(common.configuration(str(node.config)))
     assert view.trouble == ("there is no kernel tree: node n1 is off",)
@@ -149,7 +152,6 @@ def test_powered_off_node_is_reported_without_system_call_details(
         "  not readable: there is no kernel tree: node n1 is off",
         "mount table: no OCFS2 mount",
     ]
-    config = str(node.config)
     assert hb_ctl.main(["-I", "-u", UUID, "--config", config]) == 3
     told = capsys.readouterr().out
     assert "not readable: there is no kernel tree" in told
