@@ -40,21 +40,21 @@ back n2 {RETURNED}
 mount n2 F
 show tree
 """
-"""What is done to both worlds. A line with "#" is for the reader."""
+"""The events of both runs. A line with "#" is a comment."""
 MEANING: Final = {
     "law 1": "a removal is tried under a link",
     "law 4": "a link is made to an address that the node's life does not have",
 }
-"""What this story is expected to break; any other breach ends it."""
+"""The invariants that this scenario is expected to violate. Any other violation ends it."""
 NAIVE: Final = "Without the queue: one try, EBUSY, forgotten"
 REAL: Final = "With the queue: the o2cb_controld of this project"
 
 
 @dataclass
 class Ancestor:
-    """o2cb_controld as it was in 2007, as far as this story goes: a difference of two snapshots, and one try.
+    """o2cb_controld of 2007, as far as this scenario needs it: the difference of two snapshots, tried once.
 
-    It had no locks: whoever wanted to link a node did so. So a LOCK is granted unseen here.
+    It had no locks, and any process could link a node. So here a LOCK is granted without a check.
 
     Attributes:
         local: this node's number.
@@ -67,7 +67,7 @@ class Ancestor:
     known: frozenset[int] = frozenset()
 
     def step(self, event: told.ControllerEvent) -> list[do.Action]:
-        """What to do; an answer of the kernel leads to nothing."""
+        """Return the actions. The kernel's answers are ignored."""
         match event:
             case EngineUp(cluster, local, nodes):
                 self.local, self.configured = local, nodes
@@ -92,11 +92,11 @@ class Ancestor:
 
 
 class OldWorld(Told):
-    """A cluster with the ancestor on each node. What breaks a law is written down, and the story goes on.
+    """A cluster with the old daemon on each node. Violations are recorded, and the scenario continues.
 
     Attributes:
         ancestors: by node number.
-        breaches: laws found broken, in order.
+        breaches: the violations, in order.
     """
 
     def __init__(self, size: int, **options: object) -> None:
@@ -105,7 +105,7 @@ class OldWorld(Told):
         super().__init__(size, **options)
 
     def start_o2cb(self, number: int) -> None:
-        """Start the ancestor; the real mind's state stays as it begins, and is never stepped."""
+        """Start the old daemon. The real controller keeps its initial state, and is never stepped."""
         self.ancestors[number] = Ancestor()
         super().start_o2cb(number)
 
@@ -113,7 +113,7 @@ class OldWorld(Told):
         """One step of the ancestor."""
         node = self.nodes[number]
         if isinstance(event, told.CallFailed):
-            # libo2cb's word for any errno that it does not expect here, and the last that was heard of the change.
+            # libo2cb's text for any unexpected errno, and the last trace of the change.
             text = f"internal failure ({errorcode[event.errno]}) with n{event.number}; nothing further is done"
             self.lines.append(f"n{number} o2cb: {text}")
         node.o2cb_todo.extend(self.ancestors[number].step(event))
@@ -125,7 +125,7 @@ class OldWorld(Told):
             super()._o2cb_act(node)
         except Broken as broken:
             self._write_down(broken)
-            World._o2cb_act(self, node)  # the judge speaks before the deed
+            World._o2cb_act(self, node)  # the check comes before the action
 
     def _note(self, node: SimNode, daemon: str, entry: Log) -> None:
         try:
@@ -134,7 +134,7 @@ class OldWorld(Told):
             self._write_down(broken)
 
     def judge(self) -> None:
-        """What must hold in a state: what was broken by a deed stays so, and is written down once."""
+        """Check the state. A violation that an action caused persists, and is recorded once."""
         try:
             super().judge()
         except Broken as broken:
@@ -150,7 +150,7 @@ class OldWorld(Told):
 
 
 class OldStory(Story):
-    """A story of such a cluster."""
+    """A transcript of such a cluster."""
 
     def _do_cluster(self, words: list[str]) -> None:
         self.world_ = OldWorld(int(words[0]), **self.options)
@@ -159,13 +159,13 @@ class OldStory(Story):
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """What came of the story.
+    """The result of the scenario.
 
     Attributes:
         lines: the transcript.
         standing: the address at which n1's kernel has n2; None when it has no such node.
         linked: whether n1's kernel links n2 in F.
-        breaches: laws that the judges found broken.
+        breaches: the violated invariants.
     """
 
     lines: tuple[str, ...]
@@ -175,7 +175,7 @@ class Played:
 
 
 def play(story: Story) -> Played:
-    """Tell the story to a new cluster."""
+    """Run the scenario on a new cluster."""
     story.command("running 3 F n1 n2")
     lines: list[str] = []
     for line in STORY.splitlines():

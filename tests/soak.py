@@ -1,12 +1,12 @@
-"""A sandbox cluster that lives for minutes: `python -m tests.soak [--minutes 5] [--seed N] [--nodes 3]`.
+"""A sandbox cluster that runs for minutes: `python -m tests.soak [--minutes 5] [--seed N] [--nodes 3]`.
 
-Real daemons; clients mount and unmount, nodes lose power and come back, all drawn from the seed. Each round ends at
-rest, with everything unmounted and every node on: there the memory and the open descriptors of every daemon are taken.
-In the end:
+With real daemons, clients mount and unmount, and nodes lose power and return, all as the seed determines. Each round
+ends settled, with everything unmounted and every node on. The memory and open descriptors of every daemon are sampled
+then. At the end it checks:
 
-- memory: the median of the last fifth of the rests is at most 1 % above that of the second;
-- descriptors: equal at all rests of one run of a daemon, but for the first, which is before its first mount;
-- laws: the judges of tests/invariants find none broken in all that was recorded.
+- memory: the median of the last fifth of the samples is at most 1 % above that of the second;
+- descriptors: equal in all samples of one run of a daemon, except the first, which precedes its first mount;
+- invariants: the checkers of tests/invariants find no violation in the whole history.
 
 A daemon that was started with its node is another run: its numbers are compared with each other, and all runs' medians
 of memory with one another by the time at which they were taken. At least two nodes are never switched off.
@@ -31,17 +31,20 @@ from tests.process.lab import DAEMONS, Daemon, Lab, Node, Volume, until
 
 MIB: Final = 1 << 20
 GROWTH: Final = 0.01
-"""By how much memory may have grown, from the second fifth of the rests to the last."""
+"""How much memory may grow from the second fifth of the samples to the last."""
 FIFTHS: Final = 5
 VOLUMES: Final = 2
 RING: Final = 16 << 10
-"""Bytes of log kept in memory: so few that they are full long before the second fifth. A full ring is no leak."""
+"""Bytes of the log buffer.
+
+It is small, so that it is full long before the second fifth and does not look like a leak.
+"""
 SETTINGS: Final = NodeSettings(mount=60.0, grace=30.0, join_delay=20.0)
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One daemon at one rest.
+    """One sample of one daemon.
 
     Attributes:
         round: after how many rounds.
@@ -74,7 +77,7 @@ class Memory:
 
     @property
     def growth(self) -> float:
-        """Part of the second by which the last is greater."""
+        """The relative growth from the second fifth to the last."""
         return self.last / self.second - 1
 
     @property
@@ -85,14 +88,14 @@ class Memory:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What a soak has come to.
+    """The result of a soak test.
 
     Attributes:
         rounds: how many.
-        deeds: how often each thing was done.
-        memory: by "node daemon", of those that ran all the time and often enough at rest.
-        leaks: descriptors that are not equal at rest, each a sentence.
-        laws: what the judges say; "" when no law was broken.
+        deeds: how often each action was performed.
+        memory: by "node daemon", for those that ran throughout and have enough samples.
+        leaks: a description of each difference in descriptors.
+        laws: the checkers' report; "" if no invariant was violated.
         samples: all that was measured.
     """
 
@@ -104,11 +107,11 @@ class Result:
     samples: tuple[Sample, ...]
 
     def kept(self) -> bool:
-        """Whether everything is as it must be."""
+        """Whether all checks have passed."""
         return bool(self.memory) and all(m.kept for m in self.memory.values()) and not self.leaks and not self.laws
 
     def text(self) -> str:
-        """For people."""
+        """Format the result."""
         deeds = ", ".join(f"{n} {what}" for what, n in sorted(self.deeds.items()))
         lines = [f"{self.rounds} rests; {deeds}"]
         for who, m in sorted(self.memory.items()):
@@ -133,7 +136,7 @@ def fifths(values: list[int]) -> Memory | None:
 
 
 def leaks(samples: Iterable[Sample]) -> tuple[str, ...]:
-    """Where the descriptors of one run of a daemon differ between two rests, its first left out."""
+    """Where the descriptors of one run of a daemon differ between two samples, ignoring its first."""
     runs: dict[tuple[str, str, int], list[Sample]] = defaultdict(list)
     for s in samples:
         runs[s.node, s.daemon, s.pid].append(s)
@@ -149,7 +152,7 @@ class Soak:
     """One run.
 
     Args:
-        lab: its cluster, at rest.
+        lab: its settled cluster.
         seed: of all that is done.
     """
 
@@ -164,7 +167,7 @@ class Soak:
         self._rounds = 0
 
     def run(self, seconds: float) -> Result:
-        """Live for so long; the last round is finished."""
+        """Run for this long, and finish the last round."""
         end = time.monotonic() + seconds
         self._rest()
         while time.monotonic() < end:
@@ -183,7 +186,7 @@ class Soak:
     # A round.
 
     def _round(self) -> None:
-        """Some deeds, and then everything as it was: all on, nothing mounted."""
+        """Perform some actions, and then restore the cluster: all nodes on, nothing mounted."""
         self._rounds += 1
         for _ in range(self._random.randint(2, 5)):
             self._random.choice((self._mount, self._mount, self._unmount, self._read))()
@@ -221,13 +224,13 @@ class Soak:
         self._lab.power_off(name)
         self._mounted = {it for it in self._mounted if it[0] != name}
         self._deeds["deaths"] += 1
-        # Not before it is fenced: a device acts on a node, and would switch the new life off.
+        # Not before it is fenced: a device acts on a node, and would power the new boot off.
         self._lab.rest()
         address = f"127.0.0.{100 + self._deeds['deaths'] % 100}" if self._random.random() < 0.5 else None
         self._lab.power_on(name, address)
         self._lab[name].ready()
 
-    # At rest.
+    # Sampling.
 
     def _rest(self) -> None:
         self._lab.rest()
@@ -263,7 +266,7 @@ def _settled_descriptors(pid: int) -> int | None:
 
 
 def soak(minutes: float, seed: int, nodes: int) -> Result:
-    """A cluster's life of so many minutes."""
+    """Run a cluster for this many minutes."""
     with Lab.up(nodes, SETTINGS, daemons=False, seed=seed) as lab:
         for node in lab.nodes.values():
             with node.home.config.open("a") as config:

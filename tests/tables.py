@@ -48,7 +48,7 @@ class Chapter:
 
     Attributes:
         daemon: whose it is.
-        module: where it stands.
+        module: where it is defined.
         table: the table.
         first: the state in which everything begins; where several can be, the one that comes first.
         further: transitions that no cell makes.
@@ -74,7 +74,7 @@ ADVANCE = (
     Arrow(Phase.STOP, Phase.RECOVER, "advance: one has stopped for itself, and a daemon is away"),
     Arrow(Phase.RECOVER, Phase.RUN, "advance: the lost are fenced, all have started"),
 )
-"""What `table.advance` makes of a group after each word, and after each change."""
+"""The transitions of `table.advance` after each message, and after each membership change."""
 RECONCILE = (
     *(
         Arrow(p, Phase.RECOVER, "change: a member is lost, or a daemon went in the midst of it")

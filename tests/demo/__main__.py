@@ -1,4 +1,4 @@
-"""python -m tests.demo: play the scenes, check the invariants, and print the result in the last line."""
+"""python -m tests.demo: run the scenarios, check the invariants, and print the result in the last line."""
 
 import argparse
 import os
@@ -29,7 +29,7 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the demo.
 
     Returns:
-        0 when every law was kept; 1 when one was broken, or a scene did not go as it must; 130 when interrupted.
+        0 if all invariants hold; 1 if one was violated, or a scenario went wrong; 130 if interrupted.
     """
     parser = argparse.ArgumentParser(prog="python -m tests.demo", description="A cluster of three nodes, to watch.")
     parser.add_argument("--plain", action="store_true", help="no colours, also on a terminal")
@@ -75,7 +75,7 @@ def _run(paper: Paper, plays: Mapping[str, type[Play]], *, keep: bool) -> int:
 
 
 def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
-    """The scenes of one driver; returns as `judged` does."""
+    """Run the scenarios of one driver. Returns the same as `judged`."""
     with Stage.up(driver) as stage:
         paper.line()
         paper.text(f"Started a cluster with the {driver} driver. Directory: {stage.root}")
@@ -94,10 +94,10 @@ def _play(paper: Paper, driver: str, play: type[Play], *, keep: bool) -> str:
 
 
 def judged(root: Path, paper: Paper) -> str:
-    """Judge the laws over what was recorded in a home, and show the verdict.
+    """Check the invariants on what was recorded in a sandbox, and show the verdict.
 
     Returns:
-        The last line: KEPT, or what is broken.
+        The last line: KEPT, or the violations.
     """
     history = load(root, at_rest=True)
     verdicts = judge(history)

@@ -1,4 +1,4 @@
-"""The scenes with the dlm driver, which is the one for stock kernels."""
+"""The scenarios with the dlm driver, which is the one for stock kernels."""
 
 from typing import Final
 
@@ -13,7 +13,7 @@ class DlmPlay(Play):
     """Mount groups are lockspaces of the kernel's DLM."""
 
     def run(self) -> None:
-        """Play all scenes."""
+        """Run all scenarios."""
         self._mount()
         self._node_fails()
         self._asked_to_end()

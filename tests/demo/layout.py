@@ -1,4 +1,4 @@
-"""How the demo looks: headings, steps in columns, screens. Never wider than 110 columns; colour where asked for."""
+"""Formats the demo: headings, steps in columns, and screens. At most 110 columns wide, with optional colour."""
 
 import textwrap
 from collections.abc import Iterable, Sequence
@@ -21,7 +21,7 @@ class Paper:
     """Writes the demo.
 
     Args:
-        to: where to.
+        to: the destination.
         colour: whether it is a terminal that shows colours.
     """
 
@@ -41,7 +41,7 @@ class Paper:
             self.line(line)
 
     def scene(self, title: str, look: str) -> None:
-        """The heading of a scene, and what to look at in it."""
+        """The heading of a scenario, and what to look for in it."""
         self._scenes += 1
         self.line()
         self.line(self._paint(f"== {self._scenes}. {title} ".ljust(WIDTH, "="), "1"))

@@ -44,12 +44,12 @@ class Names:
         return self.labels.get(uuid.upper(), uuid[:8])
 
     def life(self, text: str) -> str:
-        """The node of a life."""
+        """The name of a boot's node."""
         number = text.partition("/")[0]
         return self.nodes.get(int(number), text) if number.isdigit() else text
 
     def lives(self, fact: Fact, name: str) -> str:
-        """The nodes of a field that lists lives or numbers, each once."""
+        """The nodes in a field that lists boots or numbers, each once."""
         return " ".join(dict.fromkeys(self.life(str(x)) for x in fact.texts(name))) or "nobody"
 
 
@@ -57,7 +57,7 @@ Telling = Callable[[Fact, Names], tuple[str, str] | None]
 
 
 def tell(fact: Fact, who: str, names: Names) -> Step | None:
-    """The step that a fact is, if it is one to be shown."""
+    """The step for a fact, if it is to be shown."""
     telling = _HUB.get(fact.kind)
     by_hub = telling is not None
     telling = telling or _TELLINGS.get(fact.kind)
@@ -77,7 +77,7 @@ def _node(fact: Fact) -> str:
 
 
 def _died(fact: Fact, _: Names) -> tuple[str, str] | None:
-    # The kernel's journal tells the same life's end once more, when its tree is cleared.
+    # The kernel's journal records the end of the same boot again, when its tree is cleared.
     return None if "cause" in fact.fields else ("OFF", f"{fact.node} is verified to be powered off")
 
 
@@ -111,7 +111,7 @@ def _answered(fact: Fact, names: Names) -> tuple[str, str]:
 
 def _fenced(fact: Fact, names: Names) -> tuple[str, str]:
     life = fact.text("life")
-    # Of a node that had quorum alone, what else it may have been counts as lost with the life that was seen.
+    # If a node had quorum alone, any other boot of it counts as failed along with the one that was seen.
     whom = f"any other boot of {names.life(life)}" if life.endswith("/unknown") else names.life(life)
     return "FENCED", f"{whom}; announced to all nodes"
 

@@ -1,7 +1,7 @@
-"""The scenes of the demo, in their order.
+"""The scenarios of the demo, in order.
 
-No order is slept for. The hub is told who hears what first (`order`, `hold`, `release`), the fence command waits at a
-gate, a client is stopped where it is to die; whatever must have happened is waited for by REPORT or by a logged event.
+No order is forced by sleeping. The hub controls the order of delivery (`order`, `hold`, `release`), the fence command
+waits at a gate, and a client is stopped where it is to die. Each step is awaited by REPORT or by a logged event.
 """
 
 import signal
@@ -29,15 +29,15 @@ _DEATH: Final = _words(
     "POWER HANG OFF ORDER HOLD RELEASE SEES STOP QUEUED FENCE FENCED START UNLINK STARTED UNLOCK RMDIR FINISH"
 )
 _FOLLOWS: Final = _words("STOP QUEUED UNLINK STARTED RMDIR")
-"""What is shown of a node that does as the other."""
+"""What is shown of a node that only does the same as the other."""
 
 
 class Play:
-    """The demo, scene by scene.
+    """The demo, scenario by scenario.
 
     Args:
-        stage: what it plays on.
-        paper: what it is shown on.
+        stage: the cluster.
+        paper: the output.
     """
 
     def __init__(self, stage: Stage, paper: Paper) -> None:
@@ -49,7 +49,7 @@ class Play:
         self._timeline = Timeline(stage.root, names)
 
     def run(self) -> None:
-        """All scenes."""
+        """Run all scenarios."""
         for scene in (
             self._healthy,
             self._original_race,
@@ -271,10 +271,10 @@ class Play:
 
 
 class RacePlay(Play):
-    """One scene with the links driver: the race that the two daemons were designed to prevent."""
+    """One scenario with the links driver: the race that the two daemons were designed to prevent."""
 
     def run(self) -> None:
-        """Play it."""
+        """Run it."""
         self._scene(
             RACE,
             "The race as OCFS2's authors described it in 2007, on a kernel that tracks members by symbolic links. "

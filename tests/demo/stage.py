@@ -30,7 +30,7 @@ exec {python} -m libo2cb.sandbox.cli --home {root} kill "$1"
 
 
 class Stage:
-    """What the scenes play on.
+    """The cluster on which the scenarios run.
 
     Args:
         lab: its cluster.
@@ -62,7 +62,7 @@ class Stage:
         return self.lab[name]
 
     def _make_fence_command(self) -> None:
-        """Put it into each configuration, in place of the sandbox's own, which it ends with."""
+        """Put the gated fence command into each configuration. It ends by running the sandbox's own."""
         script = self.root / "fence"
         script.write_text(_FENCE.format(gate=self._gate, python=sys.executable, root=self.root))
         script.chmod(0o700)
@@ -73,7 +73,7 @@ class Stage:
 
     @contextmanager
     def slow_fence(self) -> Iterator[None]:
-        """Within, a fence command that is started ends only after the end of this block."""
+        """A fence command that starts within the block finishes only after the block."""
         os.mkfifo(self._gate, 0o600)
         yield
         self._open_gate()

@@ -1,4 +1,4 @@
-"""What was recorded since the last look, from all processes of the cluster, in the order in which it happened."""
+"""The new records of all processes of the cluster, in the order in which they happened."""
 
 import json
 import time
@@ -12,10 +12,10 @@ from tests.invariants.loading import load
 
 
 class Timeline:
-    """The recorded steps of a home.
+    """The recorded steps of a sandbox.
 
     Args:
-        root: the home.
+        root: the sandbox directory.
         names: what filesystems are called.
     """
 
@@ -26,11 +26,11 @@ class Timeline:
         self.zero = 0
 
     def begin(self) -> None:
-        """A scene begins: the seconds count from here, and what was before is not shown any more."""
+        """Begin a scenario: seconds count from here, and earlier steps are no longer shown."""
         self.zero = time.monotonic_ns()
 
     def more(self, wanted: Mapping[str, Collection[str]]) -> list[Step]:
-        """The steps of this scene that have come since the last look.
+        """The steps of this scenario since the last call.
 
         Args:
             wanted: verbs, by node; those of the first also count for what concerns no node in particular.

@@ -1,1 +1,1 @@
-"""Breaks real clusters for hours, and judges them by their data. `make failures`; see __main__.py."""
+"""Injects failures into real clusters for hours, and checks their data. `make failures`; see __main__.py."""

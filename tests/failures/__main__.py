@@ -1,4 +1,4 @@
-"""Break real clusters, and judge them by their data. Needs root on Debian.
+"""Inject failures into real clusters, and check their data. Needs root on Debian.
 
 A seed stands for a series: a cluster of User-Mode Linux guests, and its rounds. Each series that ends is added to the
 ledger, and the next run goes on with the seeds that are not in it. Ctrl-C lets each series finish its round and its

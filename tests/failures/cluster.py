@@ -25,7 +25,7 @@ from tests.real.vm.stock import Rig, StockCluster
 T = TypeVar("T")
 
 PATIENCE: Final = 300.0
-"""Seconds after which something is taken for never. Two fences by sbd and a boot fit in."""
+"""Seconds after which a wait fails. Two fences by sbd and a boot fit in."""
 _BRINGING_UP = threading.local()
 
 
@@ -45,7 +45,7 @@ class Boot:
         jobs: those that should be running.
         harmed: a round has done something for which it may be fenced.
         paused: it cannot answer.
-        shut_down: it has ended in good order.
+        shut_down: it was shut down cleanly.
     """
 
     number: int

@@ -1,4 +1,4 @@
-"""Decides whether a round has gone well: by the data, by who is still running, and by what status and kernels said."""
+"""Decides whether a round has passed: by the data, by which nodes still run, and by status and the kernel logs."""
 
 import re
 import threading
@@ -26,7 +26,7 @@ _LOST_ITS_DISK: Final = re.compile(r"I/O error|reservation conflict")
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Something that must not happen."""
+    """A failed check."""
 
     kind: str
     text: str
@@ -137,7 +137,7 @@ class Judge:
         self._count_increments(workload.lost_increments(reader.guest, PATIENCE))
 
     def stop_at_damage(self) -> None:
-        """A cluster with two writers of one counter may never come to rest, so there is no use in waiting for it.
+        """A cluster with two writers of one counter may never settle, so do not wait for it.
 
         Raises:
             AssertionError: more increments have been lost.

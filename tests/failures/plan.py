@@ -14,7 +14,7 @@ METHODS: Final = {
     "mpath": "fence_mpath, two paths",
 }
 LIAR: Final = "liar"
-"""A power agent that reports success and does nothing. It tests the judge, and is never drawn."""
+"""A power agent that reports success and does nothing. It tests the checks, and is never chosen at random."""
 FILESYSTEMS: Final = ("ocfs2", "gfs2")
 ROUNDS: Final = 8
 TOKEN: Final = 3000

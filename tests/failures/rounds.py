@@ -25,7 +25,7 @@ _SPARE_SECTOR: Final = 5
 
 
 class Scene:
-    """What the rounds work with.
+    """The context of a round.
 
     Attributes:
         nodes: all, in random order.

@@ -25,7 +25,7 @@ timeout 20 ours ocfs2_ctl status; grep . /sys/kernel/dlm/*/recover_*; ss -tn; ps
 
 
 class Series:
-    """Plays the rounds on a cluster.
+    """Runs the rounds on a cluster.
 
     Args:
         cluster: with nothing on.
@@ -43,7 +43,7 @@ class Series:
         self.judge.close()
 
     def run(self, names: Sequence[str], go_on: Callable[[], bool]) -> None:
-        """After a round that was stuck the cluster gets a cold start, so that its data can still be judged."""
+        """After a round that was stuck the cluster gets a cold start, so that its data can still be checked."""
         if not self._judged("start", self._start):
             return
         for index, name in enumerate(names):
@@ -53,7 +53,7 @@ class Series:
         self._judged("fsck", self._finish)
 
     def _judged(self, name: str, play: Callable[[], None]) -> bool:
-        """Play a round and record it. Whether it came to its end."""
+        """Run a round and record it. Return whether it completed."""
         judge, began, before, ended = self.judge, time.monotonic(), len(self.judge.findings), False
         judge.starved, spoiled, self._most = "", "", None
         try:
@@ -161,10 +161,10 @@ def run(
     go_on: Callable[[], bool] = lambda: True,
     say: Callable[[str], None] = lambda text: print(text, file=sys.stderr, flush=True),
 ) -> SeriesRecord:
-    """Play these rounds, as long as `go_on` says so.
+    """Run these rounds, for as long as `go_on` allows.
 
     Raises:
-        Unavailable: this machine cannot have the guests.
+        Unavailable: this machine cannot run the guests.
     """
     source = commit()
     with (

@@ -44,7 +44,7 @@ def test_every_kind_of_round_is_drawn():
         ([1, 2, 2], 1, 2),
     ],
 )
-def test_lost_increments(fsynced, on_disk, lost):
+def test_lost_increments_are_counted_from_duplicates_and_the_disk_value(fsynced, on_disk, lost):
     assert lost_increments(fsynced, on_disk) == lost
 
 

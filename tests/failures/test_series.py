@@ -1,4 +1,4 @@
-"""One short round for CI, and the proof that the judge sees damage."""
+"""One short round for CI, and a proof that the checks detect damage."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def play(plan, name, logs):
 
 
 @pytest.mark.long
-def test_of_two_nodes_that_fence_each_other_at_once_one_writes_on(tmp_path):
+def test_one_of_two_nodes_that_fence_each_other_at_once_keeps_writing(tmp_path):
     """With the fence_scsi of Debian 13 the loser took the disk back, and fsynced files were lost."""
     fencing = "delay = 0\ntimeout = 300\nretry = 1"
     plan = Plan(0, STABLE, 2, "scsi", ("ocfs2",), paths=1, agents=13, fencing=fencing, **PATIENT)
@@ -35,7 +35,7 @@ def test_of_two_nodes_that_fence_each_other_at_once_one_writes_on(tmp_path):
 
 
 @pytest.mark.apart
-def test_the_judge_reports_the_damage_of_a_fence_that_lies(tmp_path):
+def test_checks_report_the_damage_of_a_fence_that_lies(tmp_path):
     record = play(Plan(0, STABLE, 2, LIAR, ("ocfs2",), fencing="delay = 0", **PATIENT), "partition", tmp_path)
     assert record.count("failed")
     assert record.lost_files

@@ -1,6 +1,6 @@
 """What runs on every volume of every node: a writer of fsynced files, and a counter for each kind of lock.
 
-Their output is on the host, so what they were promised outlives their node.
+Their output is on the host, so the record of what was fsynced outlives their node.
 """
 
 import itertools

@@ -1,12 +1,12 @@
-"""A world of one node for stories about the classic driver: o2cb_controld's real mind, and a kernel that beats on disk.
+"""One node for transcripts of the classic driver: o2cb_controld's real controller, and a kernel with disk heartbeat.
 
-As ordering_world, and every fact goes through the judges of the laws. More lines:
+It is like ordering_world, and every fact goes through the invariant checkers. Further commands:
 
     running n1 n2 ...         a cluster of these with disk heartbeat, all is ready
     drop n3 | add n4 [ADDR]   the configuration is read anew, without n3; with n4, by a number that is new
-    mounts F | unmounts F     the region of F stands in this node's kernel, and this node beats in it; no longer
-    beats F/n3 | silent F/n3  n3 is seen to beat on the disk of F; no longer
-    debugfs off | debugfs on  whether it can be seen who beats
+    mounts F | unmounts F     create or remove F's region, in which this node heartbeats
+    beats F/n3 | silent F/n3  start or stop n3's heartbeat on the disk of F
+    debugfs off | debugfs on  whether the heartbeats can be read
     pin n3 | unpin n3         this node's kernel has a connection to n3
 """
 
@@ -30,23 +30,23 @@ class NoOcfs2:
     """With the classic driver there is no ocfs2_controld."""
 
     def command(self, words: list[str]) -> None:
-        """Nobody is there."""
+        """Ignore it."""
 
     def engine(self, event: MembershipEvent) -> None:
-        """Nobody hears it."""
+        """Ignore it."""
 
     def readable(self) -> None:
-        raise AssertionError("something was said to ocfs2_controld, and there is none")
+        raise AssertionError("a message was sent to ocfs2_controld, but there is none")
 
     def disconnected(self) -> None:
-        """Nobody is connected."""
+        """Ignore it."""
 
 
 class ClassicWorld(World):
     """One node with disk heartbeat.
 
     Args:
-        side: who plays ocfs2_controld: nobody.
+        side: the stand-in for ocfs2_controld, which does nothing.
     """
 
     driver = "classic"
@@ -71,7 +71,7 @@ class ClassicWorld(World):
         return next((name for name, known in self._numbers.items() if known == number), super().name(number))
 
     def at_rest(self) -> None:
-        """Judge what is due once nothing moves."""
+        """Check what must hold once the cluster has settled."""
         self._lawful(self._judge.finish(at_rest=True))
 
     # commands
@@ -170,7 +170,7 @@ class ClassicWorld(World):
 
     def _made(self, identity: NodeIdentity, local: bool) -> None:
         self._fact(Source.KERNEL, Kernel.MAKE_NODE, name=identity.name, errno=0)
-        if self.state is None:  # killed in the midst of it
+        if self.state is None:  # killed in the middle of it
             return
         attributes = [("ipv4_port", PORT), ("ipv4_address", identity.address), ("num", identity.number)]
         for attribute, value in [*attributes, *([("local", 1)] if local else [])]:
@@ -200,5 +200,5 @@ class ClassicWorld(World):
 
 
 def retold(story: str) -> str:
-    """The story with what happens written anew."""
+    """The transcript with its output regenerated."""
     return retell(story, lambda _: NoOcfs2(), ClassicWorld)

@@ -1,6 +1,6 @@
-"""How the log of both daemons reads in a story: one short line a step, or none.
+"""How the log of both daemons appears in a transcript: at most one short line for each entry.
 
-What every node of a change sees alike (a loss, a FINISH) is told once, by whoever sees it first, as "F: ..." or
+What every node of a change sees alike (a loss, a FINISH) appears once, for the first node that sees it, as "F: ..." or
 "cluster: ...". What a node does by itself begins with its name.
 """
 
@@ -56,7 +56,7 @@ _LOCKS = {
 
 
 def plain(text: str) -> str:
-    """A text with filesystems and lives as stories name them: F for its UUID, n2(2) for the second life of n2."""
+    """Shorten filesystems and boots as transcripts do: F for its UUID, n2(2) for the second boot of n2."""
     for long, short in SHORT.items():
         text = text.replace(long, short).replace(long[:8], short)
     text = _LATER_BOOT.sub(r"n\1(\2)", _FIRST_BOOT.sub(r"n\1", text))
@@ -76,13 +76,13 @@ def _words(fields: Mapping[str, Field]) -> dict[str, str]:
 
 
 def shared_line(entry: Log) -> str | None:
-    """The line of what all nodes of a change see alike; None when it is nothing of the kind."""
+    """The line for an entry that all nodes of a change log alike; None for any other."""
     form = _SHARED.get(entry.event)
     return None if form is None else form.format_map(_words(dict(entry.fields)))
 
 
 def own_line(node: int, daemon: str, entry: Log, *, locks: bool) -> str | None:
-    """The line of what one daemon says of itself; None when stories leave it out."""
+    """The line for an entry about one daemon; None if transcripts leave it out."""
     fields = dict(entry.fields)
     who = f"n{node} {'o2cb' if daemon == O2CB else 'ocfs2'}"
     if entry.event is Event.GROUP_STARTED:

@@ -1,4 +1,4 @@
-"""The world that a cluster's story is told of: it collects the lines, and shows a node's state in words."""
+"""The simulated cluster of a transcript: it collects the output lines, and describes a node's state."""
 
 from collections import Counter
 from typing import Any, Final
@@ -16,7 +16,7 @@ _KINDS: Final = ("members", "lost", "away", "joiner", "queue")
 
 
 class Told(Judged):
-    """The judged world, as a story tells it."""
+    """The checked cluster, with a transcript's output."""
 
     def __init__(self, size: int, **options: Any) -> None:
         self.lines: list[str] = []
@@ -53,7 +53,8 @@ class Told(Judged):
             if change in self._changes:
                 self._completing.add(node.number)
             self._changes.add(change)
-        # The n-th time that this happens is news once. What a change brings is news to the first who completes it.
+        # The n-th occurrence of this is shown once. The result of a change is shown for the first node that completes
+        # it.
         seen = self._seen.setdefault(" ".join(line.split()[:4]) if " is fenced" in line else line, Counter())
         seen[node.number] += 1
         news = seen[node.number] > max((n for k, n in seen.items() if k != node.number), default=0)
@@ -61,7 +62,7 @@ class Told(Judged):
             self.lines.append(line)
 
     def judge_end(self) -> None:
-        """What must be so whenever nothing is under way: who is in one change has one table, and links what it says."""
+        """Check the settled state: the nodes of one change have the same table, and link what it says."""
         self.judge()
         tables: dict[str, GroupTable] = {}
         for node in self.nodes.values():
@@ -80,7 +81,7 @@ class Told(Judged):
 class DlmTold(Told, DlmJudged):
     """The same on stock kernels.
 
-    "stop" and "start" stand for the write to `control` that comes just before. Of the o2cb_controlds only n1's is told.
+    "stop" and "start" stand for the write to `control` just before them. Only n1's o2cb_controld is shown.
     """
 
     def _line(self, text: str) -> None:

@@ -1,4 +1,4 @@
-"""A world that is told to do things, line by line. The words are listed in cluster_world."""
+"""Runs the commands of a transcript on a simulated cluster. cluster_world lists them."""
 
 from dataclasses import replace
 from errno import ENOMEM
@@ -19,7 +19,7 @@ _MOST_STEPS: Final = 500
 
 
 class Story:
-    """A world, told to do things line by line."""
+    """A simulated cluster that is driven line by line."""
 
     def __init__(self) -> None:
         self.options: dict[str, object] = {}
@@ -35,14 +35,14 @@ class Story:
         """The cluster.
 
         Raises:
-            StoryError: It has not been made.
+            StoryError: it has not been created.
         """
         if self.world_ is None:
             raise StoryError("there is no cluster yet")
         return self.world_
 
     def command(self, line: str) -> None:
-        """Tell one line, and let happen what follows."""
+        """Run one line, and let the cluster settle."""
         words = line.split()
         method = getattr(self, f"_do_{words[0].replace('(2)', '2')}", None)
         if method is None:
@@ -107,7 +107,7 @@ class Story:
     def _do_cluster(self, words: list[str]) -> None:
         self.world_ = self.kind(int(words[0]), **self.options)
         self._apply_settings()
-        self.settings.pop("san", None)  # from here on it is the world's own
+        self.settings.pop("san", None)  # from here on it belongs to the cluster
 
     def _do_running(self, words: list[str]) -> None:
         self._do_cluster(words[:1])

@@ -1,4 +1,4 @@
-"""Who plays ocfs2_controld in a story about lock and queue."""
+"""The stand-ins for ocfs2_controld in transcripts about node locks and the queue."""
 
 from typing import TYPE_CHECKING, Protocol
 
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 
 
 class Ocfs2Side(Protocol):
-    """Whoever plays ocfs2_controld: a script, or its real mind."""
+    """A stand-in for ocfs2_controld: a script, or its real controller."""
 
     def command(self, words: list[str]) -> None:
-        """A line of the story that begins with "ocfs2", without that word."""
+        """Run a command that begins with "ocfs2", given without that word."""
 
     def engine(self, event: MembershipEvent) -> None:
-        """What the engine tells o2cb_controld, it tells ocfs2_controld as well."""
+        """Receive an engine event that o2cb_controld also gets."""
 
     def readable(self) -> None:
         """Something was put into its socket."""
@@ -29,7 +29,7 @@ class Ocfs2Side(Protocol):
 
 
 class ScriptedOcfs2:
-    """ocfs2_controld as a story tells it, kept to its part of the protocol.
+    """An ocfs2_controld that the transcript drives, restricted to its side of the protocol.
 
     ocfs2 connects
     ocfs2 asks lock n2[@ADDRESS]     the requests are numbered 1, 2, ... on each connection
@@ -48,13 +48,13 @@ class ScriptedOcfs2:
         self.request = 0
 
     def engine(self, event: MembershipEvent) -> None:
-        """A script knows what it does."""
+        """A script ignores engine events."""
 
     def readable(self) -> None:
-        """A script reads when it is told to."""
+        """A script reads only on command."""
 
     def disconnected(self) -> None:
-        """What it asks for on its next connection is all that it wants."""
+        """Forget the wanted locks: on its next connection it requests all that it needs."""
 
     def command(self, words: list[str]) -> None:
         match words:

@@ -1,7 +1,6 @@
-"""A world of one node for stories about lock and queue: o2cb_controld's real mind on a pure kernel.
+"""One node for transcripts about node locks and the queue: o2cb_controld's real controller on a pure kernel.
 
-A story is a text file of blocks: lines that say what happens, a line "----", and what is then done, in order, to the
-byte.
+A transcript is a text file of blocks: commands, a line "----", and the exact resulting actions in order.
 
     running n1 n2 n3 ...                a cluster of these, all members, the first is this node, and all is ready
 
@@ -15,14 +14,14 @@ byte.
     o2cb starts | o2cb killed | o2cb replaced
     o2cb killed in mkdir                the next mkdir of a node is the last thing it does
     thread slow | thread fast           what touches the kernel waits in line until "thread works"; no longer
-    thread works                        the next call in line is made, and its answer told
+    thread works                        the next queued call is made, and its result delivered
     wait SECONDS                        time passes; wake-ups come when they were asked for
     pin n2 | unpin n2                   something besides links holds n2 in the kernel
     mount F | umount F                  the mount table
-    kernel                              shows what stands
+    kernel                              shows the kernel's state
     ocfs2 ...                           see ScriptedOcfs2
 
-What is said to ocfs2_controld waits in the socket until it reads.
+Messages to ocfs2_controld wait in the socket until it reads.
 """
 
 from collections import deque
@@ -70,14 +69,14 @@ SHOWN = {
     Event.VIOLATION: "cause",
     Event.WAITING: "",
 }
-"""The log lines that a story shows, and the field that it shows of each."""
+"""The log events that a transcript shows, and the field that it shows of each."""
 
 
 class World:
     """One node: engine, kernel, o2cb_controld, the socket, ocfs2_controld.
 
     Args:
-        side: makes the player of ocfs2_controld.
+        side: creates the stand-in for ocfs2_controld.
     """
 
     driver = "sandbox"
@@ -106,10 +105,10 @@ class World:
         self._ended: set[int] = set()
         self.ocfs2 = side(self)
 
-    # for the story and for the players
+    # for the transcript and the stand-ins
 
     def say(self, line: str) -> None:
-        """Add to what has happened."""
+        """Add an output line."""
         self.lines.append(line)
 
     def name(self, number: int) -> str:
@@ -143,7 +142,7 @@ class World:
         self.connected = True
 
     def hang_up(self) -> None:
-        """The other end of the connection is gone, and o2cb_controld hears of it."""
+        """Close the other end of the connection, and notify o2cb_controld."""
         if self.connected:
             self.connected = False
             self.tell(told.ConnectionClosed(self.connection))
@@ -153,7 +152,7 @@ class World:
         while self._inbox and self.state is not None:
             event = self._inbox.popleft()
             if (steps := steps + 1) > MOST_STEPS:
-                raise AssertionError(f"o2cb_controld comes to no rest at {event}")
+                raise AssertionError(f"o2cb_controld does not settle after {event}")
             self.state, actions = step(self.state, self.now, event)
             hash(self.state)  # an exhaustive search takes it as a key
             if isinstance(event, told.ConnectionClosed):
@@ -173,7 +172,7 @@ class World:
         self._inbox.clear()
 
     def command(self, line: str) -> None:
-        """Tell one line of a story."""
+        """Run one line of a transcript."""
         words = line.split()
         method = getattr(self, f"_do_{words[0]}", None)
         if method is None:
@@ -340,9 +339,9 @@ class World:
             self.connected = False
             self.ocfs2.disconnected()
 
-    # what the shell of o2cb_controld does
+    # what the runtime of o2cb_controld does
 
-    def _perform(self, action: do.Action) -> None:  # one arm an action
+    def _perform(self, action: do.Action) -> None:  # one case for each action
         match action:
             case do.Grant(connection, request, number):
                 self._grant(connection, request, number)
@@ -375,7 +374,7 @@ class World:
             self.say(f"o2cb log: {event.value}{f': {shown}' if value != '' else ''}")
 
     def _call(self, action: do.Action) -> None:
-        """What the hands do, and a line about it."""
+        """Make a kernel call, and add a line about it."""
         if isinstance(action, do.MakeNode):
             self._audit(action.identity.number, action.identity.name)
             if self._dies_in_mkdir:
@@ -418,7 +417,7 @@ class World:
         return ""
 
     def _audit(self, number: int, name: str) -> None:
-        """Law 1, also where the kernel would allow it."""
+        """Check invariant 1, even where the kernel would allow the change."""
         if self.kernel.linked(name):
             raise AssertionError(f"law 1: a change of {name} while {self.kernel.linked(name)} links it")
         if number and not self.kernel.holds(str(number), True, "o2cb"):
@@ -429,7 +428,7 @@ class World:
         if granted is None:
             raise AssertionError(f"a grant of {self.name(number)} while its lock is held exclusively")
         if not self._is_there(connection):
-            # It waited in the thread's line while its connection ended: the daemon closes the lock, and tells nobody.
+            # It was queued for the thread while its connection closed, so the daemon closes the lock without a reply.
             self.say(f"o2cb: grants the lock of {self.name(number)} to nobody: who asked is gone")
             return
         self.kernel = granted
@@ -441,7 +440,7 @@ class World:
 
     def _send(self, connection: int, message: OrderingMessage, number: int | None) -> None:
         if not self._is_there(connection):
-            return  # its end is on its way to the mind
+            return  # the close is on its way to the controller
         values = [str(getattr(message, name)) for name in message.__dataclass_fields__ if name != "word"]
         with_lock = f" with the lock of {self.name(number)}" if number is not None else ""
         self.say(f"o2cb -> ocfs2: {message.word} {' '.join(values)}{with_lock}")
@@ -454,7 +453,7 @@ def retell(
     side: Callable[[World], Ocfs2Side] = ScriptedOcfs2,
     make: "Callable[[Callable[[World], Ocfs2Side]], World]" = World,
 ) -> str:
-    """The story with what happens written anew below each "----"."""
+    """The transcript with the output below each "----" regenerated."""
     world = make(side)
 
     def said() -> list[str]:

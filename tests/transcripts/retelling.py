@@ -1,22 +1,22 @@
-"""How every story is retold: the reader's lines stay, and what happens is written anew below each "----"."""
+"""Regenerates a transcript: commands and comments stay, and the output below each "----" is rewritten."""
 
 from collections.abc import Callable
 
 
 class StoryError(Exception):
-    """A line of a story cannot be told."""
+    """A line of a transcript is invalid."""
 
 
 def retell(story: str, command: Callable[[str], None], said: Callable[[], list[str]]) -> str:
-    """The story with what happens written anew.
+    """The transcript with its output regenerated.
 
     Args:
-        story: the text.
+        story: the transcript's text.
         command: carries out a line.
-        said: what has happened since it was asked last.
+        said: returns the output since its last call.
 
     Raises:
-        StoryError: A line cannot be told.
+        StoryError: a line is invalid.
     """
     out: list[str] = []
     telling = True

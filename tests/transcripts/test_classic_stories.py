@@ -1,4 +1,4 @@
-"""Stories of the classic driver, word for word, and random walks through their world: the laws' judges hear both."""
+"""Transcripts of the classic driver, and random walks through its commands. The invariants are checked in both."""
 
 from pathlib import Path
 
@@ -33,7 +33,7 @@ LINES = [
 
 
 @pytest.mark.parametrize("path", FILES, ids=[p.stem for p in FILES])
-def test_a_story_goes_as_written(path: Path) -> None:
+def test_transcript_matches_the_output(path: Path) -> None:
     check(path, retold(path.read_text()))
 
 
@@ -59,13 +59,13 @@ def try_each(world: ClassicWorld, lines: list[str]) -> None:
             try:
                 world.command(line)
             except (Refusal, StoryError):
-                continue  # the kernel or the story says no: as if it had not been tried
+                continue  # the kernel or the transcript refuses it, so the step is skipped
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.sampled_from(LINES), max_size=40))
 @example([BACK_TOO_LATE, "thread works", BACK_TOO_LATE])  # the second time its mkdir is overtaken, then its rmdir
-def test_no_walk_breaks_a_law_and_every_walk_comes_to_rest(lines: list[str]) -> None:
+def test_random_walk_keeps_the_invariants_and_settles(lines: list[str]) -> None:
     world = ClassicWorld(lambda _: NoOcfs2())
     world.command("running n1 n2")
     try_each(world, lines)

@@ -1,4 +1,4 @@
-"""The stories of whole clusters, word for word: both real minds on every node, the laws judged at each step."""
+"""Transcripts of whole clusters: both real controllers on every node, with the invariants checked at each step."""
 
 from pathlib import Path
 
@@ -30,25 +30,25 @@ RULES = (
     "expel_answer",
     "doubt",
 )
-"""What GROUPS.md names in `code`; expel has two causes."""
+"""The rules that need a transcript. Expel has two causes."""
 
 
 @pytest.mark.parametrize("path", FILES, ids=[f"{p.parent.name}-{p.stem}" for p in FILES])
-def test_a_story_goes_as_written(path: Path) -> None:
+def test_transcript_matches_the_output(path: Path) -> None:
     check(path, retell(path.read_text()))
 
 
-def test_all_sixteen_stories_of_the_pair_are_told() -> None:
+def test_all_sixteen_pair_transcripts_exist() -> None:
     told = {p.stem[:2] for p in FILES if p.parent.name == "pair"}
     assert told == {f"{n:02}" for n in range(16)}
 
 
-def test_each_rule_has_a_story() -> None:
+def test_each_rule_has_a_transcript() -> None:
     assert [r for r in RULES if not (HERE / "groups" / f"rule_{r}.txt").exists()] == []
 
 
-def test_a_story_that_breaks_a_law_is_not_told() -> None:
-    """An operator acknowledges the fence of a node that writes on: no daemon can know, and the judges do."""
+def test_transcript_that_violates_an_invariant_fails() -> None:
+    """An operator acknowledges the fence of a node that keeps writing. No daemon can know that, but the checkers do."""
     story = "set fencing manual\nrunning 3 F n1 n2 n3\ncut n1 n2 | n3\nacknowledge n1 n3\n----\n"
     with pytest.raises(Broken, match="law 11"):
         retell(story)
@@ -66,6 +66,6 @@ def test_a_story_that_breaks_a_law_is_not_told() -> None:
         ("mount n1 F\n----\n", "no cluster yet"),
     ],
 )
-def test_a_wrong_line_is_named(story: str, why: str) -> None:
+def test_invalid_line_is_named(story: str, why: str) -> None:
     with pytest.raises(StoryError, match=why):
         retell(story)

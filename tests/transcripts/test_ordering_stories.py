@@ -1,4 +1,4 @@
-"""Stories of lock and queue, word for word: what only a scripted ocfs2_controld shows. The others are in pair/."""
+"""Transcripts about node locks and the queue that need a scripted ocfs2_controld. The others are in pair/."""
 
 from pathlib import Path
 
@@ -11,5 +11,5 @@ FILES = sorted(STORIES.glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=[p.stem for p in FILES])
-def test_a_story_goes_as_written(path: Path) -> None:
+def test_transcript_matches_the_output(path: Path) -> None:
     check(path, retell(path.read_text()))

@@ -1,4 +1,4 @@
-"""Random walks through the world of the stories: the audits of the world hold, and rest is the right one."""
+"""Random walks through the transcript commands: the checks hold, and the node settles in the right state."""
 
 from collections.abc import Sequence
 
@@ -21,7 +21,7 @@ from tests.transcripts.retelling import StoryError
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.sampled_from(LINES), max_size=40))
 @example(["thread slow", "ocfs2 asks lock n2", "ocfs2 killed", "ocfs2 connects"])  # its grant comes too late
-def test_no_walk_breaks_a_law_and_every_walk_comes_to_rest(lines: list[str]) -> None:
+def test_random_walk_keeps_the_invariants_and_settles(lines: list[str]) -> None:
     world = World(ScriptedOcfs2)
     world.command("running n1 n2")
     for line in [word for step in lines for word in step.split("; ")]:
@@ -29,7 +29,7 @@ def test_no_walk_breaks_a_law_and_every_walk_comes_to_rest(lines: list[str]) -> 
             try:
                 world.command(line)
             except (Refusal, StoryError):
-                continue  # the kernel or the script says no: as if it had not been tried
+                continue  # the kernel or the script refuses it, so the step is skipped
     side = world.ocfs2
     assert isinstance(side, ScriptedOcfs2)
     for line in ("thread fast", "unpin n2", "ocfs2 reads", "ocfs2 unlinks F/n2", "ocfs2 unlinks G/n2", "ocfs2 killed"):
@@ -54,7 +54,7 @@ def test_no_walk_breaks_a_law_and_every_walk_comes_to_rest(lines: list[str]) -> 
     assert not world.state.totals.surprises
 
 
-def test_a_mind_that_speaks_to_a_connection_it_knows_to_be_gone_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_message_to_a_connection_known_to_be_closed_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def talkative(state: State, now: float, event: told.ControllerEvent) -> tuple[State, Sequence[do.Action]]:
         after, actions = controller.step(state, now, event)
         return after, [*actions, do.SendMessage(event.connection, Queued(1, ""))] if isinstance(
