@@ -26,9 +26,9 @@ from typing import Any, Final
 from libo2cb.sandbox.kernel import journal
 from tests.process.lab import DAEMONS, Node, until
 from tests.real.corosync.cluster import missing
+from tests.real.corosync.cpg_listeners import CpgListener
 from tests.real.corosync.crowd import uuid_of
 from tests.real.corosync.crowds import Crowd
-from tests.real.corosync.hearing import Hearing
 from tests.real.corosync.lab import RealLab, Settings
 
 FULL: Final = {1: 30, 10: 30, 100: 10, 1000: 3}
@@ -80,7 +80,7 @@ def mounts(lab: RealLab) -> dict[str, Any]:
 
 def bare_rounds(lab: RealLab, name: str) -> list[int]:
     """Rounds of multicast of a bare member on a node, in ns."""
-    with Hearing.on(lab.cluster, lab.number(name), "bare", "--rounds", str(MOUNTS), str(WORD)) as ear:
+    with CpgListener.on(lab.cluster, lab.number(name), "bare", "--rounds", str(MOUNTS), str(WORD)) as ear:
         return list(ear.until("it has measured", lambda said: "rounds" in said)["rounds"])
 
 
@@ -95,9 +95,9 @@ def kills(lab: RealLab, count: int, times: int) -> dict[str, Any]:
         for _ in range(times):
             with (
                 Crowd.on(lab, "n3", count),
-                Hearing.on(lab.cluster, 1, "bare") as one,
-                Hearing.on(lab.cluster, 1, "bare") as other,
-                Hearing.on(lab.cluster, 3, "bare"),
+                CpgListener.on(lab.cluster, 1, "bare") as one,
+                CpgListener.on(lab.cluster, 1, "bare") as other,
+                CpgListener.on(lab.cluster, 3, "bare"),
             ):
                 one.members(1, 1, 3)
                 other.members(1, 1, 3)

@@ -25,9 +25,9 @@ from libo2cb.engine.port import (
     MembershipPort,
 )
 from libo2cb.sandbox.engine.ports import SandboxChannel, SandboxMembership
-from tests.engine.ears import Ear
 from tests.engine.hubs import RunningHub, running_hub
 from tests.engine.o2cb import o2cb
+from tests.engine.recorder import EventRecorder
 from tests.real.corosync import cluster as real
 from tests.real.corosync.cluster import Cluster, Member, Settings
 
@@ -226,18 +226,20 @@ class Listeners:
         self.engine = engine
         self._stack = stack
 
-    async def membership(self, node: int, listener: str = "o2cb") -> tuple[MembershipPort, Ear[MembershipEvent]]:
+    async def membership(
+        self, node: int, listener: str = "o2cb"
+    ) -> tuple[MembershipPort, EventRecorder[MembershipEvent]]:
         """A membership port that has received its initial events."""
-        port, ear = self.engine.membership(node, listener), Ear[MembershipEvent]()
+        port, ear = self.engine.membership(node, listener), EventRecorder[MembershipEvent]()
         await port.start(ear)
         self._stack.push_async_callback(port.close)
         heard = await ear.until(lambda events: any(isinstance(e, Members) for e in events))
         assert [type(e) for e in heard][:2] == [EngineUp, Members]
         return port, ear
 
-    async def channel(self, node: int, listener: str = "ocfs2") -> tuple[ChannelPort, Ear[ChannelEvent]]:
+    async def channel(self, node: int, listener: str = "ocfs2") -> tuple[ChannelPort, EventRecorder[ChannelEvent]]:
         """A channel port that has received its initial events."""
-        port, ear = self.engine.channel(node, listener), Ear[ChannelEvent]()
+        port, ear = self.engine.channel(node, listener), EventRecorder[ChannelEvent]()
         await port.start(ear)
         self._stack.push_async_callback(port.close)
         await ear.until(lambda events: {ChannelMembers, ChannelRing} <= {type(e) for e in events})

@@ -19,7 +19,7 @@ from libo2cb.engine.o2cb.follower import KEEPER, Follower
 from libo2cb.engine.o2cb.host import Host
 from libo2cb.engine.o2cb.ports import O2cbChannel, O2cbMembership, Session
 from libo2cb.engine.port import Members
-from tests.engine.ears import Ear
+from tests.engine.recorder import EventRecorder
 
 REGION = "A" * 32
 CLUSTER = "sys/kernel/config/cluster/demo"
@@ -131,8 +131,8 @@ class O2cb:
     def member(self, node: int) -> list[str]:
         return [sys.executable, "-m", "tests.engine.member", "o2cb", str(self.kernels.place), str(node)]
 
-    async def start_keeper(self, node: int) -> Ear:
-        ear = Ear()
+    async def start_keeper(self, node: int) -> EventRecorder:
+        ear = EventRecorder()
         self.keepers[node] = self.membership(node, KEEPER)
         await self.keepers[node].start(ear)
         return ear

@@ -11,7 +11,7 @@ from libo2cb.engine.corosync.channel import CorosyncChannel
 from libo2cb.engine.corosync.membership import CorosyncMembership
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelRing, Members, MembershipEvent
 from tests.engine.adapters import Corosync
-from tests.engine.ears import PATIENCE, Ear
+from tests.engine.recorder import PATIENCE, EventRecorder
 
 E = TypeVar("E")
 
@@ -21,8 +21,10 @@ def has(kind: type[Any]) -> Callable[[list[E]], bool]:
 
 
 @asynccontextmanager
-async def membership(engine: Corosync, node: int = 1) -> AsyncIterator[tuple[CorosyncMembership, Ear[MembershipEvent]]]:
-    port, ear = engine.membership(node, "o2cb"), Ear[MembershipEvent]()
+async def membership(
+    engine: Corosync, node: int = 1
+) -> AsyncIterator[tuple[CorosyncMembership, EventRecorder[MembershipEvent]]]:
+    port, ear = engine.membership(node, "o2cb"), EventRecorder[MembershipEvent]()
     await port.start(ear)
     try:
         await ear.until(has(Members))
@@ -32,8 +34,10 @@ async def membership(engine: Corosync, node: int = 1) -> AsyncIterator[tuple[Cor
 
 
 @asynccontextmanager
-async def channel(engine: Corosync, node: int = 1) -> AsyncIterator[tuple[CorosyncChannel, Ear[ChannelEvent]]]:
-    port, ear = engine.channel(node, "ocfs2"), Ear[ChannelEvent]()
+async def channel(
+    engine: Corosync, node: int = 1
+) -> AsyncIterator[tuple[CorosyncChannel, EventRecorder[ChannelEvent]]]:
+    port, ear = engine.channel(node, "ocfs2"), EventRecorder[ChannelEvent]()
     await port.start(ear)
     try:
         await ear.until(lambda heard: {ChannelMembers, ChannelRing} <= {type(e) for e in heard})

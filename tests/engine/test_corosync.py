@@ -33,8 +33,8 @@ from libo2cb.engine.port import (
     ShutdownAsked,
 )
 from tests.engine.adapters import Corosync, running_corosync
-from tests.engine.ears import PATIENCE, Ear
 from tests.engine.real_ports import channel, descriptors, has, hung, membership, workers
+from tests.engine.recorder import PATIENCE, EventRecorder
 from tests.real.corosync.cluster import Member, Settings, configuration
 
 pytestmark = pytest.mark.slow
@@ -100,7 +100,7 @@ def test_hung_corosync_blocks_neither_the_loop_nor_close() -> None:
                     port.send(b"%d" % i)
                 for _ in range(10):
                     quorum.evict(9, "it hangs")
-                late, unheard = engine.channel(1, "late"), Ear[ChannelEvent]()
+                late, unheard = engine.channel(1, "late"), EventRecorder[ChannelEvent]()
                 await late.start(unheard)
                 late.send(b"nobody is there yet")
                 async with asyncio.timeout(PATIENCE - 5):
@@ -159,7 +159,7 @@ def test_unresponsive_corosync_is_reported_and_reconnected_after_a_kill(
     async def run() -> None:
         async with running_corosync(1) as engine:
             await engine.do(1, "hang")
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             await port.start(ear)
             (down,) = await ear.until(bool)
             assert isinstance(down, EngineDown)
@@ -232,7 +232,7 @@ def test_rapid_reloads_never_yield_a_mixed_configuration() -> None:
 def test_two_node_flag_is_reported_and_cleared_by_a_third_node() -> None:
     async def run() -> None:
         async with running_corosync(2, Settings(two_node=True)) as engine:
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             await port.start(ear)
             up = (await ear.until(has(Members)))[0]
             assert isinstance(up, EngineUp)
@@ -261,7 +261,7 @@ def test_missing_quorum_provider_is_reported_with_the_setting_to_add() -> None:
             file.write_text(file.read_text().replace("provider: corosync_votequorum", ""))
             await engine.do(1, "stop")
             await engine.do(1, "start")
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             await port.start(ear)
             # Until corosync has started, the port also reports that it is not running.
             heard = await ear.until(lambda e: any(isinstance(x, EngineDown) and "CS_ERR" not in x.reason for x in e))
@@ -287,7 +287,7 @@ def test_access_denied_is_reported_with_a_hint_at_uidgid() -> None:
 
     async def run() -> None:
         async with running_corosync(1) as engine:
-            port, ear = CorosyncMembership("o2cb", nobody(engine.enter(1))), Ear[MembershipEvent]()
+            port, ear = CorosyncMembership("o2cb", nobody(engine.enter(1))), EventRecorder[MembershipEvent]()
             await port.start(ear)
             (down,) = await ear.until(bool)
             assert isinstance(down, EngineDown)
@@ -303,7 +303,7 @@ def test_node_does_not_join_while_the_ring_is_too_large(monkeypatch: pytest.Monk
         async with running_corosync(1) as engine:
             with monkeypatch.context() as few:
                 few.setattr(nodelist, "MAX_RING_MEMBERS", 0)
-                port, ear = engine.channel(1, "ocfs2"), Ear[ChannelEvent]()
+                port, ear = engine.channel(1, "ocfs2"), EventRecorder[ChannelEvent]()
                 await port.start(ear)
                 (down,) = await ear.until(bool)
                 assert isinstance(down, ChannelDown)
@@ -423,7 +423,7 @@ def _fails(*_: object, **__: object) -> None:
 def test_descriptor_shortage_is_reported_and_the_port_connects_later(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             before = descriptors()
             with monkeypatch.context() as patch:
                 patch.setattr(os, "dup", _no_descriptor)
@@ -448,7 +448,7 @@ def test_partial_connection_is_closed_and_retried() -> None:
     async def run() -> None:
         async with running_corosync(1) as engine:
             await room(engine, "$(( $(df -B1 --output=used /dev/shm | tail -1) + 5000000 ))")
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             before = descriptors()
             await port.start(ear)
             (down,) = await ear.until(has(EngineDown))

@@ -13,8 +13,8 @@ from libo2cb.engine.corosync import membership as membership_module
 from libo2cb.engine.corosync.libraries import FFI
 from libo2cb.engine.port import ChannelDown, Configured, EngineDown, Members, MembershipEvent, ShutdownAsked
 from tests.engine.adapters import Corosync, running_corosync
-from tests.engine.ears import PATIENCE
 from tests.engine.real_ports import channel, descriptors, has, membership
+from tests.engine.recorder import PATIENCE
 from tests.real.corosync.cluster import Member
 from tests.shortage import no_descriptors
 

@@ -11,7 +11,7 @@ import pytest
 from libo2cb.engine.corosync import membership as membership_module
 from libo2cb.engine.port import Configured, EngineUp, MembershipEvent
 from tests.engine.adapters import Corosync, running_corosync
-from tests.engine.ears import Ear
+from tests.engine.recorder import EventRecorder
 from tests.real.corosync.cluster import Member
 
 pytestmark = pytest.mark.slow
@@ -34,7 +34,7 @@ async def by_host_name(monkeypatch: pytest.MonkeyPatch, hosts: str) -> AsyncIter
         yield engine, file
 
 
-async def first(ear: Ear[MembershipEvent], kind: type[E]) -> E:
+async def first(ear: EventRecorder[MembershipEvent], kind: type[E]) -> E:
     """The first event of a kind."""
     return next(
         e for e in await ear.until(lambda heard: any(isinstance(e, kind) for e in heard)) if isinstance(e, kind)
@@ -47,7 +47,7 @@ def test_unresolved_host_name_is_retried(monkeypatch: pytest.MonkeyPatch) -> Non
     async def run() -> None:
         six = f"{LOCALHOST}fd00::1 db1\nfd00::2 db2\n10.99.0.1 db1\n"
         async with by_host_name(monkeypatch, six) as (engine, hosts):
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             await port.start(ear)
             up = await first(ear, EngineUp)
             assert [n.address for n in up.nodes] == ["10.99.0.1", "db2"]
@@ -65,7 +65,7 @@ def test_address_that_corosync_uses_wins_over_the_hosts_file(monkeypatch: pytest
         four = f"{LOCALHOST}10.99.0.1 db1\n10.99.0.2 db2\n"
         async with by_host_name(monkeypatch, four) as (engine, hosts):
             hosts.write_text(f"{LOCALHOST}127.0.1.1 db1\n10.99.0.77 db2\n")  # not what corosync resolved
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             await port.start(ear)
             assert [(n.address, n.unreached) for n in (await first(ear, EngineUp)).nodes] == [
                 ("10.99.0.1", ""),
@@ -83,7 +83,7 @@ def test_own_name_on_a_loopback_address_is_skipped_or_reported(monkeypatch: pyte
     async def run() -> None:
         debian = f"{LOCALHOST}127.0.1.1 db1\nfd00::1 db1\nfd00::2 db2\n10.99.0.2 db2\n"
         async with by_host_name(monkeypatch, debian) as (engine, hosts):
-            port, ear = engine.membership(1, "o2cb"), Ear[MembershipEvent]()
+            port, ear = engine.membership(1, "o2cb"), EventRecorder[MembershipEvent]()
             await port.start(ear)
             own = (await first(ear, EngineUp)).nodes[0]
             assert own.address == "127.0.1.1"

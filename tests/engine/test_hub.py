@@ -12,20 +12,22 @@ from libo2cb.sandbox.connection import Connection
 from libo2cb.sandbox.engine.ports import SandboxChannel, SandboxMembership
 from libo2cb.sandbox.engine.wire import MAX_LINE, Json, decode, encode
 from libo2cb.sandbox.hub_client import HubError
-from tests.engine.ears import Ear
 from tests.engine.hubs import RunningHub, running_hub, start_hub
+from tests.engine.recorder import EventRecorder
 
 A, B = "o2cb_controld", "ocfs2_controld"
 
 
-async def membership(hub: RunningHub, node: str, listener: str) -> tuple[SandboxMembership, Ear[MembershipEvent]]:
-    port, ear = SandboxMembership(hub.path, node, listener), Ear[MembershipEvent]()
+async def membership(
+    hub: RunningHub, node: str, listener: str
+) -> tuple[SandboxMembership, EventRecorder[MembershipEvent]]:
+    port, ear = SandboxMembership(hub.path, node, listener), EventRecorder[MembershipEvent]()
     await port.start(ear)
     await ear.until(lambda heard: any(isinstance(e, Members) for e in heard))
     return port, ear
 
 
-async def shake(hub: RunningHub, times: int, *ears: Ear[MembershipEvent]) -> None:
+async def shake(hub: RunningHub, times: int, *ears: EventRecorder[MembershipEvent]) -> None:
     """Repeatedly partition n3 and heal, and wait each time until all listeners have the event."""
     for _ in range(times):
         await hub.ask("cut", groups=[["n3"]])
@@ -92,7 +94,7 @@ def test_a_held_stream_delivers_nothing_until_it_is_released() -> None:
     async def run() -> None:
         async with running_hub(3) as hub:
             port, ear = await membership(hub, "n1", B)
-            channel, word = SandboxChannel(hub.path, "n1", B), Ear[ChannelEvent]()
+            channel, word = SandboxChannel(hub.path, "n1", B), EventRecorder[ChannelEvent]()
             await channel.start(word)
             await word.until(lambda heard: len(heard) == 2)
             await hub.ask("hold", node="n1", what=f"{B}.channel")
@@ -116,7 +118,7 @@ def test_a_held_stream_delivers_nothing_until_it_is_released() -> None:
 def test_client_that_does_not_read_is_dropped_without_affecting_others() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
-            port, ear = SandboxChannel(hub.path, "n1", B), Ear[ChannelEvent]()
+            port, ear = SandboxChannel(hub.path, "n1", B), EventRecorder[ChannelEvent]()
             await port.start(ear)
             await ear.until(bool)
             with socket.socket(socket.AF_UNIX) as lazy:
@@ -189,7 +191,7 @@ def test_duplicate_listener_is_refused_until_the_first_has_gone() -> None:
     async def run() -> None:
         async with running_hub(2) as hub:
             first, _ = await membership(hub, "n1", A)
-            second, ear = SandboxMembership(hub.path, "n1", A), Ear[MembershipEvent]()
+            second, ear = SandboxMembership(hub.path, "n1", A), EventRecorder[MembershipEvent]()
             await second.start(ear)
             (event,) = await ear.until(bool)
             assert isinstance(event, EngineDown)
@@ -207,7 +209,7 @@ def test_port_reports_a_missing_hub_once_and_reconnects() -> None:
             port, ear = await membership(hub, "n1", A)
             hub.process.kill()
             await hub.process.wait()
-            late, other = SandboxMembership(hub.path, "n2", A), Ear[MembershipEvent]()
+            late, other = SandboxMembership(hub.path, "n2", A), EventRecorder[MembershipEvent]()
             await late.start(other)
             for e in (ear, other):
                 (event,) = await e.until(bool)

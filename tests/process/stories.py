@@ -1,4 +1,4 @@
-"""The scenarios for node locks and the queue, with real daemons on the sandbox (test_stories.py) and in guests.
+"""The scenarios for node locks and the queue, with real daemons on the sandbox and in guests.
 
 n2 is node B of the scenarios, and everything is observed on n1. Every order is forced, without sleeping. With `strike`,
 a daemon of n1 is killed with SIGKILL at the decisive moment and restarted; the kernel calls must then be the same.

@@ -123,7 +123,7 @@ class Lab:
 
 
 def play(
-    home: Path, scene: Callable[[Lab, Peer], Awaitable[None]], *, trusted: bool = True, fencing: str = "/bin/true"
+    home: Path, scenario: Callable[[Lab, Peer], Awaitable[None]], *, trusted: bool = True, fencing: str = "/bin/true"
 ) -> int:
     """Run the daemon during a scenario, and return its exit code."""
     lab = Lab(home, frozenset({os.geteuid()} if trusted else ()), fencing)
@@ -134,7 +134,7 @@ def play(
         await eventually(lambda: lab.names() == ["n1", "n2"] and lab.daemon._state.ready)
         peer = Peer(lab.path)
         try:
-            await scene(lab, peer)
+            await scenario(lab, peer)
             await peer.say(client.Replace()) if trusted else running.cancel()
             return await asyncio.wait_for(running, PATIENCE)
         except asyncio.CancelledError:

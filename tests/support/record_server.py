@@ -63,7 +63,7 @@ class Asking:
 
 def run(
     tmp_path: Path,
-    scene: Callable[[RecordServer, Echo, str], Awaitable[None]],
+    scenario: Callable[[RecordServer, Echo, str], Awaitable[None]],
     loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
     **options: Any,
 ) -> RecordServer:
@@ -75,7 +75,7 @@ def run(
         server = RecordServer(handler, name, **options)
         server.listen()
         try:
-            await scene(server, handler, name)
+            await scenario(server, handler, name)
         finally:
             server.close()
             await eventually(lambda: not server.connections)

@@ -81,13 +81,13 @@ class Shop(ManualCluster):
                 pass
 
 
-def serve(tmp_path: Path, scene: Callable[[Shop, str], Awaitable[None]]) -> None:
+def serve(tmp_path: Path, scenario: Callable[[Shop, str], Awaitable[None]]) -> None:
     async def play() -> None:
         name = str(tmp_path / "clients")
         shop = Shop(name)
         shop.clients.server.listen()
         try:
-            await scene(shop, name)
+            await scenario(shop, name)
         finally:
             await shop.clients.finish()
 
@@ -249,7 +249,7 @@ def test_11_connection_is_never_confused_with_one_that_had_its_descriptor(tmp_pa
     desk.settle()
     assert dead.codes == [0], "nothing may be written to a closed connection"
 
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         places = []
         for count in (1, 2, 3):
             with client(name) as sock:
@@ -259,7 +259,7 @@ def test_11_connection_is_never_confused_with_one_that_had_its_descriptor(tmp_pa
         assert len(set(places)) < 3, "the test needs the kernel to reuse a descriptor"
         assert handler.opened_ids == [1, 2, 3]
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_12_an_unmount_does_not_take_the_place_of_the_mounter() -> None:
@@ -334,18 +334,18 @@ def test_17_a_long_uuid_is_refused_at_once() -> None:
     "text", [b"", b"nonsense", b"mount ocfs2", b"STATUS 0 OK", b"DUMP ", b"MOUNT a b", b"\xff\xfe"]
 )
 def test_18_a_bad_record_is_answered_and_the_connection_goes_on(tmp_path: Path, text: bytes) -> None:
-    async def scene(_shop: Shop, name: str) -> None:
+    async def scenario(_shop: Shop, name: str) -> None:
         with client(name) as sock:
             answer = await ask(sock, text)
             assert answer.startswith(b"STATUS 22 ")
             assert len(answer) > len(b"STATUS 22 ")
             assert await listed(sock) == CLUSTERS
 
-    serve(tmp_path, scene)
+    serve(tmp_path, scenario)
 
 
 def test_19_half_a_record_blocks_nobody(tmp_path: Path) -> None:
-    async def scene(shop: Shop, name: str) -> None:
+    async def scenario(shop: Shop, name: str) -> None:
         with client(name) as half, client(name) as other:
             record = encode(ListClusters())
             half.sendall(record[:100])
@@ -356,13 +356,13 @@ def test_19_half_a_record_blocks_nobody(tmp_path: Path) -> None:
             half.sendall(record[100:])
             assert [(await read(half)).partition(b"\0")[0] for _ in range(3)] == CLUSTERS
 
-    serve(tmp_path, scene)
+    serve(tmp_path, scenario)
 
 
 def test_20_a_full_socket_cuts_no_record(tmp_path: Path) -> None:
     asked = 400
 
-    async def scene(shop: Shop, name: str) -> None:
+    async def scenario(shop: Shop, name: str) -> None:
         with client(name) as sock:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2304)
             feed = asyncio.create_task(asyncio.get_running_loop().sock_sendall(sock, encode(ListClusters()) * asked))
@@ -372,7 +372,7 @@ def test_20_a_full_socket_cuts_no_record(tmp_path: Path) -> None:
         records = [data[i : i + RECORD].partition(b"\0")[0] for i in range(0, len(data), RECORD)]
         assert records == CLUSTERS * asked
 
-    serve(tmp_path, scene)
+    serve(tmp_path, scenario)
 
 
 def test_21_simultaneous_replies_are_separate_and_a_failed_link_makes_no_member() -> None:
@@ -402,7 +402,7 @@ def test_21_simultaneous_replies_are_separate_and_a_failed_link_makes_no_member(
 
 
 def test_22_connection_close_is_reported_once(tmp_path: Path) -> None:
-    async def scene(shop: Shop, name: str) -> None:
+    async def scenario(shop: Shop, name: str) -> None:
         with client(name) as first, client(name) as second:
             await listed(first)
             await listed(second)
@@ -413,7 +413,7 @@ def test_22_connection_close_is_reported_once(tmp_path: Path) -> None:
         ends = [e.connection for e in shop.heard if isinstance(e, told.ClientClosed)]
         assert sorted(ends) == [1, 2, 3]
 
-    serve(tmp_path, scene)
+    serve(tmp_path, scenario)
 
 
 def test_24_nothing_is_logged_in_a_signal_handler_and_errors_have_their_own_errno(tmp_path: Path) -> None:
@@ -498,7 +498,7 @@ def test_27_the_loss_of_the_cluster_tears_nothing_down_under_a_live_mount() -> N
 
 
 def test_28_bytes_from_a_client_are_read_and_do_not_spin(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         handler.answer = lambda _connection, _text: None
         with client(name) as sock:
             sock.sendall(b"x" * (3 * RECORD + 1))
@@ -519,7 +519,7 @@ def test_28_bytes_from_a_client_are_read_and_do_not_spin(tmp_path: Path) -> None
                 selector.select = select
             assert wakes < 20, "a loop that did not read the pending byte would spin"
 
-    run(tmp_path, scene, descriptors=True)
+    run(tmp_path, scenario, descriptors=True)
 
 
 def test_29_a_new_address_of_a_current_member_is_taken_over() -> None:

@@ -42,8 +42,8 @@ from protocol.group import Assembler, BadEnvelope, Claim, Envelope, Goodbye, Ins
 from protocol.identity import Life, NodeIdentity, Ring
 from tests.cluster.manual import F, ManualCluster
 from tests.cluster.world import uuid
-from tests.engine.ears import PATIENCE, Ear
 from tests.engine.hubs import running_hub
+from tests.engine.recorder import PATIENCE, EventRecorder
 from tests.support.lock_granter import DEADLINE, US, Granter
 from tests.support.o2cb_daemon import Lab, Peer, play
 from tests.support.o2cb_states import settled
@@ -196,7 +196,7 @@ def test_a_hint_about_a_number_that_no_node_has_is_a_violation(number: int) -> N
 def test_grants_beyond_the_queue_limit_are_released(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.runtime.ordering_client.MAX_QUEUED_GRANTS", 2)
 
-    async def scene() -> None:
+    async def scenario() -> None:
         heard: asyncio.Queue[told.Event] = asyncio.Queue()
         notes: list[Log] = []
         granter = Granter(tmp_path)
@@ -215,14 +215,14 @@ def test_grants_beyond_the_queue_limit_are_released(tmp_path: Path, monkeypatch:
         granter.server.close()
         await asyncio.sleep(0)
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_more_processes_than_descriptors_are_watched_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.MAX_DESCRIPTORS", 1)
     monkeypatch.setattr("ocfs2_controld.drivers.links.process_watch.POLL_SECONDS", 0.01)
 
-    async def scene() -> None:
+    async def scenario() -> None:
         ended: asyncio.Queue[told.ProcessEnded] = asyncio.Queue()
         watch = ProcessWatch(ended.put_nowait)
         before = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 (counted, not walked)
@@ -240,7 +240,7 @@ def test_more_processes_than_descriptors_are_watched_all_the_same(monkeypatch: p
         assert gone == {c.pid for c in children}
         watch.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def _sleepers(count: int) -> list[subprocess.Popen[bytes]]:
@@ -313,7 +313,7 @@ class Fed:
 
 
 def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         port, heard = Fed(), list[TransportEvent]()
         voice = Transport(port, heard.append, lambda: len(heard), lambda: None)
         await voice.start()
@@ -330,13 +330,13 @@ def test_partial_envelope_is_dropped_when_its_sender_leaves() -> None:
         port.sink(Delivered(a, second))
         assert [type(e) for e in heard] == [told.MessageDelivered], "another sender's envelope should be unaffected"
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_daemon_that_falls_behind_leaves_the_channel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ocfs2_controld.runtime.transport.MAX_EVENTS", 3)
 
-    async def scene() -> None:
+    async def scenario() -> None:
         port, inbox = Fed(), list[TransportEvent]()
         gone: list[str] = []
         voice = Transport(port, inbox.append, lambda: len(inbox), lambda: gone.append("left"))
@@ -351,7 +351,7 @@ def test_daemon_that_falls_behind_leaves_the_channel(monkeypatch: pytest.MonkeyP
         port.sink(ChannelMembers((member,), ((member, Reason.JOIN),), ()))
         assert (inbox, gone) == ([], ["left"]), "it must not rejoin by itself"
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def _big() -> words.Expel:
@@ -390,7 +390,7 @@ def test_repeated_signals_count_as_one_exit_request() -> None:
 def test_client_exceeding_the_event_queue_is_refused_and_closed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         other = Peer(lab.path)
         with monkeypatch.context() as patch:
             patch.setattr("o2cb_controld.runtime.ordering_server.MAX_EVENTS", 0)
@@ -402,7 +402,7 @@ def test_client_exceeding_the_event_queue_is_refused_and_closed(
         other.close()
         assert (await peer.report()).ready, "others are served"
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 # The sandbox's hub.
@@ -413,7 +413,7 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
 ) -> None:
     monkeypatch.setattr("libo2cb.sandbox.exchange.MAX_WAITING", 20)
 
-    async def scene(home: Path) -> None:
+    async def scenario(home: Path) -> None:
         Plan.of(2).write(home / "nodes.json")
         running = asyncio.create_task(sandbox_hub.run(home))
         path = home / "hub.sock"
@@ -429,7 +429,7 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
         for node in ("n1", "n2"):
             await say(op="engine", node=node, do="start")
         a, b = SandboxChannel(str(path), "n1", B), SandboxChannel(str(path), "n2", B)
-        ear, other = Ear[ChannelEvent](), Ear[ChannelEvent]()
+        ear, other = EventRecorder[ChannelEvent](), EventRecorder[ChannelEvent]()
         await a.start(ear)
         await b.start(other)
         await ear.until(lambda heard: any(isinstance(e, ChannelMembers) and len(e.members) == 2 for e in heard))
@@ -449,7 +449,7 @@ def test_a_listener_that_is_held_back_for_too_long_is_dropped(
             await writer.wait_closed()
 
     with tempfile.TemporaryDirectory(prefix="hub") as home:
-        asyncio.run(scene(Path(home)))
+        asyncio.run(scenario(Path(home)))
     assert "more than 20 events are queued for it" in capsys.readouterr().err
 
 
@@ -458,10 +458,10 @@ def _has_heard(payload: bytes) -> Callable[[list[ChannelEvent]], bool]:
 
 
 def test_client_flooding_the_hub_is_refused_and_closed() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         async with running_hub(1) as hub:
             listener = SandboxChannel(hub.path, "n1", B)
-            ear = Ear[ChannelEvent]()
+            ear = EventRecorder[ChannelEvent]()
             await listener.start(ear)
             await ear.until(bool)
             with socket.socket(socket.AF_UNIX) as greedy:
@@ -478,7 +478,7 @@ def test_client_flooding_the_hub_is_refused_and_closed() -> None:
             assert (await hub.ask("status"))["nodes"], "others are served"
             await listener.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def _all_of(sock: socket.socket) -> bytes:
@@ -494,7 +494,7 @@ def test_oversized_payload_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="at most 65536 bytes, not 65537"):
         channel.send(b"x" * (MAX_PAYLOAD + 1))
 
-    async def scene() -> None:
+    async def scenario() -> None:
         async with running_hub(1) as hub:
             reader, writer = await asyncio.open_unix_connection(hub.path, limit=MAX_LINE)
             payload = base64.b64encode(b"x" * (MAX_PAYLOAD + 1)).decode()
@@ -504,17 +504,17 @@ def test_oversized_payload_is_refused(tmp_path: Path) -> None:
             writer.close()
             await writer.wait_closed()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_a_hub_that_does_not_read_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("libo2cb.sandbox.engine.ports.MAX_UNSENT", 1 << 20)
 
-    async def scene() -> None:
+    async def scenario() -> None:
         with socket.socket(socket.AF_UNIX) as deaf:
             deaf.bind(str(tmp_path / "hub"))
             deaf.listen()
-            channel, ear = SandboxChannel(str(tmp_path / "hub"), "n1", B), Ear[ChannelEvent]()
+            channel, ear = SandboxChannel(str(tmp_path / "hub"), "n1", B), EventRecorder[ChannelEvent]()
             await channel.start(ear)
             accepted, _ = await asyncio.to_thread(deaf.accept)
             with accepted:
@@ -524,7 +524,7 @@ def test_a_hub_that_does_not_read_is_given_up(tmp_path: Path, monkeypatch: pytes
                 await ear.until(lambda heard: any(isinstance(e, ChannelDown) for e in heard))
             await channel.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_each_number_has_one_lock_file(tmp_path: Path) -> None:

@@ -24,8 +24,8 @@ from ocfs2_controld.runtime import ordering_client as neighbour_module
 from ocfs2_controld.runtime.ordering_client import OrderingClient
 from protocol import ordering
 from protocol.identity import NodeIdentity
-from tests.engine.ears import Ear
 from tests.engine.hubs import running_hub
+from tests.engine.recorder import EventRecorder
 from tests.shortage import no_descriptors
 from tests.support.record_server import Asking, Echo
 from tests.support.waiting import eventually
@@ -90,7 +90,7 @@ def test_lock_without_a_free_descriptor_is_requested_again_later(
 def test_a_port_of_the_sandbox_connects_when_there_are_descriptors_again() -> None:
     async def run() -> None:
         async with running_hub(1) as hub:
-            port, ear = SandboxMembership(hub.path, "n1", "o2cb"), Ear[MembershipEvent]()
+            port, ear = SandboxMembership(hub.path, "n1", "o2cb"), EventRecorder[MembershipEvent]()
             with no_descriptors():
                 await port.start(ear)
                 (down,) = await ear.until(bool)

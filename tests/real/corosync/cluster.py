@@ -9,7 +9,8 @@
 `kill` is a crash, `stop` a clean exit (SIGTERM), and `pause` a hang. `power_off` ends everything on a machine, at one
 instant for the others. `configure` writes corosync.conf on all machines, and `reload` makes corosync read it.
 
-Time-outs are short: with a token of 300 ms a failure is detected within 0.6 to 0.7 s. said.py reads a corosync's ring.
+Time-outs are short: with a token of 300 ms a failure is detected within 0.6 to 0.7 s.
+ring_state.py reads a corosync's ring.
 """
 
 import shutil
@@ -27,7 +28,7 @@ from typing import Final, Literal, Self
 from libo2cb.kernel.processes import Process
 from tests.real.corosync import namespaces
 from tests.real.corosync.namespaces import Machine, Machines
-from tests.real.corosync.said import Ring, answered, logged
+from tests.real.corosync.ring_state import Ring, answered, logged
 
 Transport = Literal["udpu", "knet"]
 

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from statistics import median
 
 from tests.real.corosync.cluster import Cluster, Settings
-from tests.real.corosync.hearing import Hearing, Said
+from tests.real.corosync.cpg_listeners import CpgListener, Said
 
 CUT = 3
 """The machine that is cut off. Not 1, because the ring's representative keeps the token while the ring is idle."""
@@ -52,7 +52,7 @@ def measure(rounds: int, settings: Settings, seed: int, *, one_way: bool = False
     found = []
     with Cluster.up(3, settings) as cluster, ExitStack() as stack:
         talk = {CUT: ("--talk",)}
-        ears = {n: stack.enter_context(Hearing.on(cluster, n, "lastword", *talk.get(n, ()))) for n in (1, 2, 3)}
+        ears = {n: stack.enter_context(CpgListener.on(cluster, n, "lastword", *talk.get(n, ()))) for n in (1, 2, 3)}
         for _ in range(rounds):
             for ear in ears.values():
                 ear.members(1, 2, 3, since=max(0, len(ear.said) - 1))

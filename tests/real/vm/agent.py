@@ -4,9 +4,9 @@ Both are JSON, one a line. A request has an id and an "op":
 
     run    argv, env, cwd, input, seconds   answered once the command has ended: code, out (stdout and stderr as they
                                             came), kernel (messages since the last answer), seconds, memory
-    nurse  argv, env, cwd                   start a process that has imported what calls need (nursery.py)
+    nurse  argv, env, cwd                   start a process that has imported what calls need (fork_server.py)
     call   module, function, arguments, seconds   have it call a function, in a fork; answered as run
-    sweep                                   kill whatever runs in the guest but this agent and the nursery
+    sweep                                   kill whatever runs in the guest but this agent and the fork server
     off                                     exit, which powers the guest off
 
 `code` is an exit code, negative for a signal, or None if the command was killed at its time-out. A command leads its
@@ -71,7 +71,7 @@ class Agent:
         self._writer = writer
         self._lock = threading.Lock()
         self._kernel = KernelLog()
-        self._nursery: subprocess.Popen[str] | None = None
+        self._fork_server: subprocess.Popen[str] | None = None
         self._nursing = threading.Lock()
 
     def serve(self) -> None:
@@ -123,8 +123,8 @@ class Agent:
 
     def _nurse(self, request: Request) -> dict[str, Any]:
         with self._nursing:
-            if self._nursery is None:
-                self._nursery = subprocess.Popen(
+            if self._fork_server is None:
+                self._fork_server = subprocess.Popen(
                     request["argv"],
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
@@ -132,26 +132,26 @@ class Agent:
                     cwd=request["cwd"],
                     env={**os.environ, **request["env"]},
                 )
-                self._of_nursery("ready")
+                self._from_fork_server("ready")
         return {"code": 0}
 
-    def _of_nursery(self, key: str) -> Any:
-        assert self._nursery is not None
-        assert self._nursery.stdout is not None
-        line = self._nursery.stdout.readline()
+    def _from_fork_server(self, key: str) -> Any:
+        assert self._fork_server is not None
+        assert self._fork_server.stdout is not None
+        line = self._fork_server.stdout.readline()
         if not line:
-            raise OSError(f"the nursery has ended: {self._nursery.wait()}")
+            raise OSError(f"the fork server has ended: {self._fork_server.wait()}")
         return json.loads(line)[key]
 
     def _call(self, request: Request) -> dict[str, Any]:
         begin = time.monotonic()
         with self._nursing, tempfile.NamedTemporaryFile(dir=SHARE, prefix="call") as output:
-            if self._nursery is None or self._nursery.stdin is None:
-                raise ValueError("no nursery was started")
+            if self._fork_server is None or self._fork_server.stdin is None:
+                raise ValueError("no fork server was started")
             call = {key: request[key] for key in ("module", "function", "arguments")}
-            self._nursery.stdin.write(json.dumps(call | {"out": output.name}) + "\n")
-            self._nursery.stdin.flush()
-            pid, late = self._of_nursery("pid"), threading.Event()
+            self._fork_server.stdin.write(json.dumps(call | {"out": output.name}) + "\n")
+            self._fork_server.stdin.flush()
+            pid, late = self._from_fork_server("pid"), threading.Event()
 
             def end() -> None:
                 late.set()
@@ -160,7 +160,7 @@ class Agent:
 
             timer = threading.Timer(request["seconds"], end)
             timer.start()
-            code = self._of_nursery("code")
+            code = self._from_fork_server("code")
             timer.cancel()
             return {
                 "code": None if late.is_set() else code,
@@ -170,7 +170,7 @@ class Agent:
 
     def _sweep(self, _: Request) -> dict[str, Any]:
         """Kill everything except kernel threads, init, this process and the fork server."""
-        spared = {1, os.getpid(), self._nursery.pid if self._nursery else 0}
+        spared = {1, os.getpid(), self._fork_server.pid if self._fork_server else 0}
         for _again in range(100):
             running = {int(each.name) for each in Path("/proc").iterdir() if each.name.isdigit()} - spared
             found = [pid for pid in running if _is_a_scenes(pid)]

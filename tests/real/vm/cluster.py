@@ -6,7 +6,7 @@ nodes, and the hub is the engine of all. A kernel holds only one cluster, and so
 
 Both daemons of n1 run under strace from their first call, which is the only source of facts about the kernel. strace
 also stops a daemon after a call, or makes a call fail. All processes are forked from one that has imported everything
-(nursery.py).
+(fork_server.py).
 """
 
 import json
@@ -49,7 +49,7 @@ from tests.invariants.world import World
 from tests.process.lab import CLUSTER, OCFS2, Daemon, Lab, Node, Tool, Volume, until
 from tests.process.node import TRUSTED
 from tests.real.vm import trace
-from tests.real.vm.nursery import forked
+from tests.real.vm.fork_server import forked
 from tests.real.vm.trace import TREE, Audit, Call
 from tests.support.waiting import DEADLINE
 

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 
 from tests.real.corosync.cluster import Member, Settings, configuration
-from tests.real.corosync.said import Ring, answered, logged
+from tests.real.corosync.ring_state import Ring, answered, logged
 from tests.real.vm import station, trace
 from tests.real.vm.guest import Done, Guest
 from tests.real.vm.lab import Regions, VmLab
@@ -241,7 +241,7 @@ class Cluster:
     # Observations.
 
     def ring(self, number: int) -> list[int]:
-        """The members that a node's corosync has logged last. After a reload its log may be incomplete (said.py)."""
+        """The members that a node's corosync has logged last. After a reload it may lack some (ring_state.py)."""
         log = self.guests[number].out / "log" / "corosync.log"
         if number in self._reloaded:
             ring = answered(self.guests[number].run("corosync-quorumtool -s").out) or Ring()

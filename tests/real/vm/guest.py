@@ -222,8 +222,8 @@ class Guest:
         """
         # What a test waits for is slow in an emulated processor on a busy host.
         environ = {"PYTHONPATH": str(SOURCE), "OCFS2_LAB_DEADLINE": str(int(seconds / 2))}
-        nursery = [sys.executable, "-m", "tests.real.vm.nursery"]
-        self._ask(BOOT_SECONDS, op="nurse", argv=nursery, env=environ, cwd=str(SOURCE))
+        fork_server = [sys.executable, "-m", "tests.real.vm.fork_server"]
+        self._ask(BOOT_SECONDS, op="nurse", argv=fork_server, env=environ, cwd=str(SOURCE))
         answer = self._ask(
             seconds + SPARE, op="call", module=module, function=function, arguments=arguments, seconds=seconds
         )

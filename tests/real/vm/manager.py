@@ -31,7 +31,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.real.vm import trace
-from tests.real.vm.nursery import end_with
+from tests.real.vm.fork_server import end_with
 
 PORT: Final = 7001
 SHARE: Final = Path("/out")

@@ -1,6 +1,6 @@
 """In a guest that is a node of a real cluster: start a daemon under strace, mount a volume as a member of its group.
 
-Each function is called by itself, in a process of its own (nursery.py). The configuration is where real ones lie, and
+Each function is called in a process of its own (fork_server.py). The configuration is where real ones lie, and
 so are sockets and run directory.
 """
 
@@ -18,7 +18,7 @@ from libo2cb.tools.mount_options import MountOptions
 from protocol.client import MOUNT_SERVICE
 from tests.real.vm import trace
 from tests.real.vm.agent import SHARE
-from tests.real.vm.nursery import forked
+from tests.real.vm.fork_server import forked
 
 _STEP: Final = 0.01
 _UNTRACED: Final = "TracerPid:\t0\n"

@@ -201,7 +201,7 @@ def test_dropped_lines_are_counted_and_reported_once_there_is_room() -> None:
 
 
 def test_lines_logged_on_an_event_loop_are_written_in_batches() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         reading, writing = os.pipe()
         try:
             logger = Logger(ORIGIN, form="json", descriptor=writing)
@@ -225,7 +225,7 @@ def test_lines_logged_on_an_event_loop_are_written_in_batches() -> None:
             os.close(reading)
             os.close(writing)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_closed_reader_only_drops_lines() -> None:

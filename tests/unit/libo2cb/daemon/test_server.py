@@ -32,7 +32,7 @@ def descriptors() -> set[int]:
 
 
 def test_a_record_is_answered_and_the_peer_is_known(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"MOUNT a b") == b"MOUNT a b"
             seen = list(server.connections.values())
@@ -41,24 +41,24 @@ def test_a_record_is_answered_and_the_peer_is_known(tmp_path: Path) -> None:
         await eventually(lambda: handler.closed_connections)
         assert seen[0].cause is StreamEnd.ENDED
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_connection_ids_are_never_reused(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         for count in range(1, 6):
             with client(name) as sock:
                 await ask(sock, b"x")
             await eventually(lambda: len(handler.closed_connections) == count)  # noqa: B023 (awaited in this round)
         assert handler.opened_ids == [1, 2, 3, 4, 5]
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.binary(max_size=1500), cuts=st.lists(st.integers(0, 1500), max_size=6))
 def test_records_do_not_depend_on_how_the_stream_is_split(tmp_path: Path, data: bytes, cuts: list[int]) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         handler.answer = lambda _connection, _text: None
         with client(name) as sock:
             bounds = [0, *sorted(cuts), len(data)]
@@ -73,11 +73,11 @@ def test_records_do_not_depend_on_how_the_stream_is_split(tmp_path: Path, data: 
         assert server.violations[Violation.HALF_RECORD] == bool(len(data) % RECORD)
 
     (tmp_path / "s").unlink(missing_ok=True)
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_incomplete_record_times_out_without_affecting_others(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as half, client(name) as other:
             half.sendall(b"MOUNT")
             while not handler.closed_connections:
@@ -86,11 +86,11 @@ def test_incomplete_record_times_out_without_affecting_others(tmp_path: Path) ->
         assert handler.closed_connections[0].cause is StreamEnd.HALF_RECORD
         assert server.violations == {Violation.HALF_RECORD: 1}
 
-    run(tmp_path, scene, limits=Limits(half_record=0.05))
+    run(tmp_path, scenario, limits=Limits(half_record=0.05))
 
 
 def test_trickling_bytes_does_not_extend_the_deadline(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as half, contextlib.suppress(BrokenPipeError):
             for _ in range(RECORD - 1):
                 half.sendall(b"x")
@@ -98,14 +98,14 @@ def test_trickling_bytes_does_not_extend_the_deadline(tmp_path: Path) -> None:
         await eventually(lambda: handler.closed_connections)
         assert handler.closed_connections[0].cause is StreamEnd.HALF_RECORD
 
-    run(tmp_path, scene, limits=Limits(half_record=0.2))
+    run(tmp_path, scenario, limits=Limits(half_record=0.2))
 
 
 @pytest.mark.parametrize("dribble", [1.0, 29.0])
 def test_hundreds_of_slow_senders_time_out_after_30_s_and_delay_nobody(tmp_path: Path, dribble: float) -> None:
     """The clock advances only when idle, so any elapsed time means that somebody had to wait."""
 
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         loop = asyncio.get_running_loop()
         with ExitStack() as stack:
             slow = [stack.enter_context(client(name)) for _ in range(300)]
@@ -127,13 +127,13 @@ def test_hundreds_of_slow_senders_time_out_after_30_s_and_delay_nobody(tmp_path:
         assert {c.cause for c in handler.closed_connections} == {StreamEnd.HALF_RECORD}
         assert server.violations == {Violation.HALF_RECORD: len(slow)}
 
-    run(tmp_path, scene, loop_factory=SimulatedLoop)
+    run(tmp_path, scenario, loop_factory=SimulatedLoop)
 
 
 def test_steady_sender_is_not_closed_for_being_mid_record(tmp_path: Path) -> None:
     limit = 0.5
 
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         handler.answer = lambda _connection, _text: None
         loop = asyncio.get_running_loop()
         begin = loop.time()
@@ -146,11 +146,11 @@ def test_steady_sender_is_not_closed_for_being_mid_record(tmp_path: Path) -> Non
                 assert not handler.closed_connections
         assert server.violations[Violation.HALF_RECORD] == 0
 
-    run(tmp_path, scene, limits=Limits(half_record=limit))
+    run(tmp_path, scenario, limits=Limits(half_record=limit))
 
 
 def test_connection_beyond_the_per_uid_limit_is_refused_with_a_reason(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         with ExitStack() as stack:
             socks = [stack.enter_context(client(name)) for _ in range(4)]
             for sock in socks[:3]:
@@ -164,31 +164,31 @@ def test_connection_beyond_the_per_uid_limit_is_refused_with_a_reason(tmp_path: 
             with client(name) as again:
                 assert await ask(again, b"y") == b"y"
 
-    run(tmp_path, scene, max_per_uid=3)
+    run(tmp_path, scenario, max_per_uid=3)
 
 
 def test_flood_of_refused_connections_is_accepted_with_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("libo2cb.daemon.server._REFUSAL_PAUSE", 3600)
 
-    async def scene(server: RecordServer, _handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, _handler: Echo, name: str) -> None:
         with ExitStack() as stack:
             first, *_ = [stack.enter_context(client(name)) for _ in range(100)]
             for _ in range(10):
                 assert await ask(first, b"x") == b"x"
             assert server.violations == {Violation.TOO_MANY_CONNECTIONS: 15}
 
-    run(tmp_path, scene, max_per_uid=1)
+    run(tmp_path, scenario, max_per_uid=1)
 
 
 def test_refused_client_reads_the_reason_even_if_it_wrote_first(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, _handler: Echo, name: str) -> None:
         with client(name) as first, client(name) as second:
             second.sendall(encode(b"MOUNT"))
             assert await ask(first, b"x") == b"x"
             assert (await read(second)).startswith(b"STATUS 24 ")
             assert await read(second) == b""
 
-    run(tmp_path, scene, max_per_uid=1)
+    run(tmp_path, scenario, max_per_uid=1)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to connect as somebody else")
@@ -206,7 +206,7 @@ def test_other_users_can_neither_crowd_out_root_nor_connect_to_a_private_path(tm
         "sys.stdin.read()\n"
     )
 
-    async def scene(_server: RecordServer, _handler: Echo, private: str) -> None:
+    async def scenario(_server: RecordServer, _handler: Echo, private: str) -> None:
         name = f"@test strangers {os.getpid()}"
         server = RecordServer(Echo(), name, max_per_uid=2)
         server.listen()
@@ -226,11 +226,11 @@ def test_other_users_can_neither_crowd_out_root_nor_connect_to_a_private_path(tm
     tmp_path.chmod(0o755)
     for parent in list(tmp_path.parents)[:-2]:
         parent.chmod(parent.stat().st_mode | 0o111)
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_descriptor_shortage_is_reported_to_the_client_without_spinning(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         with client(name) as early, client(name) as late:
             assert await ask(early, b"x") == b"x"
@@ -256,11 +256,11 @@ def test_descriptor_shortage_is_reported_to_the_client_without_spinning(tmp_path
             with client(name) as afterwards:
                 assert await ask(afterwards, b"w") == b"w"
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_client_that_does_not_read_is_closed_and_lost_records_are_counted(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         sent: list[bool] = []
 
         def flood(connection: Connection, _text: bytes) -> None:
@@ -279,11 +279,11 @@ def test_client_that_does_not_read_is_closed_and_lost_records_are_counted(tmp_pa
         assert got + lost == len(sent)
         assert lost == 65
 
-    run(tmp_path, scene, limits=Limits(out_bytes=64 * RECORD))
+    run(tmp_path, scenario, limits=Limits(out_bytes=64 * RECORD))
 
 
 def test_pipelining_client_is_throttled_and_then_gets_every_reply(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         asked = 3000
         most = 0
 
@@ -307,11 +307,11 @@ def test_pipelining_client_is_throttled_and_then_gets_every_reply(tmp_path: Path
         assert most <= (64 << 10) + RECORD
         assert not server.violations
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_one_fast_client_cannot_starve_another(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         handler.answer = lambda connection, text: handler.echo(connection, text) if text != b"flood" else None
         with client(name) as fast, client(name) as slow:
             assert await ask(fast, b"x") == b"x"
@@ -324,11 +324,11 @@ def test_one_fast_client_cannot_starve_another(tmp_path: Path) -> None:
         before = [text for _, text in handler.records].index(b"y")
         assert before <= 32, "the other client should wait for at most two turns of the fast one"
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_last_reply_is_flushed_before_the_close(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         def last(connection: Connection, text: bytes) -> None:
             for _ in range(2000):
                 connection.send(encode(text))
@@ -342,11 +342,11 @@ def test_last_reply_is_flushed_before_the_close(tmp_path: Path) -> None:
         await eventually(lambda: handler.closed_connections)
         assert handler.closed_connections[0].cause is StreamEnd.CLOSED
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_unread_last_reply_times_out(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         def last(connection: Connection, text: bytes) -> None:
             for _ in range(2000):
                 connection.send(encode(text))
@@ -360,11 +360,11 @@ def test_unread_last_reply_times_out(tmp_path: Path) -> None:
         assert handler.closed_connections[0].undelivered > 0
         assert server.violations == {Violation.NOT_FLUSHED: 1}
 
-    run(tmp_path, scene, limits=Limits(flush=0.05))
+    run(tmp_path, scenario, limits=Limits(flush=0.05))
 
 
 def test_handler_exception_closes_only_its_connection(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         told: list[dict[str, Any]] = []
         asyncio.get_running_loop().set_exception_handler(lambda _loop, context: told.append(context))
 
@@ -381,12 +381,12 @@ def test_handler_exception_closes_only_its_connection(tmp_path: Path) -> None:
         assert handler.closed_connections[0].cause is StreamEnd.HANDLER_FAILED
         assert str(told[0]["exception"]) == "a mistake"
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 @pytest.mark.parametrize("kind", ["abstract", "path"])
 def test_name_in_use_is_refused_and_its_holder_named(tmp_path: Path, kind: str) -> None:
-    async def scene(_server: RecordServer, _handler: Echo, path: str) -> None:
+    async def scenario(_server: RecordServer, _handler: Echo, path: str) -> None:
         name = path if kind == "path" else f"@test taken {os.getpid()}"
         with ExitStack() as stack:
             if kind == "abstract":
@@ -399,11 +399,11 @@ def test_name_in_use_is_refused_and_its_holder_named(tmp_path: Path, kind: str) 
             with client(path) as sock:
                 assert await ask(sock, b"still there") == b"still there"
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_stale_socket_is_replaced_but_other_files_are_not(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, _handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
         precious = tmp_path / "precious"
@@ -417,12 +417,12 @@ def test_stale_socket_is_replaced_but_other_files_are_not(tmp_path: Path) -> Non
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(tmp_path / "s"))
         dead.listen()
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
     assert not (tmp_path / "s").exists()
 
 
 def test_close_does_not_remove_a_successors_socket(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, _handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, _handler: Echo, name: str) -> None:
         os.rename(name, tmp_path / "ours")  # noqa: PTH104 (quick, on a loop that serves nobody else)
         successor = RecordServer(Echo(), name)
         successor.listen()
@@ -432,21 +432,21 @@ def test_close_does_not_remove_a_successors_socket(tmp_path: Path) -> None:
         successor.close()
         await eventually(lambda: not successor.connections)
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 @pytest.mark.parametrize("mode", [0o600, 0o666])
 def test_socket_file_gets_the_requested_mode(tmp_path: Path, mode: int) -> None:
-    async def scene(_server: RecordServer, _handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, _handler: Echo, name: str) -> None:
         assert os.stat(name).st_mode & 0o777 == mode  # noqa: PTH116 (quick, on a loop that serves nobody else)
 
-    run(tmp_path, scene, mode=mode)
+    run(tmp_path, scenario, mode=mode)
 
 
 def test_queued_descriptors_each_arrive_with_their_own_record(tmp_path: Path) -> None:
     count = 300  # more than a socket holds unread
 
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         files = [tmp_path / f"lock {i}" for i in range(count)]
 
         def grant(connection: Connection, _text: bytes) -> None:
@@ -471,11 +471,11 @@ def test_queued_descriptors_each_arrive_with_their_own_record(tmp_path: Path) ->
                 descriptor.close()
         ordering.close()
 
-    run(tmp_path, scene, descriptors=True)
+    run(tmp_path, scenario, descriptors=True)
 
 
 def test_unwanted_descriptors_are_not_received(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
             before = descriptors()
@@ -484,11 +484,11 @@ def test_unwanted_descriptors_are_not_received(tmp_path: Path) -> None:
             assert descriptors() == before
         assert handler.descriptors == []
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_record_with_many_descriptors_delivers_one_and_leaks_none(tmp_path: Path) -> None:
-    async def scene(server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(server: RecordServer, handler: Echo, name: str) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
             before = len(descriptors())
@@ -503,7 +503,7 @@ def test_record_with_many_descriptors_delivers_one_and_leaks_none(tmp_path: Path
         assert server.violations[Violation.DESCRIPTORS_LOST] > 0
         assert len(descriptors()) <= before
 
-    run(tmp_path, scene, descriptors=True)
+    run(tmp_path, scenario, descriptors=True)
 
 
 def test_client_reconnects_when_the_server_returns(tmp_path: Path) -> None:
@@ -535,7 +535,7 @@ def test_client_reconnects_when_the_server_returns(tmp_path: Path) -> None:
 
 
 def test_client_refuses_an_untrusted_server(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         asking = Asking()
         ordering = RecordClient(asking, name, trusted=frozenset({os.geteuid() + 1}))
         ordering.start()
@@ -547,11 +547,11 @@ def test_client_refuses_an_untrusted_server(tmp_path: Path) -> None:
         assert handler.records == []
         ordering.close()
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_heavy_traffic_in_both_directions_does_not_deadlock(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         asking = Asking()
         ordering = RecordClient(asking, name)
         ordering.start()
@@ -563,13 +563,13 @@ def test_heavy_traffic_in_both_directions_does_not_deadlock(tmp_path: Path) -> N
         ordering.close()
         await eventually(lambda: handler.closed_connections)
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_multi_record_reply_is_sent_or_refused_as_a_whole(tmp_path: Path) -> None:
     most = Limits(out_bytes=400 * RECORD)
 
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         def many(connection: Connection, text: bytes) -> None:
             sent = connection.send(b"".join(encode(b"%d" % i) for i in range(int(text))))
             assert sent == (int(text) <= 400)
@@ -587,13 +587,13 @@ def test_multi_record_reply_is_sent_or_refused_as_a_whole(tmp_path: Path) -> Non
         assert handler.closed_connections[0].cause is StreamEnd.OVERFLOW
         assert handler.closed_connections[0].undelivered == 401
 
-    run(tmp_path, scene, limits=most)
+    run(tmp_path, scenario, limits=most)
 
 
 def test_queued_replies_resume_at_the_right_byte(tmp_path: Path) -> None:
     sizes = (30, 1, 13, 2, 40, 1, 1, 25)
 
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         whole = [b"".join(encode(b"%d %d" % (n, i)) for i in range(size)) for n, size in enumerate(sizes)]
 
         def many(connection: Connection, _text: bytes) -> None:
@@ -609,11 +609,11 @@ def test_queued_replies_resume_at_the_right_byte(tmp_path: Path) -> None:
                 answers += await read(sock, min(1000, sum(map(len, whole)) - len(answers)))
             assert answers == b"".join(whole)
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)
 
 
 def test_only_the_unsent_part_of_a_reply_counts_as_lost(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         def much(connection: Connection, text: bytes) -> None:
             connection._stream._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4608)
             assert connection.send(encode(text) * 60)
@@ -628,11 +628,11 @@ def test_only_the_unsent_part_of_a_reply_counts_as_lost(tmp_path: Path) -> None:
         assert got > 0
         assert got + handler.closed_connections[0].undelivered == 120
 
-    run(tmp_path, scene, limits=Limits(out_bytes=60 * RECORD))
+    run(tmp_path, scenario, limits=Limits(out_bytes=60 * RECORD))
 
 
 def test_sending_a_partial_record_is_refused(tmp_path: Path) -> None:
-    async def scene(_server: RecordServer, handler: Echo, name: str) -> None:
+    async def scenario(_server: RecordServer, handler: Echo, name: str) -> None:
         def wrong(connection: Connection, text: bytes) -> None:
             for wrong_size in (b"", text, bytes(RECORD + 1)):
                 with pytest.raises(ValueError, match=f"256 bytes, not {len(wrong_size)}"):
@@ -643,4 +643,4 @@ def test_sending_a_partial_record_is_refused(tmp_path: Path) -> None:
         with client(name) as sock:
             assert await ask(sock, b"x") == b"x"
 
-    run(tmp_path, scene)
+    run(tmp_path, scenario)

@@ -23,7 +23,7 @@ async def within(answer: "asyncio.Future[R]") -> R:
 
 
 def test_calls_are_made_and_answered_in_their_order_by_one_thread() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         worker, made, told = Worker("w"), list[int](), list[int]()
         threads: set[int] = set()
 
@@ -41,11 +41,11 @@ def test_calls_are_made_and_answered_in_their_order_by_one_thread() -> None:
         assert len(threads) == 1
         worker.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_exception_affects_only_its_own_call() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         worker = Worker("w")
         bad, good = worker.do(lambda: 1 // 0), worker.do(lambda: 7)
         with pytest.raises(ZeroDivisionError):
@@ -53,11 +53,11 @@ def test_exception_affects_only_its_own_call() -> None:
         assert await within(good) == 7
         worker.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_running_call_is_named_and_queued_calls_can_be_discarded() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         worker, hold, begun = Worker("w"), threading.Event(), threading.Event()
 
         def stuck() -> None:
@@ -80,11 +80,11 @@ def test_running_call_is_named_and_queued_calls_can_be_discarded() -> None:
         worker.close()
         assert not worker.do(lambda: 3).done()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_failure_to_start_a_thread_becomes_the_calls_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         def refuse(_: threading.Thread) -> None:
             raise RuntimeError("can't start new thread")
 
@@ -93,7 +93,7 @@ def test_failure_to_start_a_thread_becomes_the_calls_error(monkeypatch: pytest.M
             await within(Worker("w").do(lambda: 1))
         assert caught.value.errno == EAGAIN
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_hung_call_does_not_keep_the_process_from_exiting() -> None:

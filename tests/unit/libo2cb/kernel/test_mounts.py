@@ -224,12 +224,12 @@ def test_lazily_unmounted_device_is_still_busy(loop_device: tuple[str, str], tmp
 
 
 def test_a_table_may_be_closed_after_its_loop(tmp_path: Path) -> None:
-    async def story(port: MountTable) -> None:
+    async def scenario(port: MountTable) -> None:
         port.watch(asyncio.get_running_loop(), lambda: None)
 
     ports: list[MountTable] = [SandboxMounts(tmp_path / "mounts"), KernelMounts()]
     for port in ports:
-        asyncio.run(story(port))
+        asyncio.run(scenario(port))
         watching = psutil.Process().num_fds()
         port.close()
         assert psutil.Process().num_fds() < watching

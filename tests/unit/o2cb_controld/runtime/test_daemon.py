@@ -27,7 +27,7 @@ FS = "F" * 32
 
 
 def test_lock_pins_the_node_until_its_descriptor_is_closed(tmp_path: Path) -> None:
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         got = await peer.locked(1)
         assert got.descriptor is not None
         assert lab.locks.exclusive(2) is None
@@ -42,22 +42,22 @@ def test_lock_pins_the_node_until_its_descriptor_is_closed(tmp_path: Path) -> No
         await peer.say(ordering.Unlocked(2))
         await eventually(lambda: lab.names() == ["n1"])
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 @pytest.mark.parametrize("program", ["/bin/true", "/bin/true --off", "/nowhere/fence"])
 def test_unusable_fence_command_is_reported_before_it_is_needed(tmp_path: Path, program: str) -> None:
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         for _ in range(2):
             told = [note for note in (await peer.report()).notes if "fencing.command" in note]
             assert len(told) == (program != "/bin/true")
             lab.engine.sink(Configured(NODES))
 
-    assert play(tmp_path, scene, fencing=program) == 0
+    assert play(tmp_path, scenario, fencing=program) == 0
 
 
 def test_link_without_a_lock_pins_the_node_and_is_polled(tmp_path: Path) -> None:
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         lab.kernel.create_region("prod", FS)
         lab.kernel.link("prod", FS, "n2")
         lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
@@ -71,7 +71,7 @@ def test_link_without_a_lock_pins_the_node_and_is_polled(tmp_path: Path) -> None
         lab.kernel.remove_region("prod", FS)
         await eventually(lambda: lab.names() == ["n1"])
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 @contextlib.contextmanager
@@ -88,7 +88,7 @@ def hung(lab: Lab) -> Iterator[None]:
 def test_hung_kernel_call_blocks_only_other_kernel_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("o2cb_controld.runtime.queries.HUNG_CALL_SECONDS", 0.0)
 
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         peer.drop(await peer.locked(1))
         with hung(lab):
             lab.engine.sink(Members(Ring(8, 1), True, (1,), (), (2,)))
@@ -107,13 +107,13 @@ def test_hung_kernel_call_blocks_only_other_kernel_changes(tmp_path: Path, monke
         assert [n.identity for n in lab.kernel.nodes("prod")][1] == N2
         heard[1].descriptor.close()
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 def test_lock_is_taken_inline_but_never_ahead_of_queued_kernel_calls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         takers: list[threading.Thread] = []
         take = lab.locks.exclusive
 
@@ -138,7 +138,7 @@ def test_lock_is_taken_inline_but_never_ahead_of_queued_kernel_calls(
             pass
         peer.drop(heard[1])
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
@@ -147,7 +147,7 @@ def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
     monkeypatch.setattr("o2cb_controld.runtime.daemon.LAST_CALL_SECONDS", 0.05)
     lab = Lab(tmp_path, frozenset({os.geteuid()}))
 
-    async def scene() -> None:
+    async def scenario() -> None:
         running = asyncio.create_task(lab.daemon.run())
         await eventually(lambda: lab.names() == ["n1", "n2"])
         peer = Peer(lab.path)
@@ -162,24 +162,24 @@ def test_replaced_daemon_does_not_wait_for_a_hung_call_and_keeps_its_lock(
         lab.daemon._ports.kernel.close()
         peer.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
     lab.logger.close()
     os.close(lab.null)
 
 
 @pytest.mark.parametrize("record", [b"LOCK", b"LOCK 1 2 x", b"HELLO", b"\xff" * 30, b"", b"LOCKED 1", b"STATUS 0 OK"])
 def test_invalid_request_is_answered_with_einval(tmp_path: Path, record: bytes) -> None:
-    async def scene(_: Lab, peer: Peer) -> None:
+    async def scenario(_: Lab, peer: Peer) -> None:
         await asyncio.get_running_loop().sock_sendall(peer.sock, encode(record))
         message, _got = await peer.hear()
         assert isinstance(message, client.Status)
         assert message.code == 22
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 def test_untrusted_user_can_only_read_the_report(tmp_path: Path) -> None:
-    async def scene(_: Lab, peer: Peer) -> None:
+    async def scenario(_: Lab, peer: Peer) -> None:
         for word in (ordering.Lock(1, N2), ordering.Unlocked(2), ordering.Cancel(1), client.Replace()):
             await peer.say(word)
             message, got = await peer.hear()
@@ -190,11 +190,11 @@ def test_untrusted_user_can_only_read_the_report(tmp_path: Path) -> None:
         await peer.say(client.Dump())
         assert (await peer.hear())[0].code == errno.EPERM
 
-    assert play(tmp_path, scene, trusted=False) == -1
+    assert play(tmp_path, scenario, trusted=False) == -1
 
 
 def test_report_flood_is_refused_and_delays_no_other_client(tmp_path: Path) -> None:
-    async def scene(lab: Lab, peer: Peer) -> None:
+    async def scenario(lab: Lab, peer: Peer) -> None:
         table = lab.home / "mounts" / "mounts"
         table.parent.mkdir(exist_ok=True)
         os.mkfifo(table)  # the first read blocks until it is written, while the other requests arrive
@@ -212,15 +212,15 @@ def test_report_flood_is_refused_and_delays_no_other_client(tmp_path: Path) -> N
         for each in (greedy, crowd):
             each.close()
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
 
 
 def test_replace_leaves_nodes_and_links_in_the_kernel(tmp_path: Path) -> None:
-    async def scene(lab: Lab, _: Peer) -> None:
+    async def scenario(lab: Lab, _: Peer) -> None:
         lab.kernel.create_region("prod", FS)
         lab.kernel.link("prod", FS, "n2")
 
-    assert play(tmp_path, scene) == 0
+    assert play(tmp_path, scenario) == 0
     kernel = TreeKernel(SandboxFs(tmp_path))
     assert [n.name for n in kernel.nodes("prod")] == ["n1", "n2"]
     assert kernel.linked("prod", "n2") == [FS]

@@ -105,7 +105,7 @@ class Channel:
 
 
 def test_timeout_mismatch_is_dropped_when_the_peer_leaves():
-    async def scene():
+    async def scenario():
         channel, entries, peer = Channel(), [], ChannelMember(2, 4711)
         watch = HeartbeatWatch(lambda: Sample((), DEFAULTS), {"dead_threshold": 9}, channel)
         await watch.start(lambda: State("classic", 7777), entries.append)
@@ -125,4 +125,4 @@ def test_timeout_mismatch_is_dropped_when_the_peer_leaves():
         assert "is 9 in controld.toml, but 31 in the kernel" in dict(entries[0].fields)["cause"]
         await watch.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())

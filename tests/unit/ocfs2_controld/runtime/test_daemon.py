@@ -193,14 +193,14 @@ def test_mount_that_goes_during_startup_is_reported_as_gone(tmp_path: Path, volu
     table, uuid = SandboxMounts(tmp_path / "mounts"), read_superblock(volume).uuid
     table.enter(str(volume), "/mnt/a", uuid)
 
-    async def scene() -> None:
+    async def scenario() -> None:
         mounted = MountMonitor(SandboxVolumes(table), partial(in_thread, name="mounts"), lambda _: None)
         assert await mounted.read() == told.MountsRead(FrozenMap({uuid: ("/mnt/a",)}))
         table.leave("/mnt/a")  # before the watch starts, and before the controller has the first table
         assert await mounted.changes_before([]) == [told.MountsRead(EMPTY)]
         assert await mounted.changes_before([]) == []
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 class Table:
@@ -290,7 +290,7 @@ def test_unresponsive_device_delays_no_other(volume: Path, tmp_path: Path, monke
     volumes = KernelVolumes(Table(Mount(identify(str(fifo)), "/dead", "ocfs2", str(fifo)), other))
     uuid = read_superblock(volume).uuid
 
-    async def scene() -> None:
+    async def scenario() -> None:
         changed = asyncio.Event()
         volumes.watch(asyncio.get_running_loop(), changed.set)
         assert await in_thread(volumes.mounts) == FrozenMap({uuid: ("/a",)})
@@ -300,7 +300,7 @@ def test_unresponsive_device_delays_no_other(volume: Path, tmp_path: Path, monke
         assert await in_thread(volumes.mounts) == FrozenMap({uuid: ("/dead", "/a")})
         volumes.close()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("answer", list(Busy))
@@ -350,7 +350,7 @@ def test_block_devices_exclude_those_with_holders(tmp_path: Path) -> None:
 
 
 def test_process_exit_is_reported_once_even_if_it_came_before_the_watch() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         ended: asyncio.Queue[ProcessEnded] = asyncio.Queue()
         watch = ProcessWatch(ended.put_nowait)
         child = await asyncio.create_subprocess_exec("sleep", "1000")
@@ -371,14 +371,14 @@ def test_process_exit_is_reported_once_even_if_it_came_before_the_watch() -> Non
         watch.close()
         assert ended.empty()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 # Locks.
 
 
 def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         heard: asyncio.Queue[told.Event] = asyncio.Queue()
         notes: list[object] = []
         granter = Granter(tmp_path)
@@ -432,7 +432,7 @@ def test_a_lock_is_kept_closed_or_dropped_with_its_descriptor(tmp_path: Path) ->
         granter.server.close()
         await asyncio.sleep(0)
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 # Clients.
@@ -489,12 +489,12 @@ async def answers(sock: socket.socket, count: int) -> list[client.ClientMessage]
     return found
 
 
-def at_desk(path: Path, scene: Callable[[Desk], Awaitable[None]], trusted: frozenset[int] = US) -> None:
+def at_desk(path: Path, scenario: Callable[[Desk], Awaitable[None]], trusted: frozenset[int] = US) -> None:
     async def whole() -> None:
         desk = Desk(path / "clients", trusted)
         desk.clients.server.listen()
         try:
-            await scene(desk)
+            await scenario(desk)
         finally:
             await desk.clients.finish()
 
@@ -506,7 +506,7 @@ def mount(device: Path) -> client.Mount:
 
 
 def test_mount_is_passed_on_with_its_device_and_later_requests_stay_in_order(tmp_path: Path, volume: Path) -> None:
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         sock, number = await desk.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
         await send(sock, mount(volume), unmount, mount(tmp_path / "none"), client.ListClusters())
@@ -521,13 +521,13 @@ def test_mount_is_passed_on_with_its_device_and_later_requests_stay_in_order(tmp
         sock.close()
         assert await desk.following() == told.ClientClosed(number)
 
-    at_desk(tmp_path, scene)
+    at_desk(tmp_path, scenario)
 
 
 def test_mounts_carry_the_kernels_refusal_while_it_cannot_serve_them(tmp_path: Path, volume: Path) -> None:
     refusals: list[tuple[int, str] | None] = [(errno.EPERM, "this kernel takes no links"), None]
 
-    async def scene() -> None:
+    async def scenario() -> None:
         desk = Desk(tmp_path / "clients", refusal=lambda: refusals.pop(0))
         desk.clients.server.listen()
         sock, number = await desk.connect()
@@ -541,7 +541,7 @@ def test_mounts_carry_the_kernels_refusal_while_it_cannot_serve_them(tmp_path: P
             sock.close()
             await desk.clients.finish()
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_unresponsive_device_blocks_only_its_own_client(
@@ -556,7 +556,7 @@ def test_unresponsive_device_blocks_only_its_own_client(
 
     monkeypatch.setattr(clients_module, "resolve_device", slow)
 
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         slow_sock, slow_number = await desk.connect()
         dead_sock, dead_number = await desk.connect()
         await send(slow_sock, mount(Path("/dev/dead")), client.ListClusters())
@@ -577,7 +577,7 @@ def test_unresponsive_device_blocks_only_its_own_client(
         for each in (sock, slow_sock):
             each.close()
 
-    at_desk(tmp_path, scene)
+    at_desk(tmp_path, scenario)
 
 
 def test_untrusted_client_causes_no_device_lookup(
@@ -585,7 +585,7 @@ def test_untrusted_client_causes_no_device_lookup(
 ) -> None:
     monkeypatch.setattr(clients_module, "resolve_device", lambda _path: pytest.fail("looked"))
 
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         sock.connect(desk.name)
         opened = await desk.following()
@@ -598,11 +598,11 @@ def test_untrusted_client_causes_no_device_lookup(
         assert await desk.following() == told.ClientRequest(opened.connection, mount(volume))
         sock.close()
 
-    at_desk(tmp_path, scene, trusted=frozenset({os.geteuid() + 1}))
+    at_desk(tmp_path, scenario, trusted=frozenset({os.geteuid() + 1}))
 
 
 def test_reports_are_answered_at_once_but_after_earlier_replies(tmp_path: Path) -> None:
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         sock, number = await desk.connect()
         await send(sock, client.Report())
         found = await answers(sock, 3)
@@ -619,11 +619,11 @@ def test_reports_are_answered_at_once_but_after_earlier_replies(tmp_path: Path) 
         assert [found[2], found[5]] == [client.Item("the answer to REPORT"), client.Item("the answer to LISTCLUSTERS")]
         sock.close()
 
-    at_desk(tmp_path, scene)
+    at_desk(tmp_path, scenario)
 
 
 def test_lists_are_answered_while_the_controller_waits_for_the_kernel(tmp_path: Path) -> None:
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         busy, number = await desk.connect()
         sock, _ = await desk.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
@@ -637,11 +637,11 @@ def test_lists_are_answered_while_the_controller_waits_for_the_kernel(tmp_path: 
         for each in (busy, sock):
             each.close()
 
-    at_desk(tmp_path, scene)
+    at_desk(tmp_path, scenario)
 
 
 def test_client_flooding_a_busy_controller_is_refused_and_closed(tmp_path: Path) -> None:
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         sock, number = await desk.connect()
         other, other_number = await desk.connect()
         unmount = client.Unmount("ocfs2", F, "ocfs2")
@@ -658,11 +658,11 @@ def test_client_flooding_a_busy_controller_is_refused_and_closed(tmp_path: Path)
         for each in (sock, other):
             each.close()
 
-    at_desk(tmp_path, scene)
+    at_desk(tmp_path, scenario)
 
 
 def test_garbage_is_reported_as_a_bad_request(tmp_path: Path) -> None:
-    async def scene(desk: Desk) -> None:
+    async def scenario(desk: Desk) -> None:
         sock, number = await desk.connect()
         await asyncio.get_running_loop().sock_sendall(sock, b"\xff\xfe nonsense".ljust(RECORD, b"\0"))
         garbled = await desk.following()
@@ -670,7 +670,7 @@ def test_garbage_is_reported_as_a_bad_request(tmp_path: Path) -> None:
         assert (garbled.connection, garbled.code) == (number, errno.EINVAL)
         sock.close()
 
-    at_desk(tmp_path, scene)
+    at_desk(tmp_path, scenario)
 
 
 def test_last_replies_are_delivered_before_the_close(tmp_path: Path) -> None:
@@ -693,16 +693,16 @@ def test_last_replies_are_delivered_before_the_close(tmp_path: Path) -> None:
 
 
 def test_a_thread_gives_its_result_or_its_error() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         assert await in_thread(lambda: 7) == 7
         with pytest.raises(ZeroDivisionError):
             await in_thread(lambda: 1 // 0)
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_threads_are_reused_and_few_stay_idle() -> None:
-    async def scene() -> None:
+    async def scenario() -> None:
         used = [await in_thread(threading.get_native_id) for _ in range(100)]
         assert len(set(used)) < 50
         go, before = threading.Event(), threading.active_count()
@@ -715,7 +715,7 @@ def test_threads_are_reused_and_few_stay_idle() -> None:
             while threading.active_count() > before + MAX_IDLE:  # noqa: ASYNC110 (a thread's end cannot be awaited)
                 await asyncio.sleep(0.01)
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
 def test_hung_call_does_not_prevent_exit() -> None:

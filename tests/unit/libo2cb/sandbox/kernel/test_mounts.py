@@ -136,7 +136,7 @@ async def turns() -> None:
 
 
 def test_watchers_are_notified_of_changes_only(table: SandboxMounts, image: str) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         woken = asyncio.Event()
         calls = 0
 
@@ -171,11 +171,11 @@ def test_watchers_are_notified_of_changes_only(table: SandboxMounts, image: str)
         assert calls == 4
         table.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_has_changed_is_true_before_the_watcher_is_called(table: SandboxMounts, image: str) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         assert table.has_changed(), "an unwatched table may always have changed"
         table.watch(asyncio.get_running_loop(), lambda: None)
         other = SandboxMounts(table.directory)
@@ -190,11 +190,11 @@ def test_has_changed_is_true_before_the_watcher_is_called(table: SandboxMounts, 
         assert table.has_changed()
         table.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_removal_of_the_directory_wakes_once_and_does_not_spin(table: SandboxMounts) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         woken = asyncio.Event()
         calls = 0
 
@@ -210,7 +210,7 @@ def test_removal_of_the_directory_wakes_once_and_does_not_spin(table: SandboxMou
         assert calls == 1
         table.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(

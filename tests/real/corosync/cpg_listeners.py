@@ -1,4 +1,4 @@
-"""Starts ear.py on the machines of a cluster, and reads its output."""
+"""Starts cpg_member.py on the machines of a cluster, and reads its output."""
 
 import json
 import os
@@ -17,7 +17,7 @@ Said = dict[str, Any]
 NODEDOWN: Final = 3
 
 
-class Hearing:
+class CpgListener:
     """One listener, and its output so far.
 
     Attributes:
@@ -33,7 +33,7 @@ class Hearing:
     @contextmanager
     def on(cls, cluster: Cluster, number: int, group: str, *options: str) -> Iterator[Self]:
         """A listener on a machine that has joined a group. It is killed when the context is left."""
-        command = (*cluster.prefix(number), sys.executable, "-m", "tests.real.corosync.ear", group, *options)
+        command = (*cluster.prefix(number), sys.executable, "-m", "tests.real.corosync.cpg_member", group, *options)
         with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=environment()) as process:
             try:
                 ear = cls(process)

@@ -8,7 +8,7 @@ E = TypeVar("E")
 PATIENCE = 30.0
 
 
-class Ear(Generic[E]):
+class EventRecorder(Generic[E]):
     """A sink that records its events."""
 
     def __init__(self) -> None:

@@ -1,6 +1,6 @@
 """A bare CPG member that reports corosync's own events and their times, without any daemon.
 
-    python -m tests.real.corosync.ear GROUP [--talk] [--rounds N SIZE]
+    python -m tests.real.corosync.cpg_member GROUP [--talk] [--rounds N SIZE]
 
 Run on a machine of a cluster; writes one JSON object a line, times are CLOCK_MONOTONIC in ns:
 
@@ -35,7 +35,7 @@ _TALK_SIZE: Final = 1000
 """Bytes of a message of --talk: corosync puts many small ones into one packet."""
 
 
-class Ear:
+class CpgMember:
     """One member.
 
     Args:
@@ -115,12 +115,12 @@ def tell(**fields: object) -> None:
 
 def main() -> int:
     """The command."""
-    parser = argparse.ArgumentParser(prog="python -m tests.real.corosync.ear")
+    parser = argparse.ArgumentParser(prog="python -m tests.real.corosync.cpg_member")
     parser.add_argument("group")
     parser.add_argument("--talk", action="store_true", help="say messages without a pause")
     parser.add_argument("--rounds", type=int, nargs=2, metavar=("N", "SIZE"), help="measure so many, and end")
     options = parser.parse_args()
-    ear = Ear(options.group)
+    ear = CpgMember(options.group)
     while not ear.members:
         ear.listen(None)
     if options.rounds:
