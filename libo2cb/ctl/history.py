@@ -1,6 +1,7 @@
 """List past failures and recoveries, and where the time went.
 
-Reads this node's journal, or the given logs. Logs of several nodes are merged.
+Reads this node's journal (in a sandbox, its log files), or the given logs. Logs
+of several nodes are merged.
 The phases of a recovery are: detection (until corosync or the daemon gives up
 on the node), stop (of the lockspaces), fence, node removal (from the kernel),
 lock recovery and journal replay. "-" marks a phase that the logs do not show.
@@ -17,6 +18,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final
 
+from libo2cb.config import ConfigError
 from libo2cb.ctl.parser import add_json, nonempty, positive
 from libo2cb.history import logs, svg, text
 from libo2cb.history.incidents import EVENTS, incidents
@@ -50,9 +52,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     """Print the incidents."""
     since: float | None = options.since
+    paths = list(map(Path, options.logs)) or _sandbox_logs(options.config)
     try:
         # An incident that ends after --since may have begun well before it.
-        entries = logs.read(list(map(Path, options.logs)), EVENTS, None if since is None else since - DAY)
+        entries = logs.read(paths, EVENTS, None if since is None else since - DAY)
     except logs.LogError as error:
         raise common.Failure(str(error)) from error
     found = [incident for incident in incidents(entries) if since is None or incident.end >= since]
@@ -66,6 +69,15 @@ def run(options: argparse.Namespace) -> int:
         period = f" since {text.local_time(begin)}" if begin else ""
         common.print_result("\n".join(text.lines(found)) or f"No failures in the logs{period}.")
     return 0
+
+
+def _sandbox_logs(option: str | None) -> list[Path]:
+    """A sandbox's node logs to files of its own. Without a usable configuration, the journal is read."""
+    try:
+        home = common.sandbox_home(common.configuration(option))
+    except ConfigError:
+        return []
+    return [home / "log"] if home else []
 
 
 def _draw(path: Path, picture: str) -> None:

@@ -1,7 +1,7 @@
 """Merges the outages of several nodes into incidents, and splits each node's time into phases. Pure."""
 
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
@@ -11,6 +11,7 @@ from libo2cb.history.logs import Entry
 from libo2cb.history.outages import Outage
 from libo2cb.status.human import counted
 from libo2cb.status.lockspaces import is_volume
+from protocol.frozen import EMPTY
 
 MIN_STALL: Final = 5.0
 """Seconds from which a stop without a failure, as for a mount on another node, is an incident too."""
@@ -57,6 +58,7 @@ class Lane:
         ended: False if its log does not show the end of the last phase.
         failed: when it failed, if it did.
         fenced: when it was fenced, if it was.
+        requested: an operator asked for its fence, so it may have been healthy until then.
     """
 
     node: str
@@ -64,6 +66,7 @@ class Lane:
     ended: bool = True
     failed: float | None = None
     fenced: float | None = None
+    requested: bool = False
 
 
 @dataclass(frozen=True)
@@ -78,6 +81,7 @@ class Incident:
         lockspaces: those that were affected.
         lanes: by node name.
         notes: further facts, one sentence each.
+        labels: of the volumes, by lockspace, as far as the logs have them.
     """
 
     summary: str
@@ -87,6 +91,17 @@ class Incident:
     lockspaces: tuple[str, ...]
     lanes: tuple[Lane, ...]
     notes: tuple[str, ...] = ()
+    labels: Mapping[str, str] = EMPTY
+
+    @property
+    def volumes(self) -> list[str]:
+        """The names of the lockspaces, as status has them."""
+        labels = [self.labels.get(fs, "") for fs in self.lockspaces]
+        uses = Counter(labels)
+        return [
+            label if label and uses[label] == 1 else "/".join(filter(None, (label, short_name(fs))))
+            for fs, label in zip(self.lockspaces, labels, strict=True)
+        ]
 
 
 def incidents(entries: Sequence[Entry]) -> list[Incident]:
@@ -95,7 +110,9 @@ def incidents(entries: Sequence[Entry]) -> list[Incident]:
     for entry in entries:
         by_node[entry.node].append(entry)
     seen = [outage for node, own in by_node.items() for outage in outages.outages(node, own) if _matters(outage)]
-    return sorted([*map(_incident, _overlapping(seen)), *_kernel_problems(entries)], key=lambda found: found.start)
+    labels = {entry.get("fs"): entry.get("label") for entry in entries if entry.get("label")}
+    found = sorted([*map(_incident, _overlapping(seen)), *_kernel_problems(entries)], key=lambda each: each.start)
+    return [replace(each, labels=labels) for each in found]
 
 
 def short_name(lockspace: str) -> str:
@@ -152,7 +169,8 @@ def _incident(seen: list[Outage]) -> Incident:
         lanes[outage.node] = Lane(outage.node, (*earlier, *_phases(outage)), outage.ended)
     start = min(phase.start for lane in lanes.values() for phase in lane.phases)
     for name in lost:
-        lanes[name] = _of_failed_node(lanes[name], start, fenced.get(name))
+        requested = any(name in outage.requested for outage in seen)
+        lanes[name] = replace(_of_failed_node(lanes[name], start, fenced.get(name)), requested=requested)
     end = max(phase.end for lane in lanes.values() for phase in lane.phases)
     ended = all(lane.ended for lane in lanes.values())
     return Incident(

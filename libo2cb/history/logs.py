@@ -2,11 +2,12 @@
 
 Three programs contribute. ocfs2_controld logs the recovery, in its JSON or its human format. corosync logs when it
 lost the token, which dates the failure. The kernel logs when the DLM's lock recovery is done. A line may come bare,
-behind a syslog prefix, or as a record of `journalctl -o json`.
+behind a prefix, or as a record of `journalctl -o json`.
 """
 
 import gzip
 import json
+import os
 import re
 import subprocess
 import sys
@@ -31,7 +32,10 @@ MAX_LINE_BYTES: Final = 1 << 20
 
 _RELEVANT: Final = re.compile(rb"ocfs2_controld|token timed out|dlm_recover")
 _TIME: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)"
-_SYSLOG: Final = re.compile(rf"(?:(?P<time>{_TIME})|\w{{3}} [ \d]\d [\d:.]+) (?P<host>\S+) [^\s:]+: (?P<message>.*)")
+_SYSLOG: Final = re.compile(rf"(?P<time>{_TIME}|\d{{10}}\.\d+) (?P<host>\S+) [^\s:]+: (?P<message>.*)")
+_OWN: Final = re.compile(rf'\{{"|{_TIME} \w+ +\S+ {DAEMON} ')
+"""Where a message of ours begins, in the JSON or the human format."""
+_COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 _HUMAN: Final = re.compile(rf"(?P<time>{_TIME}) \w+ +(?P<node>\S+) {DAEMON} (?P<event>\w+)(?P<fields>.*)")
 _QUOTED: Final = r'"(?:[^"\\]|\\.)*+"'
 _FIELD: Final = re.compile(rf' (\w+)=({_QUOTED}|\[(?:{_QUOTED}|[^"\]])*+\]|\S*)')
@@ -89,7 +93,8 @@ def read(paths: Sequence[Path], events: frozenset[str], since: float | None = No
             if entry.event in events:
                 found.append((host or index, entry))
     if not nodes:
-        where = ", ".join(map(str, paths)) or "the journal; run this as root, or name the log files"
+        advice = "run this as root, or name the log files" if os.geteuid() else "name the log files"
+        where = ", ".join(map(str, paths)) or f"the journal; {advice}"
         raise LogError(f"found no log lines of {DAEMON} in {where}")
     # If the daemon logs to a file of its own, only the host's name connects a syslog with it.
     by_host = {_short(node): node for node in nodes.values()}
@@ -117,15 +122,23 @@ def _short(host: str) -> str:
 
 
 def _unwrap(line: str) -> tuple[str, float | None, str]:
-    """Host, time and message of a line. The traditional syslog prefix has no year and no zone, and so gives no time."""
-    if line.startswith("{") and '"__REALTIME_TIMESTAMP"' in line:
-        record = json.loads(line)
+    """Host, time and message of a line.
+
+    Other prefixes than these have no year or no zone, or spell the month in the machine's language. They give no time,
+    and so are of use only before our own messages, which carry theirs.
+    """
+    if '"__REALTIME_TIMESTAMP"' in line and "{" in line:
+        record = json.loads(line[line.index("{") :])
         message = record["MESSAGE"]
         text = bytes(message).decode("utf-8", "replace") if isinstance(message, list) else str(message)
         return str(record.get("_HOSTNAME", "")), int(record["__REALTIME_TIMESTAMP"]) / 1e6, text
+    line = _COLOUR.sub("", line)
     if prefixed := _SYSLOG.match(line):
-        return prefixed["host"], _timestamp(prefixed["time"]) if prefixed["time"] else None, prefixed["message"]
-    return "", None, line
+        time = prefixed["time"]
+        return prefixed["host"], _timestamp(time) if "T" in time else float(time), prefixed["message"]
+    start = own.start() if (own := _OWN.search(line)) else 0
+    host, program = ["", "", *line[:start].split()][-2:]
+    return host if program.endswith(":") and ":" not in host else "", None, line[start:]
 
 
 def _entry(time: float | None, message: str) -> Entry | None:

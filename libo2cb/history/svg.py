@@ -25,10 +25,11 @@ MIN_BAR: Final = 2
 """Pixels, so that a phase of a millisecond stays visible."""
 
 _INK, _MUTED, _GRID, _OFF, _FAILED = "#1f2328", "#59636e", "#d8dee4", "#f0f2f4", "#fbe3e0"
+_RUNNING, _CROSS = "#d5ecd9", "#b3261e"
 _COLOURS: Final = {
-    Step.DETECTION: ("#f0c35a", _INK),
+    Step.DETECTION: ("#f5e3a8", _INK),
     Step.STOP: ("#1f2328", "white"),
-    Step.FENCE: ("#c4500a", "white"),
+    Step.FENCE: ("#f0b429", _INK),
     Step.REMOVAL: ("#cc79a7", _INK),
     Step.LOCK_RECOVERY: ("#0072b2", "white"),
     Step.JOURNAL_REPLAY: ("#00805d", "white"),
@@ -59,6 +60,8 @@ class _Timeline:
         self._parent = parent
         self._incident = incident
         self._seconds = max(incident.end - incident.start, 0.001)
+        self._marks: dict[str, str] = {}
+        """The fill of each kind of bar that is not a step, by its text in the legend."""
         longest = max(width(clean(lane.node)) for lane in incident.lanes)
         self._left = MARGIN + min(longest, MAX_NAME) * CHARACTER + 14
 
@@ -93,18 +96,33 @@ class _Timeline:
         name = _cut(lane.node, MAX_NAME * CHARACTER)
         _text(self._parent, name, self._left - 10, y + 17, text_anchor="end", font_weight="bold")
         if lane.failed is not None and not lane.phases:
-            self._bar(lane.failed, lane.fenced or self._incident.end, y, (_FAILED, _INK), "unreachable")
+            state, fill = ("not fenced yet", _RUNNING) if lane.requested else ("unreachable", _FAILED)
+            self._mark(lane.failed, lane.fenced or self._incident.end, y, fill, state)
         if lane.fenced is not None:
-            self._bar(lane.fenced, max(lane.fenced, self._incident.end), y, (_OFF, _MUTED), "fenced")
+            self._mark(lane.fenced, max(lane.fenced, self._incident.end), y, _OFF, "fenced")
         # The shortest last, so that its minimum width is not painted over.
         for phase in sorted(lane.phases, key=lambda phase: -phase.seconds):
             unfinished = not lane.ended and phase is lane.phases[-1]
             took = "(unfinished)" if unfinished else duration(phase.seconds)
-            self._bar(phase.start, phase.end, y, _COLOURS[phase.step], f"{phase.step} {took}", phase.step)
+            name = self._name(phase.step)
+            self._bar(phase.start, phase.end, y, _COLOURS[phase.step], f"{name} {took}", name)
         if lane.fenced is not None:
-            x, middle = self._x(lane.fenced), y + LANE_HEIGHT / 2
-            cross = f"M{x - 6:.1f} {middle - 6}l12 12m0 -12l-12 12"
-            _add(self._parent, "path", d=cross, stroke=_COLOURS[Step.FENCE][0], stroke_width=3)
+            self._cross(self._x(lane.fenced), y + LANE_HEIGHT / 2)
+
+    def _name(self, step: Step) -> str:
+        """A bar called "fence" would suggest that the surviving node is the one that is fenced."""
+        if step is not Step.FENCE:
+            return step
+        failed = [lane.node for lane in self._incident.lanes if lane.failed is not None]
+        whose = f" of {_cut(failed[0], MAX_NAME * CHARACTER)}" if len(failed) == 1 else ""
+        return f"waits for the fence{whose}"
+
+    def _mark(self, start: float, end: float, y: float, fill: str, label: str) -> None:
+        self._marks[label] = fill
+        self._bar(start, end, y, (fill, _INK), label)
+
+    def _cross(self, x: float, y: float) -> None:
+        _add(self._parent, "path", d=f"M{x - 5:.1f} {y - 5:g}l10 10m0 -10l-10 10", stroke=_CROSS, stroke_width=3)
 
     def _bar(self, start: float, end: float, y: float, colours: tuple[str, str], *labels: str) -> None:
         """A bar with the first of the labels that fits into it."""
@@ -116,17 +134,23 @@ class _Timeline:
             _text(self._parent, label, x + length / 2, y + 17, fill=colours[1], text_anchor="middle")
 
     def _legend(self, y: float) -> float:
-        """Each step with the longest time that a node spent in it. Returns the baseline of the last row."""
-        x = self._left
+        """Every mark, and each step with the longest time that a node spent in it. Returns the last baseline."""
+        lanes, entries = self._incident.lanes, dict[str, str | None]()
         for step in Step:
-            spent = [seconds for lane in self._incident.lanes if (seconds := seconds_in(lane, step)) is not None]
-            if not spent:
-                continue
-            label = f"{step} {duration(max(spent))}"
-            length = len(label) * CHARACTER * 0.9 + 36
+            if spent := [seconds for lane in lanes if (seconds := seconds_in(lane, step)) is not None]:
+                entries[f"{self._name(step)} {duration(max(spent))}"] = _COLOURS[step][0]
+        entries |= self._marks
+        if any(lane.fenced is not None for lane in lanes):
+            entries["the fence is confirmed"] = None
+        x = self._left
+        for label, fill in entries.items():
+            length = width(label) * CHARACTER * 0.9 + 36
             if x + length > WIDTH:
                 x, y = self._left, y + 20
-            _add(self._parent, "rect", x=x, y=y - 10, width=11, height=11, fill=_COLOURS[step][0])
+            if fill is None:
+                self._cross(x + 5, y - 4)
+            else:
+                _add(self._parent, "rect", x=x, y=y - 10, width=11, height=11, fill=fill, stroke=_GRID)
             _text(self._parent, label, x + 16, y)
             x += length
         return y

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
-from libo2cb.history.incidents import Incident, Lane, Step, short_name
+from libo2cb.history.incidents import Incident, Lane, Step
 from libo2cb.status.human import MINUTE, clean, columns, since
 from libo2cb.status.schema import utc_text
 
@@ -26,7 +26,7 @@ def extent(incident: Incident) -> str:
     """How long an incident lasted, and which lockspaces it affected."""
     took = duration(incident.end - incident.start)
     how_long = f"{took} in total" if incident.ended else "the logs do not show its end"
-    names = ", ".join(map(short_name, incident.lockspaces))
+    names = ", ".join(incident.volumes)
     return f"{how_long}; affected: {names}" if names else f"{how_long}; no lockspace was stopped"
 
 
@@ -71,6 +71,7 @@ def _incident_json(incident: Incident) -> dict[str, Any]:
         "seconds": round(incident.end - incident.start, 3),
         "ended": incident.ended,
         "lockspaces": incident.lockspaces,
+        "volumes": incident.volumes,
         "notes": incident.notes,
         "nodes": [_lane_json(lane) for lane in incident.lanes],
     }

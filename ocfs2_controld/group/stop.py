@@ -22,7 +22,7 @@ def stop_group(s: Step, fs: str, cause: str) -> None:
     if runs:
         local = s.local(fs)
         local.running, local.stopped_at, local.stop_cause = False, s.now, cause
-        s.do(log(Event.GROUP_STOPPED, fs=fs, cause=cause))
+        s.do(log(Event.GROUP_STOPPED, fs=fs, label=local.label or None, cause=cause))
 
 
 def stop_all(s: Step, cause: str) -> None:

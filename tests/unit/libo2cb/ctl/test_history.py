@@ -286,9 +286,11 @@ def test_bars_are_to_scale():
     entries = [logs.Entry(it.time, "n1", it.event, it.fields) for _, it in filter(None, map(logs.parse, lines))]
     picture = ET.fromstring(svg.draw(incidents(entries)))  # noqa: S314 (our own output)
     bars = {bar[0].text: bar for bar in picture.iter(f"{SVG}rect") if len(bar)}
-    detection, fence = (float(bars[title].get("width")) for title in ("detection 6.60 s", "fence 10.0 s"))
+    detection, fence = (
+        float(bars[title].get("width")) for title in ("detection 6.60 s", "waits for the fence of n3 10.0 s")
+    )
     assert detection / fence == pytest.approx(0.66, abs=0.001)
-    assert bars["unreachable"].get("y") != bars["fence 10.0 s"].get("y")
+    assert bars["unreachable"].get("y") != bars["waits for the fence of n3 10.0 s"].get("y")
 
 
 @pytest.mark.parametrize(
@@ -344,3 +346,46 @@ def test_time_grows_in_proportion_to_the_log():
         return time.process_time() - begun
 
     assert seconds(2000) < 40 * seconds(200)
+
+
+@pytest.mark.parametrize(
+    "prefix",
+    [
+        "Feb 03 15:26:12 n1 ocfs2_controld[700]: ",
+        "févr. 03 15:26:12 n1 ocfs2_controld[700]: ",
+        "2月 03 15:26:12.000123 n1 ocfs2_controld[700]: ",
+        "Tue 2026-02-03 15:26:12 CET n1 ocfs2_controld.service[700]: ",
+        "Feb 03 15:26:12 ocfs2_controld[700]: ",
+        "2026-02-03T15:26:12+01:00 ocfs2_controld[700]: ",
+        "1770128772.000123 n1 ocfs2_controld[700]: ",
+        "[   12.345678] n1 ocfs2_controld[700]: ",
+        "Feb 03 15:26:12 n1 ocfs2_controld[700]: \x1b[0;1;33m",
+        "<30>1 2026-02-03T15:26:12Z n1 ocfs2_controld 700 - - ",
+        "/var/log/syslog.1:Feb  3 15:26:12 n1 ocfs2_controld[700]: ",
+        "    MESSAGE=",
+    ],
+)
+@pytest.mark.parametrize("form", [lambda line: human(line).decode(), lambda line: f"{json.dumps(line)}\n"])
+def test_our_lines_are_read_behind_any_prefix(history, tmp_path, prefix, form):
+    records = [*loses_n3(0), *recovers(2)]
+    (tmp_path / "saved").write_text("".join(prefix + form(line) for line in records), "utf-8")
+    assert history(tmp_path / "saved") == history(records=records) != []
+
+
+def test_volumes_go_by_their_labels(history):
+    stops = [
+        record(0, "group_stopped", fs=c * 32, label=x) for c, x in zip("ABCD", ("db", "db", "web", ""), strict=True)
+    ]
+    [incident] = history(records=[*loses_n3(0), *stops])
+    assert incident["volumes"] == ["db/AAAAAAAA", "db/BBBBBBBB", "web", "DDDDDDDD", "vm"]
+
+
+@pytest.mark.parametrize(("asked", "state"), [([], "unreachable"), (["fence_requested"], "not fenced yet")])
+def test_the_legend_explains_every_mark(asked, state):
+    records = [record(0, "linked", number=3, name="n3"), *(record(0, it, life="3/a") for it in asked)]
+    entries = [logs.parse(human(it))[1] for it in (*records, *loses_n3(0), *recovers(2))]
+    [picture] = ET.fromstring(svg.draw(incidents(entries))).iter(f"{SVG}g")  # noqa: S314 (our own output)
+    bars = {bar[0].text: bar.get("fill") for bar in picture.iter(f"{SVG}rect") if len(bar)}
+    assert bars.keys() & {"unreachable", "not fenced yet"} == {state}
+    assert set(bars.values()) == {key.get("fill") for key in picture.iter(f"{SVG}rect") if not len(key)}
+    assert [it.tag.removeprefix(SVG) for it in picture[-2:]] == ["path", "text"]
