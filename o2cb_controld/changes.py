@@ -45,7 +45,7 @@ from o2cb_controld.actions import ListLinks, MakeNode, ReadKernel, RemoveNode, S
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import CallFailed, LinksListed, LockBusy, LockTaken, NodeMade, NodeRemoved, NodeResult
 from o2cb_controld.state import BLOCKED, IN_FLIGHT, SETTLED, Cause, Phase, Pin, State, Step
-from o2cb_controld.status.reasons import describe_cause, describe_change, why_queued
+from o2cb_controld.status.reasons import describe_cause, describe_change, queue_reason
 from o2cb_controld.topology import ORPHANS, Conflict, Make, Need, Nothing, Remove
 from protocol.ordering import Waiting
 
@@ -83,7 +83,7 @@ def defer(s: Step, number: int, *_: object) -> None:
     slot.phase, slot.cause = Phase.DEFERRED, None
     if not isinstance(need, Conflict) or not s.state.may_change:
         return
-    reason = _wait_message(s.state, number, why_queued(s.state, number, need))
+    reason = _wait_message(s.state, number, queue_reason(s.state, number, need).why)
     if reason != slot.last_reason:
         slot.last_reason = reason
         name = s.state.display_name(need.identity.name)

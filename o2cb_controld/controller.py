@@ -41,7 +41,7 @@ from o2cb_controld.events import (
 )
 from o2cb_controld.state import ExitRequest, LockState, ShutdownPhase, State, Step, Tree, WaitRecord
 from o2cb_controld.status.reasons import why_not_ready
-from o2cb_controld.status.waits import current_waits, with_remedy
+from o2cb_controld.status.waits import current_waits
 from o2cb_controld.topology import Nothing, invalid_nodes, wanted_nodes
 from protocol.frozen import FrozenMap, replace
 
@@ -268,17 +268,17 @@ def _forget_readdressed(s: Step) -> None:
 
 def _report_readiness(s: Step) -> None:
     """Report a change of readiness, or of the reason for not being ready (invariant 16)."""
-    state, reason = s.state, why_not_ready(s.state)
-    was, ready = state.ready, not reason
+    state, obstacle = s.state, why_not_ready(s.state)
+    was, ready, reason = state.ready, obstacle is None, obstacle.why if obstacle else ""
     if (ready, reason) == (was, state.unready):
         return
     state.ready, state.unready = ready, reason
-    if ready:
+    if obstacle is None:
         queued = len(state.slots)
         but = f", except for {queued} queued (see status)" if queued else ""
         s.do(Ready(), log(Event.READY, cause=f"the node entries match the membership{but}"))
     else:
-        cause = with_remedy(state, reason)
+        cause = obstacle.sentence()
         s.do(NotReady(reason), log(Event.NOT_READY, "info" if was else "debug", cause=cause))
 
 
@@ -288,7 +288,7 @@ def _log_long_waits(s: Step) -> None:
     # A removal becomes a change of address when its node returns. It has waited since it was first queued.
     began = {wait.node: wait.since for wait in s.state.waits.values() if wait.node}
     for subject, found in current_waits(s.state).items():
-        reason = found.why
+        reason = found.reason.why
         wait = s.state.waits.get(subject) or WaitRecord(began.get(found.node, s.now), reason, s.now, node=found.node)
         if wait.reason != reason:
             wait = replace(wait, reason=reason, changed=s.now)

@@ -17,7 +17,7 @@ from o2cb_controld.actions import DropConnection, Grant, SendMessage
 from o2cb_controld.drivers import DRIVERS
 from o2cb_controld.events import ForgetRequested, GrantSent, GrantUndeliverable, LockCancelled, LockRequested
 from o2cb_controld.state import LockState, Pin, Request, Requests, State, Step
-from o2cb_controld.status.reasons import BEING_CHANGED, describe_change, why_queued, why_suspended
+from o2cb_controld.status.reasons import BEING_CHANGED, describe_change, queue_reason, suspension
 from o2cb_controld.topology import why_invalid
 from protocol.frozen import frozen, replace
 from protocol.identity import NodeIdentity, endpoint
@@ -57,8 +57,8 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
     """Return the current verdict on a request for this identity."""
     if never := _impossible(state, asked):
         return never
-    if not state.may_change:
-        return Later(why_suspended(state))
+    if suspended := suspension(state):
+        return Later(suspended.why)
     number, difference = asked.number, state.difference()
     wanted = difference.wanted.get(number)
     if wanted is None:
@@ -78,7 +78,7 @@ def verdict(state: State, asked: NodeIdentity) -> Verdict:
         return Later(f"the request is for {asked}, but the nodelist here has {state.with_display_name(wanted)}")
     if not difference.exists(wanted):
         need = difference.need(number)
-        return Later(f"{describe_change(state, number, need)} waits: {why_queued(state, number, need)}")
+        return Later(f"{describe_change(state, number, need)} waits: {queue_reason(state, number, need).why}")
     if slot is not None and slot.in_flight:
         return Later(BEING_CHANGED)
     return Now()

@@ -244,9 +244,9 @@ def _send_messages(s: Step) -> None:
 
 def _report_readiness(s: Step) -> None:
     state = s.state
-    why = why_not_ready(state)
-    ready = not why
+    reason = why_not_ready(state, s.now)
+    ready = reason is None
     if ready != state.ready:
         state.ready = ready
         event = Logged.READY if ready else Logged.NOT_READY
-        s.do(Ready(ready), log(event, cause=why or "this node's mount groups are known"))
+        s.do(Ready(ready), log(event, cause=reason.why if reason else "this node's mount groups are known"))

@@ -31,6 +31,8 @@ class Kind(StrEnum):
     JOURNAL_ABORTED = "journal_aborted"
     FILESYSTEM_ERROR = "filesystem_error"
     WITHDRAWN = "withdrawn"
+    REPLAY_FAILED = "replay_failed"
+    REPLAY_STUCK = "replay_stuck"
 
 
 @frozen

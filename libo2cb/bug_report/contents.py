@@ -24,7 +24,7 @@ def own_commands(config: Path) -> dict[str, str]:
     """The output of ocfs2_ctl itself."""
     option = f"--config {shlex.quote(str(config))}"
     return {
-        "status.txt": _ctl(f"status {option}"),
+        "status.txt": _ctl(f"status --details {option}"),
         "status.json": _ctl(f"status --json {option}"),
         "check.txt": _ctl(f"check {option}"),
         "versions.txt": f"{_ctl('--version')}; {shlex.quote(sys.executable)} --version; uname -srvm",

@@ -12,9 +12,11 @@ from libo2cb.engine.kinds import remedies_for
 from libo2cb.engine.port import EngineDown, EngineUp, Members, MembershipEvent, ShutdownAsked
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.limits import bad_cluster_name, check_identity, node_limits
+from libo2cb.status.causes import causes
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
 from libo2cb.status.facts import Facts
-from libo2cb.status.findings_nodes import engine_findings, unreachable_findings
+from libo2cb.status.findings_nodes import NODE_UNREACHABLE
+from libo2cb.status.reason import MEMBERSHIP_DOWN, NO_QUORUM
 from libo2cb.status.redundancy import NodeState, node_state
 from libo2cb.status.verdict import Verdict, findings
 from protocol.identity import NodeIdentity
@@ -81,10 +83,18 @@ def check_quorum(config: Config, engine: EngineUp, members: Members, facts: Fact
         return passed("quorum", f"quorate with {here}")
     if members.quorate:
         absent = (node.number for node in engine.nodes if node.number not in members.members)
-        settled = facts and facts.ocfs2 and all(node_state(facts, n) is NodeState.OFFLINE for n in absent)
+        settled = facts is not None and all(_needs_nothing(facts, number) for number in absent)
         return (note if settled else failed)("quorum", f"quorate with {here}", BRING_UP)
     do = quorum_advice(engine.votes, members.members, (node.number for node in engine.nodes), config.kernel.driver)
     return (note if traits(config.kernel.driver).disk_heartbeat else failed)("quorum", f"no quorum with {here}", do)
+
+
+def _needs_nothing(facts: Facts, absent: int) -> bool:
+    """Whether nothing waits for an absent node, so that status is OK without it."""
+    if facts.ocfs2 is None:
+        return facts.classic
+    deferred = any(lost.number == absent and lost.deferred for lost in facts.ocfs2.unfenced)
+    return deferred or node_state(facts, absent) is NodeState.OFFLINE
 
 
 def check_quorum_device(engine: EngineUp, members: Members, with_vote: Collection[int] | None) -> CheckLine:
@@ -107,8 +117,8 @@ def check_daemons(facts: Facts, *, engine_told: bool) -> Iterator[CheckLine]:
         facts: the daemons' reports.
         engine_told: a line has reported that corosync is unavailable, or has no quorum.
     """
-    reported = {*unreachable_findings(facts), *(engine_findings(facts) if engine_told else ())}
-    found = [finding for finding in findings(facts) if finding not in reported]
+    reported = {NODE_UNREACHABLE, *((MEMBERSHIP_DOWN, NO_QUORUM) if engine_told else ())}
+    found = [finding for finding in causes(facts, findings(facts)) if finding.volumes or finding.code not in reported]
     for finding in found:
         lines = dict(reversed(finding.lines))
         what = f"{finding.head}: {lines['why']}" if "why" in lines else finding.head

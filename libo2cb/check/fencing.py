@@ -9,7 +9,6 @@ from libo2cb.config.reading import read_text
 from libo2cb.config.retyped import retyped_options
 from libo2cb.engine.advice import TWO, advice
 from libo2cb.engine.port import EngineUp
-from libo2cb.fence.devices.program import UNTESTED
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.methods import method_for
 from libo2cb.fence.scsi import topology
@@ -34,7 +33,7 @@ def check_typed_options(path: Path) -> Iterator[CheckLine]:
 def check_device_test(test: FenceTest) -> CheckLine:
     """A device's test."""
     if test.ok:
-        return (note if UNTESTED in test.text or "needs fence ack" in test.text else passed)("fencing", test.text)
+        return (note if test.caveat else passed)("fencing", test.text)
     return failed("fencing", f"{test.node}: {test.text}" if test.agent else test.text, test.do or "")
 
 

@@ -15,6 +15,7 @@ from libo2cb.engine.kinds import engine_kind
 from libo2cb.engine.port import ChannelEvent, ChannelMembers, ConfiguredNode, Delivered, EngineUp
 from libo2cb.kernel.syn_probe import SynProbe
 from libo2cb.status.check_line import CheckLine, failed, note, passed, skipped
+from libo2cb.status.schema import TreeNode
 from libo2cb.wording import os_error_text
 
 
@@ -63,8 +64,10 @@ class Inquiry:
         return event
 
 
-async def check_peers(config: Config, engine: EngineUp, members: Collection[int]) -> list[CheckLine]:
-    """Ask the daemons of all members, and probe the port of each."""
+async def check_peers(
+    config: Config, engine: EngineUp, members: Collection[int], entries: Collection[TreeNode] = ()
+) -> list[CheckLine]:
+    """Ask the daemons of all members, and probe the port of each. `entries` are the nodes as the kernel has them."""
     nodes = {node.number: node for node in engine.nodes if node.number in members}
     here, port = nodes.get(engine.local), config.cluster.port
     if here is None:
@@ -90,12 +93,33 @@ async def check_peers(config: Config, engine: EngineUp, members: Collection[int]
             await inquiry.channel.close()
         for (number, probe), there in zip(probes.items(), answered, strict=True):
             view = views.get(number)
-            if view and number in heard and _probed_same_target(view, port, here, nodes[number]):
+            if outdated := await _outdated_path(entries, here, nodes[number]):
+                # The new addresses matter too, but are no reason to call the port open.
+                lines += [outdated] if there else [outdated, *_ports(here, nodes[number], port, there, None)]
+            elif view and number in heard and _probed_same_target(view, port, here, nodes[number]):
                 lines += _ports(here, nodes[number], port, there and heard[number].yes, view.yes and probe.answered)
             else:
                 lines += _ports(here, nodes[number], port, there, None)
     seen = _views(config, engine, nodes, views) if messages.answers_peer_check(config) else ()
     return [*seen, *lines]
+
+
+async def _outdated_path(entries: Collection[TreeNode], here: ConfiguredNode, peer: ConfiguredNode) -> CheckLine | None:
+    """Probe the addresses that the kernel uses for two nodes, if they are not the configured ones any more."""
+    in_kernel = {entry.number: entry for entry in entries if entry.tree in {"ok", "differs"}}
+    source, target = in_kernel.get(here.number), in_kernel.get(peer.number)
+    if not (source and target) or (source.address, target.address) == (here.address, peer.address):
+        return None
+    path = f"the kernel still connects from {source.address} to {peer.name} at {target.address} port {target.port}"
+    try:
+        with closing(SynProbe(source.address, target.address, target.port)) as probe:
+            trouble = "" if await probe.send() else "nothing answers there"
+    except OSError as error:
+        trouble = os_error_text(error)
+    if trouble:
+        do = "restore the old addresses; then follow ocfs2_ctl status to change over, and only then remove them"
+        return failed("ports", f"{path}, which fails, so locks hang: {trouble}", do)
+    return note("ports", f"{path}, which still works", "keep the old addresses until ocfs2_ctl status is OK")
 
 
 def _node_file(config: Config) -> str:

@@ -104,7 +104,8 @@ async def read_all(paths: Iterable[str]) -> Seen:
 
     async def read(path: str) -> tuple[str, Volume | SuperblockError]:
         try:
-            return path, await asyncio.wait_for(in_thread(partial(_read_volume, path)), READ_SECONDS)
+            async with asyncio.timeout(READ_SECONDS):
+                return path, await in_thread(partial(_read_volume, path))
         except SuperblockError as error:
             return path, error
         except TimeoutError:

@@ -93,6 +93,8 @@ def _describe_error(key: Key, detail: Any, root: type[BaseModel]) -> str:
             return f"this {what} is required{choices}; it has no default"
         case "value_error":
             return str(detail["ctx"]["error"])
+        case "literal_error" if key == ("fencing", "kind") and found in ("sbd", "scsi"):
+            return f'{found} is set up by a command, which writes kind = "agents": ocfs2_ctl fence setup {found}'
         case "model_type":
             return f"must be a table: write [{key[0]}]"
         case "tuple_type" if isinstance(found, str):

@@ -101,7 +101,7 @@ def _check_cluster(config: Config) -> Iterator[CheckLine]:
             if engine.votes.device:
                 yield (device := cluster.check_quorum_device(engine, members, nodes_with_vote()))
                 device_votes = device.grade is Grade.FINE
-            yield from asyncio.run(check_peers(config, engine, members.members))
+            yield from asyncio.run(check_peers(config, engine, members.members, facts.nodes))
     yield from cluster.check_daemons(facts, engine_told=known is None or not known[1].quorate)
     if traits(config.kernel.driver).disk_heartbeat:
         yield passed("fencing", "with disk heartbeat a node that is cut off resets itself")

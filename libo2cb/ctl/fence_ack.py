@@ -10,6 +10,7 @@ from typing import Final
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
+from libo2cb.ctl.operands import reported_node
 from libo2cb.ctl.parser import COMMAND, nonempty
 from libo2cb.drivers import traits
 from libo2cb.status.facts import Facts, NoAnswer
@@ -24,7 +25,7 @@ EXAMPLES: Final = "ocfs2_ctl fence ack n3"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    parser.add_argument("node", metavar="NODE", type=nonempty, help="the failed node, as status names it")
+    parser.add_argument("node", metavar="NODE", type=nonempty, help="the failed node's name or id")
     parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true", help="do not ask for confirmation")
 
 
@@ -51,10 +52,12 @@ def acknowledge(command: str, config: Config, node: str, *, sure: bool) -> int: 
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, NoAnswer):
         raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
+    node = reported_node(report, node)
     boots = _unfenced_boots(report, node)
     if not boots:
-        waiting = names(sorted({lost.name for lost in _unfenced(report)}))
-        raise Failure(f"{node} does not await fencing, so there is nothing to acknowledge; awaiting it: {waiting}")
+        waiting = names(sorted({lost.name for lost in _unfenced(report)}), "")
+        others = f"awaiting it: {waiting}" if waiting else "nor does any other node"
+        raise Failure(f"{node} does not await fencing, so there is nothing to acknowledge; {others}")
     title = Facts(ocfs2=report).fs_name
     groups = names([title(g.fs) for g in report.groups if any(lost.name == node for lost in g.lost)], "")
     minority = not report.engine.quorate or report.votes_lowered

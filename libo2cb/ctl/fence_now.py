@@ -6,15 +6,17 @@ node is powered off or cut off from the storage, even if it is healthy.
 """
 
 import argparse
+import shlex
 import sys
-from errno import EBADMSG, EINVAL
 from typing import Final
 
 from libo2cb.client.report import ask, server_uids
 from libo2cb.config import Config
+from libo2cb.ctl.operands import reported_node
 from libo2cb.ctl.parser import nonempty
 from libo2cb.status.facts import Facts, NoAnswer
 from libo2cb.status.human import clean, names
+from libo2cb.status.older_daemons import is_unknown_request
 from libo2cb.status.schema import Ocfs2Report
 from libo2cb.tools import common
 from libo2cb.tools.common import OCFS2, Failure
@@ -27,7 +29,7 @@ MAX_SECONDS: Final = 86400.0
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    parser.add_argument("node", metavar="NODE", type=nonempty, help="the node, as status names it")
+    parser.add_argument("node", metavar="NODE", type=nonempty, help="the node's name or id")
     parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true", help="do not ask for confirmation")
 
 
@@ -51,11 +53,12 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
     report = common.ask_for(Ocfs2Report, config, common.REPORT_TIMEOUT)
     if isinstance(report, NoAnswer):
         raise Failure(f"{report.daemon} does not answer: {report.why}; {report.do}")
+    node = reported_node(report, node)
     _check(report, node)
     if not sure:
         _confirm(report, node)
     answer = ask(OCFS2, config.sockets.clients, server_uids(config), client.Fence(node), MAX_SECONDS)
-    if answer.code in {EINVAL, EBADMSG} and answer.text.startswith("Unknown message"):
+    if is_unknown_request(answer.code, answer.text):
         raise Failure("the running ocfs2_controld is too old for this command; update it with ocfs2_ctl replace")
     if answer.code:
         raise Failure(f"{clean(node)} was not fenced: {answer.text}")
@@ -66,12 +69,10 @@ def fence_now(config: Config, node: str, *, sure: bool) -> int:
 def _check(report: Ocfs2Report, node: str) -> None:
     """Refuse before the confirmation what the daemon is sure to refuse after it."""
     if report.fencing.kind != "command":
-        raise Failure(f"no fence device is configured; power {clean(node)} off, then run ocfs2_ctl fence ack")
+        ack = f"ocfs2_ctl fence ack {shlex.quote(node)}"
+        raise Failure(f"no fence device is configured; power {clean(node)} off, then run {ack}")
     if node == report.local_name:
         raise Failure(f"{clean(node)} is this node; run the command on another node")
-    known = {peer.name for peer in report.nodes} | {lost.name for group in report.groups for lost in group.lost}
-    if known and node not in known:
-        raise Failure(f"there is no node named {clean(node)}; the nodes are {names(sorted(known))}")
 
 
 def _confirm(report: Ocfs2Report, node: str) -> None:

@@ -16,6 +16,7 @@ from libo2cb.check.cluster import ask_engine
 from libo2cb.check.fencing import check_device_test, check_typed_options
 from libo2cb.config import Config, Fencing, find_config
 from libo2cb.ctl.check_output import print_lines
+from libo2cb.ctl.operands import node_name
 from libo2cb.ctl.parser import add_json, nonempty
 from libo2cb.engine.port import EngineUp, Members
 from libo2cb.fence.method import FenceContext
@@ -78,7 +79,7 @@ def device_lines(config: Config, cluster: tuple[EngineUp, Members] | None, only:
         # This node's devices are tested by the others, but a missing one is reported here too.
         lacks = not method_for(config.fencing).covers(context.local)
         names = [n.name for n in engine.nodes if n.name != context.local or lacks]
-        only = next((n.name for n in engine.nodes if n.name.casefold() == only.casefold()), only)
+        only = node_name(only, ((n.number, n.name) for n in engine.nodes))
     method = method_for(config.fencing, context)
     tests: list[FenceTest] = []
     for name in [only] if only else dict.fromkeys(names):
@@ -129,4 +130,4 @@ def require_devices(config: Config) -> None:
     """Raise Failure unless the configured method has devices."""
     if not is_testable(config.fencing):
         kinds = " and ".join(f'"{kind}"' for kind, method in METHODS.items() if method.testable)
-        raise Failure(f'fencing.kind is "{config.fencing.kind}", and only {kinds} have devices that can be asked')
+        raise Failure(f'fencing.kind is "{config.fencing.kind}", which has no fence devices; only {kinds} have')

@@ -20,6 +20,7 @@ from typing import Final
 from libo2cb.choose import in_sandbox
 from libo2cb.client.connection import Connection
 from libo2cb.config import Config
+from libo2cb.ctl.operands import mount_point
 from libo2cb.ctl.parser import nonempty
 from libo2cb.drivers import traits
 from libo2cb.errors import O2cbError
@@ -64,7 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     size.add_argument(
         "--rescanned", action="store_true", help="it is not a logical volume, and all nodes see its new size"
     )
-    parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, a device or VG/LV")
+    parser.add_argument("target", metavar="MOUNTPOINT", type=nonempty, help="a mount point, label, device or VG/LV")
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
@@ -91,7 +92,7 @@ def run(options: argparse.Namespace) -> int:
         )
     if os.geteuid():
         raise Failure("only root may grow a volume")
-    mount = _mount_of(options.target)
+    mount = _mount_of(options.target if _path_of(options.target).exists() else mount_point(config, options.target))
     grow_filesystem = _grower(mount)
     if volume := _logical_volume(mount):
         _grow_logical_volume(config, options, mount, volume, grow_filesystem)
@@ -145,10 +146,13 @@ def _numbers(mount: Mount) -> str:
     return block.number_text(mount.device.device)
 
 
+def _path_of(target: str) -> Path:
+    return next((each for each in (Path(target), Path("/dev", target)) if each.exists()), Path(target))
+
+
 def _mount_of(target: str) -> Mount:
     """The mount that a mount point, a device or VG/LV names."""
-    path = next((each for each in (Path(target), Path("/dev", target)) if each.exists()), Path(target))
-    found = path.stat()
+    found = _path_of(target).stat()
     device = found.st_rdev if stat.S_ISBLK(found.st_mode) else found.st_dev
     mounts = [mount for mount in KernelMounts(_FILESYSTEMS).mounts() if mount.device.device == device]
     if not mounts:

@@ -19,7 +19,7 @@ from libo2cb.client.join import begin_group_join, complete_group_join, group_lea
 from libo2cb.client.manager import node_down, node_up
 from libo2cb.client.report import server_uids
 from libo2cb.config import Config, find_config
-from libo2cb.ctl import fence_ack, status, watch
+from libo2cb.ctl import fence_ack, operands, status, watch
 from libo2cb.ctl.replace import replace
 from libo2cb.ctl.status import document
 from libo2cb.kernel.superblock import SuperblockError, read_superblock
@@ -40,6 +40,7 @@ USAGE: Final = f"""\
 usage: ocfs2_hb_ctl -S (-d DEVICE | -u UUID) SERVICE   hold a reference to a volume, under the name SERVICE
        ocfs2_hb_ctl -K (-d DEVICE | -u UUID) SERVICE   drop that reference (with -u, SERVICE defaults to "ocfs2")
        ocfs2_hb_ctl -I [-d DEVICE | -u UUID] [--watch [SECONDS]]   show the status of one volume, or of the node
+       ocfs2_hb_ctl -I --details                       show every volume, and the daemons' internal state
        ocfs2_hb_ctl -I (--json | --count)              print the status as JSON, or the number of volumes in use
        ocfs2_hb_ctl -I [--json] --strict               exit with 1 instead of 0 if the cluster is degraded
        ocfs2_hb_ctl --node-up NODE (-d DEVICE | -u UUID)     for cluster managers: join the mount group
@@ -74,6 +75,7 @@ def _parser() -> common.Arguments:
     parser.add_argument("-n", dest="priority", type=int)
     parser.add_argument("--json", action="store_true")
     parser.add_argument("--count", action="store_true")
+    parser.add_argument("--details", action="store_true")
     parser.add_argument("--strict", action="store_true")
     parser.add_argument("--watch", metavar="SECONDS", nargs="?", const=watch.SECONDS, type=watch.seconds)
     parser.add_argument("--yes-i-am-sure", dest="sure", action="store_true")
@@ -135,6 +137,8 @@ def _check_options(options: argparse.Namespace) -> None:
         raise UsageError("--watch requires -I, without --json or --count")
     if options.strict and (not alone or options.count):
         raise UsageError("--strict requires a plain -I or -I --json")
+    if options.details and options.action != "info":
+        raise UsageError("--details requires -I")
     if options.sure and options.action != "fenced":
         raise UsageError("--yes-i-am-sure requires --fenced")
     if options.priority is not None and options.action != "priority":
@@ -200,7 +204,7 @@ def _setup(options: argparse.Namespace) -> int:
 
 def _start(command: str, config: Config, options: argparse.Namespace) -> int:
     """Join the volume's mount group, and hold a reference to it under the given service name."""
-    device = options.device or _find_device(config, common.uuid(options.uuid))
+    device = options.device or _find_device(config, operands.volume(config, options.uuid))
     volume = read_superblock(device)
     common.check_stack(volume, device, config)
     path = os.path.abspath(device)  # noqa: PTH100 (keep the user's name; do not resolve links)
@@ -226,7 +230,7 @@ def _start(command: str, config: Config, options: argparse.Namespace) -> int:
 
 def _kill(config: Config, options: argparse.Namespace) -> int:
     """Drop a service's reference. With -u the device is not read: the kernel waits for this call in umount(2)."""
-    fs = status.filesystem(options)
+    fs = status.filesystem(options, config)
     service = options.service or MOUNT_SERVICE
     group_leave(fs, service, socket_name=config.sockets.clients, trusted_uids=server_uids(config))
     return 0
@@ -234,11 +238,14 @@ def _kill(config: Config, options: argparse.Namespace) -> int:
 
 def _manage(config: Config, options: argparse.Namespace) -> int:
     """Carry out --node-up or --node-down; see libo2cb.client.manager."""
-    fs = status.filesystem(options)
+    fs = status.filesystem(options, config)
+    report = common.group_facts(config, common.REPORT_TIMEOUT).ocfs2
+    known = [(peer.number, peer.name) for peer in report.nodes] if report else []
+    node = operands.node_name(options.node_up or options.node_down, known)
     if options.action == "node_up":
-        result = node_up(config, fs, options.node_up, lambda: options.device or _find_device(config, fs))
+        result = node_up(config, fs, node, lambda: options.device or _find_device(config, fs))
     else:
-        result = node_down(config, fs, options.node_down)
+        result = node_down(config, fs, node)
     common.print_result(clean(result))
     return 0
 

@@ -24,11 +24,13 @@ COUNT_SECONDS: Final = 0.5
 _CHUNK: Final = 1 << 16
 
 
-def with_uses(config: Config, facts: Facts) -> Facts:
+def with_uses(config: Config, facts: Facts, *, count_locks: bool = True) -> Facts:
     """Add the kernel's view of the lockspaces to the facts. What cannot be read is left out."""
     if not facts.dlm:
         return facts
-    return replace(facts, lockspaces=tuple(_sandbox_uses(facts.groups) if in_sandbox(config) else uses(facts.groups)))
+    seconds = COUNT_SECONDS if count_locks else 0.0
+    found = _sandbox_uses(facts.groups) if in_sandbox(config) else uses(facts.groups, seconds=seconds)
+    return replace(facts, lockspaces=tuple(found))
 
 
 def _sandbox_uses(groups: Sequence[Group]) -> Iterator[LockspaceUse]:
@@ -42,7 +44,7 @@ def uses(groups: Sequence[Group], root: Path = Path("/"), seconds: float = COUNT
     """Read the lockspaces of a real kernel, whose /sys and /proc are below `root`."""
     gfs2 = dict(_gfs2(root))
     counts: dict[str, LockCount] = {}
-    here = [group.fs for group in groups if group.here]
+    here = [group.fs for group in groups if group.here and seconds]
     counter = threading.Thread(target=_count, args=(root / "sys/kernel/debug/dlm", here, seconds, counts), daemon=True)
     counter.start()
     counter.join(2 * seconds)

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from libo2cb.check.cluster import ask_engine
+from libo2cb.ctl.operands import node_name
 from libo2cb.ctl.parser import add_json, nonempty
 from libo2cb.engine.advice import critical_nodes, device_without_vote
 from libo2cb.engine.port import EngineUp, Members
@@ -49,7 +50,7 @@ class Answer:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
-    parser.add_argument("node", metavar="NODE", nargs="?", type=nonempty, help="default: this node")
+    parser.add_argument("node", metavar="NODE", nargs="?", type=nonempty, help="a name or id (default: this node)")
     add_json(parser)
 
 
@@ -82,8 +83,8 @@ def judge(facts: Facts, engine: EngineUp, members: Members, node: str | None) ->
         Failure: there is no such node.
     """
     nodes = {each.number: each.name for each in engine.nodes}
-    wanted = nodes.get(engine.local, "") if node is None else node
-    number = next((number for number, name in nodes.items() if name.casefold() == wanted.casefold()), None)
+    wanted = nodes.get(engine.local, "") if node is None else node_name(node, nodes.items())
+    number = next((number for number, name in nodes.items() if name == wanted), None)
     if number is None:
         raise common.Failure(f"{node or 'this node'} is not in the nodelist; the nodes are {names([*nodes.values()])}")
     name = nodes[number]

@@ -15,7 +15,7 @@ from typing import Final
 
 from libo2cb.choose import choose_refs
 from libo2cb.config import Config, ConfigError
-from libo2cb.ctl import watch
+from libo2cb.ctl import operands, watch
 from libo2cb.ctl.lockspaces import with_uses
 from libo2cb.ctl.parser import COMMAND, add_json, nonempty
 from libo2cb.ctl.salvage import without_mistakes
@@ -25,6 +25,7 @@ from libo2cb.errors import O2cbError
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts, NoAnswer
+from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.redundancy import degraded, node_states, strict_exit_code
 from libo2cb.status.schema import Ocfs2Report, dump
 from libo2cb.status.verdict import EXITS, SEVERITY, Verdict, exit_code, findings
@@ -35,15 +36,19 @@ EXAMPLES: Final = """\
 ocfs2_ctl status
 ocfs2_ctl status --strict --json
 ocfs2_ctl status --watch 1
-ocfs2_ctl status -d /dev/mapper/vm-images"""
+ocfs2_ctl status vm-images"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of this subcommand."""
     volume = parser.add_mutually_exclusive_group()
+    volume.add_argument(
+        "volume", metavar="VOLUME", nargs="?", type=nonempty, help="show only this one: a label, mount point or UUID"
+    )
     volume.add_argument("-d", dest="device", type=nonempty, help="show only the OCFS2 volume on this device")
-    volume.add_argument("-u", dest="uuid", type=nonempty, help="show only the OCFS2 volume with this UUID")
+    volume.add_argument("-u", dest="uuid", type=nonempty, help="the same as VOLUME")
     parser.add_argument("--strict", action="store_true", help="exit with 1 instead of 0 if the cluster is degraded")
+    parser.add_argument("--details", action="store_true", help="show every volume, and the daemons' internal state")
     form = parser.add_mutually_exclusive_group()
     add_json(form)
     form.add_argument("--count", action="store_true", help="print only the number of lockspaces in use on this node")
@@ -59,10 +64,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Show the status."""
+    options.uuid = options.uuid or options.volume
     if (options.json or options.count) and (options.device or options.uuid):
-        raise common.UsageError("--json and --count cover the whole node and do not take -d or -u")
+        raise common.UsageError("--json and --count cover the whole node and do not take VOLUME, -d or -u")
     if options.strict and (options.count or options.device or options.uuid):
-        raise common.UsageError("--strict judges the whole cluster and does not take --count, -d or -u")
+        raise common.UsageError("--strict judges the whole cluster and does not take --count, VOLUME, -d or -u")
     return show(COMMAND, options)
 
 
@@ -81,7 +87,7 @@ def show(command: str, options: argparse.Namespace) -> int:
         return _count(command, common.configuration(options.config))
     if options.device is not None or options.uuid is not None:
         config = common.configuration(options.config)
-        fs = filesystem(options)
+        fs = filesystem(options, config)
         picture = partial(_filesystem, config, fs)
     else:
         ask = gatherer(options.config)
@@ -89,7 +95,7 @@ def show(command: str, options: argparse.Namespace) -> int:
             facts = ask()
             common.print_result(document(facts, strict=options.strict))
             return _exit_code(facts, strict=options.strict)
-        picture = partial(_everything, ask, strict=options.strict)
+        picture = partial(_everything, ask, strict=options.strict, details=getattr(options, "details", False))
     if options.watch is not None:
         return watch.watch(command, picture, options.watch)
     lines, code = picture()
@@ -99,9 +105,11 @@ def show(command: str, options: argparse.Namespace) -> int:
     return code
 
 
-def filesystem(options: argparse.Namespace) -> str:
-    """The UUID given with -u, or that of the volume given with -d."""
-    return common.uuid(options.uuid) if options.uuid is not None else read_superblock(options.device).uuid
+def filesystem(options: argparse.Namespace, config: Config | None = None) -> str:
+    """The UUID of the volume given with -u or -d. With `config`, -u may be any name that status shows for it."""
+    if options.uuid is None:
+        return read_superblock(options.device).uuid
+    return common.uuid(options.uuid) if config is None else operands.volume(config, options.uuid)
 
 
 def gatherer(option: str | None, *, count_locks: bool = True) -> Callable[[], Facts]:
@@ -133,9 +141,9 @@ def _exit_code(facts: Facts, *, strict: bool) -> int:
     return strict_exit_code(facts) if strict else exit_code(findings(facts))
 
 
-def _everything(ask: Callable[[], Facts], *, strict: bool) -> watch.Screen:
+def _everything(ask: Callable[[], Facts], *, strict: bool, details: bool) -> watch.Screen:
     facts = ask()
-    return screens.status(facts), _exit_code(facts, strict=strict)
+    return screens.status(facts, details=details), _exit_code(facts, strict=strict)
 
 
 def _filesystem(config: Config, fs: str) -> watch.Screen:
@@ -146,6 +154,8 @@ def _filesystem(config: Config, fs: str) -> watch.Screen:
 
 def _references(config: Config, fs: str) -> int | str:
     """A volume's reference count, as ocfs2-tools counts it; or why it cannot be read."""
+    if not is_volume(fs):
+        return 0
     try:
         return choose_refs(config).count(fs)
     except O2cbError as error:

@@ -10,7 +10,6 @@ from libo2cb.engine.votes import Votes
 TWO: Final = 2
 
 MANUAL_FENCING: Final = "fencing is manual: the cluster will not recover automatically from a node failure"
-"""Every mount prints this too."""
 UNSAFE: Final = "fencing is none: a failed node that still writes destroys data"
 """Every mount prints this too."""
 
@@ -19,13 +18,12 @@ _CANCEL_WAIT: Final = f"{_IF_OFF} corosync-cmapctl -s quorum.cancel_wait_for_all
 BRING_UP: Final = "bring the missing nodes up, or repair the network to them"
 """What to do if nodes are missing for quorum. They may be running, and have quorum themselves."""
 
-_OPERATOR: Final = "its filesystems stay stopped until an operator has powered it off and run `ocfs2_ctl fence ack`"
 _PARTITION: Final = "when the network between the two nodes is cut, two_node gives each of them quorum alone"
 
 
 def fencing_warnings(kind: str) -> str:
     """Return the warning that every mount prints for this fencing.kind, or "" if there is none."""
-    return {"manual": MANUAL_FENCING, "none": UNSAFE}.get(kind, "")
+    return UNSAFE if kind == "none" else ""
 
 
 def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone: str = "") -> tuple[str, ...]:
@@ -35,8 +33,8 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
     other (wait_for_all, which two_node implies), so after a partition only fencing decides which one continues:
 
         A and B have F mounted, and the cable between them fails. Each has quorum and considers the other failed.
-        With a fence command, one of them is powered off first. With manual fencing both wait, and keep writing
-        meanwhile, until an operator powers one off. Without fencing both continue, each with its own view of F.
+        With a fence command, one of them is powered off first. With manual fencing both wait
+        until an operator powers one off. Without fencing both continue, each with its own view of F.
 
     Args:
         nodes: the number of configured nodes.
@@ -47,7 +45,7 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
     """
     warnings: list[str] = []
     if kind == "manual":
-        warnings.append(f"{MANUAL_FENCING}: {_OPERATOR}")
+        warnings.append(f"{MANUAL_FENCING}; see ocfs2_ctl fence setup")
     elif kind == "none":
         warnings.append(f"{UNSAFE}: set fencing.command, or fencing.kind to manual")
     if nodes != TWO or not kind or device:
@@ -63,7 +61,7 @@ def advice(nodes: int, kind: str, *, two_node: bool, device: bool = False, alone
             " back"
         )
     elif kind == "manual":
-        warnings.append(f"{_PARTITION}: both stop their filesystems, both keep writing, and both wait for an operator")
+        warnings.append(f"{_PARTITION}: each then reports that the other has failed; power off only one of them")
     elif kind == "none":
         warnings.append(f"{_PARTITION}: both keep using the same filesystems, and data is lost: set fencing.command")
     return tuple(warnings)

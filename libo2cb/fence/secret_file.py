@@ -27,6 +27,10 @@ class DeviceError(Exception):
         self.do = do
 
 
+class NotInstalled(DeviceError):
+    """A program that a fence device needs is missing."""
+
+
 class Secret(NamedTuple):
     """An option of an agent, and its line in the file."""
 

@@ -9,7 +9,7 @@ from typing import Final
 from libo2cb.config import Fencing
 from libo2cb.fence.agent import FenceAgent
 from libo2cb.fence.devices import device_for
-from libo2cb.fence.devices.base import Device
+from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.method import FenceContext
 from libo2cb.fence.secret_file import DeviceError
 from libo2cb.status.schema import FenceTest, utc_text
@@ -77,4 +77,5 @@ def outcome(node: str, agent: str, text: str, do: str = "") -> FenceTest:
     if "controld.toml" in do:
         do += " (the daemons read it at start: ocfs2_ctl replace)"
     then = f"{do}; then: ocfs2_ctl fence test" if do else None
-    return FenceTest(node=node, agent=agent, ok=not do, text=text, do=then, at=utc_text(time.time()))
+    caveat = isinstance(text, Caveat)
+    return FenceTest(node=node, agent=agent, ok=not do, text=text, caveat=caveat, do=then, at=utc_text(time.time()))

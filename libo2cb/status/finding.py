@@ -1,7 +1,9 @@
 """A problem that status reports, and its severity."""
 
+from dataclasses import replace
 from enum import StrEnum
 
+from libo2cb.status.reason import Reason
 from protocol.frozen import frozen
 
 
@@ -39,6 +41,10 @@ class Finding:
         group: UUID, when it is one group's.
         node: number, when it is one node's.
         other_groups: further groups that it concerns.
+        code: of its reason.
+        needs_operator: it does not end unless somebody acts.
+        volumes: the names of the volumes in `head`.
+        summary: `head` without them. Findings with the same code and summary have the same cause.
     """
 
     verdict: Verdict
@@ -48,11 +54,38 @@ class Finding:
     group: str | None = None
     node: int | None = None
     other_groups: tuple[str, ...] = ()
+    code: str = ""
+    needs_operator: bool = False
+    volumes: tuple[str, ...] = ()
+    summary: str = ""
 
     def concerns(self, fs: str) -> bool:
         """Whether it is about this filesystem or lockspace."""
         return fs == self.group or fs in self.other_groups
 
     def mentions(self, text: str) -> bool:
-        """Whether any of its lines contains this text."""
+        """Whether any of its lines contains this text. No verdict may depend on that."""
         return text in self.head or any(text in line for _, line in self.lines)
+
+    def plus(self, *lines: tuple[str, str]) -> "Finding":
+        """The finding with further lines."""
+        return replace(self, lines=(*self.lines, *lines))
+
+    def about(self, volumes: tuple[str, ...], *groups: str) -> "Finding":
+        """The finding as one about these volumes, whose names then begin its head."""
+        head = f"{', '.join(volumes)}: {self.head}"
+        group = groups[0] if groups else None
+        return replace(self, head=head, summary=self.head, volumes=volumes, group=group, other_groups=groups[1:])
+
+
+def finding_for(reason: Reason, head: str, seconds: float | None = None, node: int | None = None) -> Finding:
+    """The finding for a reason: ACTION if it needs an operator, and otherwise CHANGING."""
+    verdict = Verdict.ACTION if reason.needs_operator else Verdict.CHANGING
+    return Finding(
+        verdict, head, seconds, lines_of(reason), node=node, code=reason.code, needs_operator=reason.needs_operator
+    )
+
+
+def lines_of(reason: Reason) -> tuple[tuple[str, str], ...]:
+    """The lines why and do of a reason, as far as it has them."""
+    return tuple((key, text) for key, text in (("why", reason.why), ("do", reason.do)) if text)

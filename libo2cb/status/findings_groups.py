@@ -1,13 +1,28 @@
 """Findings about mount groups and failed nodes. Pure."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
-from libo2cb.engine.advice import BRING_UP
+from libo2cb.engine.advice import BRING_UP, TWO
 from libo2cb.status.facts import Facts
-from libo2cb.status.finding import Finding, Verdict
+from libo2cb.status.finding import Finding, Verdict, finding_for, lines_of
 from libo2cb.status.human import listed, moment_before, since, until
-from libo2cb.status.schema import Condition, Group, Lost
+from libo2cb.status.older_daemons import held_reason, wait_reason, wait_summary
+from libo2cb.status.reason import (
+    FENCE_FAILED,
+    FENCE_MANUAL,
+    FENCE_RUNNING,
+    GROUP_CHANGING,
+    JOINS_BLOCKED,
+    MEMBERSHIP_DOWN,
+    NO_QUORUM,
+    Reason,
+    action,
+    most_urgent,
+    waiting,
+)
+from libo2cb.status.schema import EngineState, Group, Lost
 from libo2cb.status.setup import START_ENGINE
 
 QUORUM_ADVICE: Final = f"{BRING_UP}; umount works without quorum"
@@ -37,60 +52,87 @@ def _away(facts: Facts, number: int, name: str) -> str:
     return f"{name} (its ocfs2_controld has not responded for {since(peer.away)}{fence})"
 
 
+def engine_down(engine: EngineState) -> Reason:
+    """The reason while the membership layer is unavailable."""
+    return action(MEMBERSHIP_DOWN, engine.reason or "reason unknown", engine.do or START_ENGINE)
+
+
 def group_finding(facts: Facts, group: Group) -> Finding | None:
     """The finding about one group, if there is one."""
-    name = facts.fs_name(group.fs)
-    failing: dict[str, Condition] = {condition.name: condition for condition in group.conditions if not condition.ok}
-    unfenced = [lost for lost in group.lost if not lost.fenced]
-    asked = next((w for w in (facts.ocfs2.waits if facts.ocfs2 else ()) if w.fs == group.fs and w.do), None)
-    lines: list[tuple[str, str]] = []
-    if group.state == "stopped" and (unfenced or failing.keys() & {"ring", "quorum"} or asked):
+    report, name = facts.ocfs2, facts.fs_name(group.fs)
+    waits = [(wait, wait_reason(report, wait)) for wait in report.waits if wait.fs == group.fs] if report else []
+    wait, asked = next(((wait, reason) for wait, reason in waits if reason.needs_operator), (None, None))
+    failing = {condition.name for condition in group.conditions if not condition.ok}
+    if group.state == "stopped" and (_unfenced(group) or failing & {"ring", "quorum"} or asked):
+        found = _why_stopped(facts, group, asked).about((name,), group.fs).plus(*_since(facts, group))
         lost = {lost.number for lost in group.lost}
         here = " ".join(member.name for member in group.members if member.number not in lost)
-        cause, lines = _why_stopped(facts, group, failing)
-        head = f"{name} on {here or 'no remaining node'}: {cause}"
-        if asked and asked.do and ("do", asked.do) not in lines and not unfenced:
-            lines.append(("do", asked.do))
-        return Finding(_stopped(facts), head, group.stopped_for, (*lines, *_since(facts, group)), group=group.fs)
-    verdict = Verdict.ACTION if asked else Verdict.CHANGING
-    waiting = blocked(facts, group)
-    if asked:
-        lines = [("why", asked.why), ("do", asked.do or "")]
-    seconds = group.stopped_for if group.stopped_for is not None else asked.seconds if asked else None
+        head = f"{name} on {here or 'no remaining node'}: {found.summary}"
+        return replace(found, verdict=_stopped(facts), head=head, seconds=group.stopped_for)
+    seconds = group.stopped_for if group.stopped_for is not None else wait.seconds if wait else None
+    code = group.code
     if group.state != "running":
         what = {"joining": "this node is joining", "leaving": "this node is leaving", "starting": "it is starting"}
-        head = f"{name}: {what.get(group.state, 'it is stopped')}"
-        if waiting and not asked:  # otherwise the next line says it
-            head += f", and waits for {waiting}"
-        return Finding(verdict, head, seconds, tuple(lines), group=group.fs)
-    if group.queue:
+        head = what.get(group.state, "it is stopped")
+        if not asked and (obstacle := blocked(facts, group)):  # otherwise the next line says it
+            head += f", and waits for {obstacle}"
+    elif group.queue:
         joiner = group.queue[0]
-        head = f"{name}: {joiner.name} waits to join, for {joiner.why}"
-        return Finding(verdict, head, joiner.seconds, tuple(lines), group=group.fs)
-    return Finding(verdict, f"{name}: {asked.what}", seconds, tuple(lines), group=group.fs) if asked else None
+        head, seconds, code = f"{joiner.name} waits to join, for {joiner.why}", joiner.seconds, joiner.code
+    elif wait:
+        head = wait_summary(wait)
+    else:
+        return None
+    return finding_for(asked or waiting(code or GROUP_CHANGING, ""), head, seconds).about((name,), group.fs)
+
+
+def _unfenced(group: Group) -> list[Lost]:
+    return [lost for lost in group.lost if not lost.fenced]
 
 
 def _stopped(facts: Facts) -> Verdict:
     return Verdict.FROZEN if facts.ocfs2 and facts.ocfs2.freezes else Verdict.STOPPED
 
 
-def _why_stopped(facts: Facts, group: Group, failing: Mapping[str, Condition]) -> tuple[str, list[tuple[str, str]]]:
-    """Why a group is stopped: the first line, and the lines below it."""
-    engine = facts.ocfs2.engine if facts.ocfs2 else None
-    unfenced = [lost for lost in group.lost if not lost.fenced]
-    names = listed([lost.name for lost in unfenced])
+def _why_stopped(facts: Facts, group: Group, asked: Reason | None) -> Finding:
+    """Why a group is stopped. `asked` is the daemon's reason, if that needs an operator."""
+    engine, unfenced = facts.ocfs2.engine if facts.ocfs2 else None, _unfenced(group)
+    failing = {condition.name: condition.why or condition.name for condition in group.conditions if not condition.ok}
     if engine and not engine.up:
-        return NO_ENGINE, [("why", engine.reason or "reason unknown"), ("do", engine.do or START_ENGINE)]
+        return finding_for(engine_down(engine), NO_ENGINE)
     if "quorum" in failing:
         # In a minority partition all other nodes look failed. Fencing them would power off the healthy side.
-        why = [("why", f"{names} may still be running with quorum: do not power any node off")] if unfenced else []
-        return failing["quorum"].why or "no quorum", [*why, ("do", (engine and engine.do) or QUORUM_ADVICE)]
+        names = listed(sorted({lost.name for each in facts.groups for lost in _unfenced(each)}))
+        why = f"{names} may still be running with quorum: do not power any node off" if names else ""
+        found = finding_for(action(NO_QUORUM, why, (engine and engine.do) or QUORUM_ADVICE), failing["quorum"])
+        return found.plus(*lines_of(asked)) if asked and asked.code != NO_QUORUM and not names else found
     if unfenced:
-        state = "has failed and is" if len(unfenced) == 1 else "have failed and are"
-        return f"{names} {state} not yet fenced", [x for life in unfenced for x in _lost_lines(facts, life)]
-    waiting = blocked(facts, group) or "its recovery"
-    whys = [condition.why or condition.name for condition in failing.values()]
-    return f"it waits for {waiting}", [("why", why) for why in whys if why != waiting]
+        return _not_fenced(facts, unfenced)
+    obstacle = blocked(facts, group) or "its recovery"
+    reason = asked or waiting(group.code or GROUP_CHANGING, "")
+    whys = dict.fromkeys(why for why in (*failing.values(), reason.why) if why and why != obstacle)
+    found = finding_for(reason.worded(""), f"it waits for {obstacle}")
+    return replace(found, lines=(*(("why", why) for why in whys), *found.lines))
+
+
+def _not_fenced(facts: Facts, unfenced: Sequence[Lost]) -> Finding:
+    names, reasons = listed([lost.name for lost in unfenced]), [_fence_reason(facts, lost) for lost in unfenced]
+    head = f"{names} {'has failed and is' if len(unfenced) == 1 else 'have failed and are'} not yet fenced"
+    found = finding_for(most_urgent(reasons) or reasons[0], head)
+    found = replace(found, lines=tuple(line for reason in reasons for line in lines_of(reason)))
+    if not _either_has_quorum(facts):
+        return found
+    found = replace(found, head=f"{names} has failed or is cut off, and is not yet fenced")
+    both = f"in a network partition {names} is running, and says the same of this node: power off only one of the two"
+    return found.plus(("but", both)) if found.needs_operator else found
+
+
+def _either_has_quorum(facts: Facts) -> bool:
+    """Whether this is one of two nodes that each keep quorum alone, and so cannot tell a failure from a partition."""
+    report = facts.ocfs2
+    if report is None or report.quorum_device or report.fencing.heartbeat:
+        return False
+    return len(report.engine.nodelist) == TWO and report.engine.quorate and len(report.engine.members) == 1
 
 
 def _since(facts: Facts, group: Group) -> Iterator[tuple[str, str]]:
@@ -108,36 +150,33 @@ def _since(facts: Facts, group: Group) -> Iterator[tuple[str, str]]:
         yield ("but", f"nothing is frozen: its members keep writing{fence}")
 
 
-def _lost_lines(facts: Facts, lost: Lost, *, unseen: bool = False) -> list[tuple[str, str]]:
-    """Why a failed node is not fenced yet, and what to do. An `unseen` node may be running without the daemon."""
+def _fence_reason(facts: Facts, lost: Lost, *, unseen: bool = False) -> Reason:
+    """Why a failed node is not fenced yet. An `unseen` node may be running without the daemon."""
     if lost.held:
-        return [("why", lost.held), ("do", lost.do or "nothing yet")]
+        return replace(held_reason(lost), do=lost.do or "nothing yet")
     if facts.ocfs2 and not facts.ocfs2.engine.quorate:
         # Nothing starts, so nobody needs a fence yet.
-        return [("why", "fencing waits for quorum")]
+        return waiting(NO_QUORUM, "fencing waits for quorum")
     off = facts.setup.switch_off(lost.name, unseen=unseen)
     if facts.ocfs2 is None or not facts.ocfs2.fencing.alone:
-        return [("why", f"fencing is manual: an operator must confirm that {lost.name} is off"), ("do", off)]
+        return action(FENCE_MANUAL, f"fencing is manual: an operator must confirm that {lost.name} is off", off)
     attempt = f"{facts.ocfs2.fencing.attempt} for {lost.name}" + (f" on {lost.by}" if lost.by else "")
     if lost.last_error is None:
         state = f"attempt {lost.attempts} is in progress" if lost.attempts else "the first attempt is due"
-        return [("why", f"{attempt}: {state}"), ("do", "nothing yet: fencing is in progress")]
+        return waiting(FENCE_RUNNING, f"{attempt}: {state}", "nothing yet: fencing is in progress")
     coming = "" if lost.next_try is None else f"; next attempt in {until(lost.next_try)}"
     why = f'{attempt}: attempt {lost.attempts} failed, "{lost.last_error}"{coming}'
-    return [("why", why), ("do", off)]
+    return action(FENCE_FAILED, why, off)
 
 
 def unseen_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes that have not been seen since startup; or why joins are blocked, in which case nobody is fenced."""
     if facts.ocfs2 and (bar := facts.ocfs2.barred):
-        how = Verdict.ACTION if bar.lasting else Verdict.CHANGING
-        yield Finding(how, f"no lockspace can be joined: {bar.why}", bar.seconds)
+        reason = Reason(JOINS_BLOCKED, "", needs_operator=bar.lasting)
+        yield finding_for(reason, f"no lockspace can be joined: {bar.why}", bar.seconds)
         return
     reported = {lost.number for group in facts.groups if group.state == "stopped" for lost in group.lost}
     for lost in facts.ocfs2.unfenced if facts.ocfs2 else ():
         if not lost.fenced and not lost.deferred and lost.number not in reported:
-            lines = _lost_lines(facts, lost, unseen=True)
-            by_hand = lost.do or any("fence ack" in text for _, text in lines)
-            verdict = Verdict.ACTION if by_hand else Verdict.CHANGING
             head = f"{lost.name} has not been seen since startup and may still write: the first mounts wait"
-            yield Finding(verdict, head, lines=tuple(lines), node=lost.number)
+            yield finding_for(_fence_reason(facts, lost, unseen=True), head, node=lost.number)

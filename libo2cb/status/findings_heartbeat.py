@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 
 from libo2cb.status.facts import Facts
-from libo2cb.status.finding import Finding, Verdict
+from libo2cb.status.finding import Finding, finding_for
 from libo2cb.status.human import columns, names
+from libo2cb.status.reason import action
 from libo2cb.status.schema_heartbeat import TimeoutMismatch
 
 
@@ -31,7 +32,7 @@ def timeout_findings(facts: Facts) -> Iterator[Finding]:
     """A finding for each time-out that differs."""
     for mismatch in facts.o2cb.heartbeat.mismatches if facts.o2cb and facts.o2cb.heartbeat else ():
         head, why, do = describe(mismatch)
-        yield Finding(Verdict.ACTION, head, lines=(("why", why), ("do", do)))
+        yield finding_for(action("timeouts_differ", why, do), head)
 
 
 def regions(facts: Facts) -> list[str]:

@@ -1,17 +1,23 @@
 """Findings from the kernels: disks, the DLM's connections, lock recovery and journals. Pure."""
 
+from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from libo2cb.status.facts import Facts
-from libo2cb.status.finding import Finding, Verdict
-from libo2cb.status.human import clean, since, took
+from libo2cb.status.finding import Finding, Verdict, finding_for
+from libo2cb.status.human import clean, since, some, took
+from libo2cb.status.older_daemons import problem_reason, problem_summary
+from libo2cb.status.reason import waiting
 from libo2cb.status.schema import JournalReplay, KernelProblem
 from protocol.health import Kind
 
 _NETWORK: Final = frozenset({Kind.PORT_BLOCKED, Kind.CONNECTION_DEAD})
-_FREEZING: Final = _NETWORK | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK}
+_REPLAY: Final = frozenset({Kind.REPLAY_FAILED, Kind.REPLAY_STUCK})
+_FREEZING: Final = _NETWORK | _REPLAY | {Kind.DISK_STALLED, Kind.RECOVERY_STUCK}
 """With these, I/O waits. With the others it fails."""
+_SEPARATE_REPLAYS: Final = 2
 
 
 def kernel_findings(facts: Facts) -> Iterator[Finding]:
@@ -22,29 +28,37 @@ def kernel_findings(facts: Facts) -> Iterator[Finding]:
     for problem in facts.ocfs2.kernel_problems:
         # A link that corosync reports as down has a finding of its own, and no firewall is to blame.
         if not (problem.kind in _NETWORK and cut & {problem.node, problem.peer}):
-            yield _problem(problem)
+            yield _problem(facts, problem)
     for replay in facts.ocfs2.journal_replays:
-        if not replay.done:
-            head = f"{facts.fs_name(replay.lockspace)}: {_journal(replay)} is being replayed"
-            lines = (("now", "I/O that needs its locks waits until that has finished"),)
-            yield Finding(Verdict.CHANGING, head, replay.seconds, lines, replay.lockspace)
+        failing = any(x.kind in _REPLAY and replay.lockspace in x.lockspaces for x in facts.ocfs2.kernel_problems)
+        if not replay.done and not failing:
+            found = finding_for(waiting("journal_replay", ""), f"{_journal(replay)} is being replayed", replay.seconds)
+            found = found.about((facts.fs_name(replay.lockspace),), replay.lockspace)
+            yield found.plus(("now", "I/O that needs its locks waits until that has finished"))
 
 
 def replayed(facts: Facts) -> list[str]:
-    """A line for the last finished replay of each filesystem and node."""
-    done = [replay for replay in (facts.ocfs2.journal_replays if facts.ocfs2 else ()) if replay.done]
-    last = {(replay.lockspace, replay.node): replay for replay in reversed(done)}
-    return [
-        clean(f"{facts.fs_name(x.lockspace)}: {_journal(x)} was replayed {since(x.ago)} ago, in {took(x.seconds)}")
-        for x in last.values()
-    ]
+    """A line for the last finished replay of each filesystem and node; one line for a node that had many."""
+    by_journal: defaultdict[str, dict[str, JournalReplay]] = defaultdict(dict)
+    for replay in reversed(facts.ocfs2.journal_replays if facts.ocfs2 else ()):
+        if replay.done:
+            by_journal[_journal(replay)][facts.fs_name(replay.lockspace)] = replay
+    lines = []
+    for journal, replays in by_journal.items():
+        if len(replays) > _SEPARATE_REPLAYS:
+            ago, longest = min(x.ago for x in replays.values()), max(x.seconds for x in replays.values())
+            lines.append(f"{some(list(replays))}: {journal} was replayed {since(ago)} ago, in up to {took(longest)}")
+        else:
+            lines += (
+                f"{n}: {journal} was replayed {since(x.ago)} ago, in {took(x.seconds)}" for n, x in replays.items()
+            )
+    return [clean(line) for line in lines]
 
 
-def _problem(problem: KernelProblem) -> Finding:
-    verdict = Verdict.FROZEN if problem.kind in _FREEZING else Verdict.ACTION if problem.do else Verdict.CHANGING
-    lines = (("why", problem.why), *((("do", problem.do),) if problem.do else ()))
-    first, *others = problem.lockspaces or (None,)
-    return Finding(verdict, problem.what, problem.seconds, lines, first, other_groups=tuple(filter(None, others)))
+def _problem(facts: Facts, problem: KernelProblem) -> Finding:
+    found = finding_for(problem_reason(problem), problem_summary(problem), problem.seconds)
+    found = found.about(tuple(map(facts.fs_name, problem.lockspaces)), *problem.lockspaces)
+    return replace(found, head=problem.what, verdict=Verdict.FROZEN if problem.kind in _FREEZING else found.verdict)
 
 
 def _journal(replay: JournalReplay) -> str:

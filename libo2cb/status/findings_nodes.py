@@ -1,43 +1,60 @@
 """Findings about corosync, the daemons' readiness, and the nodes' entries in the kernel. Pure."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from libo2cb.engine.advice import partition_advice
 from libo2cb.status.facts import Facts
-from libo2cb.status.finding import Finding, Verdict
-from libo2cb.status.findings_groups import NO_ENGINE, QUORUM_ADVICE, blocked
+from libo2cb.status.finding import Finding, finding_for
+from libo2cb.status.findings_groups import NO_ENGINE, QUORUM_ADVICE, blocked, engine_down
 from libo2cb.status.human import counted, moment
-from libo2cb.status.schema import O2cbReport, Ocfs2Report, TreeNode, Wait
-from libo2cb.status.setup import START_ENGINE
+from libo2cb.status.older_daemons import queue_reason, readiness_code, wait_reason
+from libo2cb.status.reason import (
+    NO_QUORUM,
+    NODE_CHANGING,
+    STARTING,
+    Reason,
+    action,
+    most_urgent,
+    waiting,
+)
+from libo2cb.status.schema import O2cbReport, Ocfs2Report, TreeNode
 from protocol.identity import endpoint
 
 RELEASED: Final = "released at "
 IN_USE: Final = "in use: "
 """How the lines about the filesystems of a queued change begin."""
+ENTRY_STATES: Final = {
+    "ok": "ok",
+    "missing": "missing",
+    "incomplete": "incomplete",
+    "differs": "outdated",
+    "unwanted": "to be removed",
+    "unfit": "invalid",
+}
+"""The values of a node's `tree`, as people are told them."""
+NODE_UNREACHABLE: Final = "node_unreachable"
 
 
 def engine_findings(facts: Facts) -> Iterator[Finding]:
     """The membership layer; one finding if both daemons report the same."""
-    shown: set[str] = set()
+    found: dict[str, Finding] = {}
     stopped = any(group.state == "stopped" for group in facts.groups)
     by_group = facts.ocfs2.engine if facts.ocfs2 and stopped else None  # a stopped group's finding reports it
-    for report in _reports(facts):
+    for report in facts.reports:
         engine = report.engine
         if by_group and not by_group.up and (engine.up, engine.reason) == (by_group.up, by_group.reason):
             continue
-        lines: tuple[tuple[str, str], ...]
         if not engine.up:
-            sentence = NO_ENGINE
-            lines = (("why", engine.reason or "reason unknown"), ("do", engine.do or START_ENGINE))
+            finding = finding_for(engine_down(engine), NO_ENGINE)
         elif needs_quorum(facts, report) and not stopped:
-            sentence = f"no quorum ({engine.votes or 'votes unknown'}): nothing can be mounted"
-            lines = (("do", engine.do or QUORUM_ADVICE),)
+            head = f"no quorum ({engine.votes or 'votes unknown'}): nothing can be mounted"
+            finding = finding_for(action(NO_QUORUM, "", engine.do or QUORUM_ADVICE), head)
         else:
             continue
-        if sentence not in shown:
-            shown.add(sentence)
-            yield Finding(Verdict.ACTION, sentence, lines=lines)
+        found.setdefault(finding.code, finding)
+    yield from found.values()
 
 
 def needs_quorum(facts: Facts, report: O2cbReport | Ocfs2Report) -> bool:
@@ -47,21 +64,20 @@ def needs_quorum(facts: Facts, report: O2cbReport | Ocfs2Report) -> bool:
 
 def readiness_findings(facts: Facts, nodes: Sequence[Finding]) -> Iterator[Finding]:
     """Daemons that are not ready, unless a finding about corosync or this node explains it."""
-    for report in _reports(facts):
+    for report in facts.reports:
         if report.ready or not report.engine.up or needs_quorum(facts, report):
             continue
         if report is facts.o2cb and any(finding.node == report.local for finding in nodes):
             continue
-        reason = report.reason or "reason unknown"
-        waits = [wait for wait in report.waits if wait.why in reason]
-        seconds = max((wait.seconds for wait in waits), default=None)
-        yield _finding_for_waits(f"{report.daemon} is not ready", seconds, [("why", reason)], waits)
+        # It needs an operator only once the daemon reports it as a wait: at first, the other one may be starting.
+        reason = waiting(readiness_code(report), report.reason or "reason unknown")
+        waits = {each: w.seconds for w in report.waits if (each := wait_reason(report, w)).code == reason.code}
+        reason = (most_urgent(waits) or reason).worded(reason.why)
+        yield finding_for(reason, f"{report.daemon} is not ready", max(waits.values(), default=None))
     if facts.o2cb and facts.ocfs2 and not facts.ocfs2.o2cb:
-        yield Finding(
-            Verdict.CHANGING,
-            "ocfs2_controld has no connection to o2cb_controld",
-            lines=(("why", "both answer here: they are about to connect, or use different sockets.ordering"),),
-        )
+        why = "both answer here: they are about to connect, or use different sockets.ordering"
+        head = "ocfs2_controld has no connection to o2cb_controld"
+        yield finding_for(waiting(STARTING, why), head)
 
 
 def unreachable_findings(facts: Facts) -> Iterator[Finding]:
@@ -69,72 +85,52 @@ def unreachable_findings(facts: Facts) -> Iterator[Finding]:
     for node in facts.nodes:
         if node.unreached and node.tree == "ok":  # otherwise its pending change is reported
             head = f"other nodes cannot reach {node.name}, and cannot mount what it has mounted"
-            yield Finding(Verdict.ACTION, head, lines=(("why", node.unreached), ("do", node.do or "")))
+            yield finding_for(action(NODE_UNREACHABLE, node.unreached, node.do or ""), head)
     for cut in facts.o2cb.cut_links if facts.o2cb else ():
         head, why, do = partition_advice(cut.name, cut.link, cut.address)
-        yield Finding(Verdict.ACTION, head, cut.seconds, (("why", why), ("do", do)))
+        yield finding_for(action("link_down", why, do), head, cut.seconds)
 
 
 def node_findings(facts: Facts) -> Iterator[Finding]:
     """Nodes whose entry differs from the nodelist. A change in progress shows as o2cb_controld not being ready."""
     for node in facts.nodes:
         if node.tree == "unfit":
-            yield Finding(
-                Verdict.ACTION,
-                f"{node.name} cannot be added to the kernel",
-                node.queue_seconds,
-                (
-                    ("why", node.queue or "its id, name or address is not valid for the kernel"),
-                    ("do", node.do or f"change {node.name} in the cluster's nodelist"),
-                ),
-                node=node.number,
-            )
+            why = node.queue or "its id, name or address is not valid for the kernel"
+            reason = action("node_invalid", why, node.do or f"change {node.name} in the cluster's nodelist")
+            yield finding_for(reason, f"{node.name} cannot be added to the kernel", node.queue_seconds, node.number)
         elif node.queue is not None:
             yield _queued(facts, node)
         elif node.tree != "ok" and facts.o2cb and facts.o2cb.ready:
-            yield _finding_for_waits(
-                f"the kernel's entry for {node.name} is not as configured ({node.tree})",
-                None,
-                [],
-                _waits_of(facts, node),
-                node.number,
-            )
+            head = f"the kernel's entry for {node.name} is not as configured ({ENTRY_STATES[node.tree]})"
+            yield finding_for(_asked(facts, node) or waiting(NODE_CHANGING, ""), head, node=node.number)
 
 
-def _reports(facts: Facts) -> Iterator[O2cbReport | Ocfs2Report]:
-    reports: tuple[O2cbReport | Ocfs2Report | None, ...] = (facts.o2cb, facts.ocfs2)
-    yield from (report for report in reports if report is not None)
-
-
-def _waits_of(facts: Facts, node: TreeNode) -> list[Wait]:
-    return [wait for wait in (facts.o2cb.waits if facts.o2cb else ()) if wait.node == node.number]
-
-
-def _finding_for_waits(
-    head: str, seconds: float | None, lines: list[tuple[str, str]], waits: Sequence[Wait], node: int | None = None
-) -> Finding:
-    """A finding that needs an operator if one of its waits has a remedy."""
-    do = [("do", text) for text in dict.fromkeys(wait.do for wait in waits if wait.do)]
-    return Finding(Verdict.ACTION if do else Verdict.CHANGING, head, seconds, (*lines, *do), node=node)
+def _asked(facts: Facts, node: TreeNode) -> Reason | None:
+    """What o2cb_controld asks of an operator for this node. The cause is left to the finding's head."""
+    report = facts.o2cb
+    reasons = (wait_reason(report, wait) for wait in report.waits if wait.node == node.number) if report else ()
+    return next((reason.worded("") for reason in reasons if reason.needs_operator), None)
 
 
 def _queued(facts: Facts, node: TreeNode) -> Finding:
     """A queued change of a node's entry, with a line for each filesystem that refers to it."""
-    what = {"missing": "addition", "incomplete": "renewal"}.get(node.tree, "removal")
-    if node.links:
-        refer = "refers" if len(node.links) == 1 else "refer"
-        head = f"{what} of {node.name} is queued: {counted(len(node.links), 'filesystem')} still {refer} to it"
-    else:
-        # The daemon says "removal of n3: why".
-        why = (node.queue or "").partition(": ")
-        head = f"{what} of {node.name} is queued: {why[2] or why[0]}"
-    stopped = [facts.fs_name(fs) for fs in node.links if (group := facts.group(fs)) and group.state == "stopped"]
-    if stopped:
-        head += f"; {' '.join(stopped)} {'is' if len(stopped) == 1 else 'are'} stopped"
+    what, cause = {"missing": "addition", "incomplete": "renewal"}.get(node.tree, "removal"), queue_reason(node)
+    refer = f"{counted(len(node.links), 'filesystem')} still {'refers' if len(node.links) == 1 else 'refer'} to it"
+    head = f"{what} of {node.name} is queued: {refer if node.links else cause.why}"
     rows = [(facts.fs_name(gone.fs), f"{RELEASED}{moment(gone.at)}") for gone in node.gone]
     rows += [(facts.fs_name(fs), f"{IN_USE}{_why_linked(facts, fs, node)}") for fs in node.links]
     rows.append(("then", _next_step(facts, node)))
-    return _finding_for_waits(head, node.queue_seconds, rows, _waits_of(facts, node), node.number)
+    if node.wanted and node.links and node.wanted.address != node.address:
+        head = f"{node.name} has the new address {node.wanted.address}, but the kernel still uses {node.address}"
+        if not _has_failed(facts, node):
+            hang = f"without {node.address}, locks and unmounts that need {node.name} hang: keep it, or restore it"
+            rows.append(("but", hang))
+    found = finding_for(_asked(facts, node) or cause.worded(""), head, node.queue_seconds, node.number)
+    return replace(found, lines=(*rows, *found.lines))
+
+
+def _has_failed(facts: Facts, node: TreeNode) -> bool:
+    return any(lost.number == node.number for group in facts.groups for lost in group.lost)
 
 
 def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
@@ -143,11 +139,11 @@ def _why_linked(facts: Facts, fs: str, node: TreeNode) -> str:
         return (
             "ocfs2_controld does not answer" if facts.ocfs2 is None else "ocfs2_controld does not know this filesystem"
         )
-    if waiting := blocked(facts, group):
-        return f"its recovery waits for {waiting}"
+    if obstacle := blocked(facts, group):
+        return f"its recovery waits for {obstacle}"
     if any(member.number == node.number for member in group.members):
         return f"{node.name} is still a member; it is removed when it unmounts or is fenced"
-    return f"{facts.short(fs)} is {group.state}"
+    return f"it is {group.state}"
 
 
 def _next_step(facts: Facts, node: TreeNode) -> str:
@@ -164,7 +160,7 @@ def _next_step(facts: Facts, node: TreeNode) -> str:
     reasons = []
     if node.tree == "differs" and node.member:
         changed = "address" if wanted.address != node.address else "name" if wanted.name != node.name else "port"
-        back = any(lost.number == node.number for group in facts.groups for lost in group.lost)
+        back = _has_failed(facts, node)
         reasons.append(f"it is back with a new {changed}" if back else f"it has a new {changed} in the configuration")
     if any(joiner.number == wanted.number for group in facts.groups for joiner in group.queue):
         reasons.append("its mount waits")

@@ -9,6 +9,8 @@ daemon knows; `ocfs2_ctl status` asks both and merges them. Rules of the schema:
   UTC text beside it (`utc_text`).
 - Nodes are named by number and, where known, by name; filesystems by UUID;
   one boot of a node (a "life") as "NUMBER/BOOTID".
+- A "code" names a reason, as listed in docs/troubleshooting.md. Later releases may add codes. It is None from a
+  daemon of release 0.2 or older, and so are "needs_operator" and "summary".
 - Bytes of a name that are not UTF-8 are written as backslash escapes: JSON cannot represent them.
 """
 
@@ -98,6 +100,10 @@ class Wait(Part):
         do: what the operator can do; None if it ends by itself.
         fs: UUID of the filesystem concerned, if any.
         node: number of the node concerned, if any.
+        code: of the reason.
+        needs_operator: whether it does not end by itself.
+        summary: the headline in status, without the volume's name.
+        volume: the name of a volume that waits to be mounted, and has no group here yet.
     """
 
     what: Text
@@ -106,6 +112,10 @@ class Wait(Part):
     do: Text | None = None
     fs: Text | None = None
     node: int | None = None
+    code: Text | None = None
+    needs_operator: bool | None = None
+    summary: Text | None = None
+    volume: Text | None = None
 
 
 class EngineState(Part):
@@ -174,6 +184,8 @@ class TreeNode(Part):
         wanted: the configured identity, if it differs from the entry; None with tree "unwanted".
         unreached: why other nodes cannot reach it at its address; None if no problem is known.
         do: what to do about that; or, with tree "unfit", about the invalid value.
+        code: of the reason in queue.
+        why: that reason alone, without the change.
     """
 
     name: Text
@@ -191,6 +203,8 @@ class TreeNode(Part):
     wanted: Identity | None = None
     unreached: Text | None = None
     do: Text | None = None
+    code: Text | None = None
+    why: Text | None = None
 
 
 class LockRequest(Part):
@@ -223,6 +237,7 @@ class _Report(Part):
         made: UTC timestamp of this report; relative times count back from it.
         ready: whether it can serve requests (invariant 16).
         reason: why it is not ready; None when it is.
+        code: of that reason.
         cluster: the cluster's name, once known.
         local: this node's number, once known.
         local_name: its name.
@@ -245,6 +260,7 @@ class _Report(Part):
     made: Text
     ready: bool
     reason: Text | None = None
+    code: Text | None = None
     cluster: Text | None = None
     local: int | None = None
     local_name: Text | None = None

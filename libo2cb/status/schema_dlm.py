@@ -47,12 +47,14 @@ class Admission(Part):
         why: what it waits for, worded to follow "waits for".
         do: what an operator can do; None if it ends by itself.
         gives_up: seconds until it fails with ETIMEDOUT.
+        code: of the reason.
     """
 
     fs: Text
     why: Text
     do: Text | None = None
     gives_up: Seconds
+    code: Text | None = None
 
 
 class ForgottenCondition(Part):

@@ -16,6 +16,7 @@ class FenceTest(Part):
         text: what it answered, or what is wrong.
         do: what to do about that.
         at: UTC timestamp.
+        caveat: it is ok, but the text names a case in which a fence may need an operator.
     """
 
     node: Text
@@ -24,6 +25,7 @@ class FenceTest(Part):
     text: Text
     do: Text | None = None
     at: Text
+    caveat: bool = False
 
 
 class Fencing(Part):
@@ -84,6 +86,8 @@ class Lost(Part):
         held: why the fence is held back; None when it is not.
         do: what an operator does about that; None when waiting is enough.
         deferred: nothing waits for the fence. The next first mount of a volume starts it.
+        code: of the reason in held.
+        needs_operator: whether that reason does not end by itself.
     """
 
     name: Text
@@ -97,6 +101,8 @@ class Lost(Part):
     held: Text | None = None
     do: Text | None = None
     deferred: bool = False
+    code: Text | None = None
+    needs_operator: bool | None = None
 
 
 class Holder(Part):
@@ -157,6 +163,7 @@ class Joiner(Part):
         seconds: since its MOUNT.
         why: what it waits for, worded to follow "waits for".
         gives_up: seconds until its MOUNT fails with ETIMEDOUT; None for another node's.
+        code: of the reason in why.
     """
 
     name: Text
@@ -165,6 +172,7 @@ class Joiner(Part):
     seconds: Seconds
     why: Text
     gives_up: Seconds | None = None
+    code: Text | None = None
 
 
 class Group(Part):
@@ -189,6 +197,7 @@ class Group(Part):
         links: numbers of the nodes that have a member entry here.
         note: a remark shown beside the state ("n3 never had it mounted").
         forgotten: with the dlm driver, one more condition of the next START; None while running.
+        code: of the reason in waits_for.
     """
 
     fs: Text
@@ -208,6 +217,7 @@ class Group(Part):
     links: tuple[int, ...] = ()
     note: Text | None = None
     forgotten: ForgottenCondition | None = None
+    code: Text | None = None
 
 
 class PeerDaemon(Part):

@@ -33,8 +33,7 @@ class KernelProblem(Part):
     """A reason, found in one node's kernel, why I/O cannot proceed.
 
     Attributes:
-        kind: disk_failed, disk_stalled, port_blocked, connection_dead, node_silent, recovery_stuck, journal_aborted,
-            filesystem_error or withdrawn. Later releases may add kinds.
+        kind: its code, such as disk_failed. Later releases may add kinds.
         node: name of the node that has found it.
         lockspaces: the lockspaces that it affects.
         peer: name of the node that cannot be reached, or that recovery waits for.
@@ -42,6 +41,8 @@ class KernelProblem(Part):
         what: the problem, in one sentence.
         why: the evidence.
         do: what the operator can do; None if it ends by itself.
+        needs_operator: whether it does not end by itself.
+        summary: `what` without the names of the volumes.
     """
 
     kind: Text
@@ -52,6 +53,8 @@ class KernelProblem(Part):
     what: Text
     why: Text
     do: Text | None = None
+    needs_operator: bool | None = None
+    summary: Text | None = None
 
 
 class JournalReplay(Part):

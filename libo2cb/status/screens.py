@@ -9,10 +9,11 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
 from libo2cb.status import findings_heartbeat, screens_dlm
+from libo2cb.status.causes import causes
 from libo2cb.status.facts import Facts, KernelView
 from libo2cb.status.findings_kernel import replayed
-from libo2cb.status.findings_nodes import IN_USE, RELEASED
-from libo2cb.status.human import clean, columns, counted, names, short, since, took, until
+from libo2cb.status.findings_nodes import ENTRY_STATES
+from libo2cb.status.human import clean, columns, counted, names, short, since, some, took, until
 from libo2cb.status.lockspaces import is_volume
 from libo2cb.status.redundancy import configured_nodes, degraded, node_state
 from libo2cb.status.schema import Group, Ocfs2Report, TreeNode
@@ -34,32 +35,45 @@ _COLOURS: Mapping[str, str] = {
 _BOLD = ("NODE ", "FILESYSTEM ", "LOCKSPACE ", "REGION ", "DEVICE ")
 
 
-def status(facts: Facts) -> list[str]:
-    """The whole screen of `ocfs2_ctl status`."""
+def status(facts: Facts, *, details: bool = False) -> list[str]:
+    """The whole screen of `ocfs2_ctl status`.
+
+    While a problem affects volumes it names them, and their table is left out, so the screen does not grow with their
+    number. `details` shows every finding by itself, all tables, and the daemons' internal state.
+    """
     found = findings(facts)
-    lines = [line for finding in found for line in _finding(finding)] if found else [_healthy(facts)]
-    lines += [_change(facts, group) for group in facts.groups if group.change and group.state != "running"]
-    if any(finding.verdict in {Verdict.STOPPED, Verdict.FROZEN} for finding in found):
-        lines += _still_running(facts, found)
+    shown = found if details else causes(facts, found)
+    lines = [line for finding in shown for line in _finding(finding)] if found else [_healthy(facts)]
+    if details:
+        lines += [_change(facts, group) for group in facts.groups if group.change and group.state != "running"]
+    affected = {fs for finding in found for fs in (finding.group, *finding.other_groups) if fs}
+    brief = not details and any(group.fs in affected or group.state != "running" for group in facts.groups)
+    stopped = any(finding.verdict in {Verdict.STOPPED, Verdict.FROZEN} for finding in found)
+    if brief or stopped:
+        lines += _still_running(facts, affected)
     if found and facts.ocfs2:
         lines.append(_summary(facts))
     if reasons := degraded(facts):
         lines.append(clean(f"{_DEGRADED}  {'; '.join(reasons)}"))
-    lines += _nodes(facts)
-    lines += _lockspaces(facts) if facts.dlm else _filesystems(facts)
-    lines += findings_heartbeat.regions(facts)
-    lines += _foot(facts)
+    lines += _nodes(facts, details=details)
+    if not brief:
+        lines += _lockspaces(facts, found) if facts.dlm else _filesystems(facts)
+        lines += findings_heartbeat.regions(facts)
+    lines += screens_dlm.refused_joins(facts)
+    if details or not stopped:
+        lines += _past(facts, details=details)
+    lines += _notes(facts)
     if facts.kernel is not None:
         lines += _kernel(facts.kernel, "LOCKSPACE" if facts.dlm else "REGION")
-    return lines
+    return [*lines, "for each volume's state: ocfs2_ctl status --details"] if brief else lines
 
 
 def headline(facts: Facts) -> str:
     """Line one of the status without its time, as `systemctl status` shows it."""
-    worst = next(iter(findings(facts)), None)
+    worst = next(iter(causes(facts, findings(facts))), None)
     if worst is None:
         return _healthy(facts) + (f"; degraded: {clean('; '.join(reasons))}" if (reasons := degraded(facts)) else "")
-    why = next((text for key, text in worst.lines if key == "why" and text not in worst.head), "")
+    why = next((text for key, text in worst.lines if key == "why"), "")
     return clean(f"{_word(worst.verdict)}  {worst.head}" + (f": {why}" if why else ""))
 
 
@@ -90,7 +104,7 @@ def filesystem(facts: Facts, fs: str, refs: int | str) -> list[str]:
     lines += [line for finding in found if finding.concerns(group.fs) for line in _finding(finding)]
     rows = [
         ["  label", group.label or "-"],
-        ["  state", group.state if group.here else "not on this node"],
+        ["  state", _state(group, found) if group.here else "not on this node"],
         ["  members", names(_members(group))],
         ["  mounted here", names(group.mount_points)],
         ["  holders", ", ".join(_holder(h.service, h.pid, h.program) for h in group.holders) or "-"],
@@ -182,12 +196,14 @@ def _word(verdict: Verdict) -> str:
 
 def _finding(finding: Finding) -> Iterator[str]:
     time = "" if finding.seconds is None else f" {since(finding.seconds)}"
-    yield f"{_word(finding.verdict)}{time}  {clean(finding.head)}"
-    table = [(key, text) for key, text in finding.lines if text.startswith((RELEASED, IN_USE))]
-    yield from (f"  {line}" for line in columns(table))
-    yield from (
-        f"  {key}  {' ' * (3 - len(key))}{clean(text)}" for key, text in finding.lines if (key, text) not in table
-    )
+    yield f"{_word(finding.verdict)}{time}  {clean(finding.head)}  [{clean(finding.code)}]"
+    yield from (f"  {clean(key):3}  {clean(text)}" for key, text in finding.lines)
+
+
+def _state(group: Group, found: Sequence[Finding]) -> str:
+    """A group's state, in the word that its finding has."""
+    frozen = any(finding.verdict is Verdict.FROZEN and finding.concerns(group.fs) for finding in found)
+    return "frozen" if frozen else group.state
 
 
 def _healthy(facts: Facts) -> str:
@@ -226,9 +242,7 @@ def _fencing(report: Ocfs2Report) -> str:
         return "heartbeat"
     if report.fencing.kind == "none":
         return "none (UNSAFE: a failed node may still write)"
-    return (
-        report.fencing.kind if report.fencing.alone else f"{report.fencing.kind} (a failed node waits for an operator)"
-    )
+    return report.fencing.kind
 
 
 def _change(facts: Facts, group: Group) -> str:
@@ -261,23 +275,13 @@ def _answers(done: Sequence[str], owing: Sequence[str]) -> str:
     return " ".join(parts) or "-"
 
 
-def _still_running(facts: Facts, found: Sequence[Finding]) -> list[str]:
-    """The filesystems that keep running while another is stopped, and why."""
-    lost = {life.number: life.name for group in facts.groups for life in group.lost}
-    lines = []
-    for group in facts.groups:
-        troubled = any(finding.concerns(group.fs) and finding.verdict is not Verdict.CHANGING for finding in found)
-        if group.state != "running" or not group.here or troubled:
-            continue
-        outside = [name for number, name in lost.items() if all(member.number != number for member in group.members)]
-        note = group.note or (
-            f"{' '.join(outside)} {'is' if len(outside) == 1 else 'are'} not in it" if outside else ""
-        )
-        lines.append(clean(f"{facts.fs_name(group.fs)} keeps running" + (f": {note}" if note else "")))
-    return lines
+def _still_running(facts: Facts, affected: set[str]) -> list[str]:
+    """One line for the volumes of this node that keep running."""
+    running = [facts.fs_name(g.fs) for g in facts.groups if g.here and g.state == "running" and g.fs not in affected]
+    return [clean(f"{some(running)} {'keeps' if len(running) == 1 else 'keep'} running")] if running else []
 
 
-def _nodes(facts: Facts) -> list[str]:
+def _nodes(facts: Facts, *, details: bool) -> list[str]:
     """A row for each node in the kernel, and for each other configured node."""
     rows = [(node.number, _node(facts, node)) for node in facts.nodes]
     in_kernel, local = {node.number for node in facts.nodes}, facts.ocfs2.local if facts.ocfs2 else None
@@ -285,12 +289,13 @@ def _nodes(facts: Facts) -> list[str]:
         if node.number not in in_kernel:
             name, state = f"{node.name}*" if node.number == local else node.name, node_state(facts, node.number)
             entry, daemon = "-" if facts.o2cb else "?", _daemon(facts, node.number)
-            rows.append((node.number, [name, str(node.number), node.address, state, entry, daemon, "-", "-"]))
+            rows.append((node.number, [name, str(node.number), node.address, state, daemon, entry, "-", "-"]))
     if not rows:
         return []
-    table = [["NODE", "ID", "ADDRESS", "STATE", "ENTRY", "DAEMON", "REFS", "QUEUE"]]
-    table += [row for _, row in sorted(rows, key=lambda each: each[0] or math.inf)]
-    return columns([[*row[:5], row[-1]] for row in table] if facts.classic else table)
+    heads = ["NODE", "ID", "ADDRESS", "STATE", "DAEMON", "ENTRY", "REFS", "QUEUE"]
+    hidden = {*(() if details else ("ENTRY", "REFS", "QUEUE")), *(("DAEMON", "REFS") if facts.classic else ())}
+    table = [heads, *(row for _, row in sorted(rows, key=lambda each: each[0] or math.inf))]
+    return columns([[cell for head, cell in zip(heads, row, strict=True) if head not in hidden] for row in table])
 
 
 def _node(facts: Facts, node: TreeNode) -> list[str]:
@@ -299,8 +304,8 @@ def _node(facts: Facts, node: TreeNode) -> list[str]:
         str(node.number or "-"),
         endpoint(node.address, node.port),
         node_state(facts, node.number) if node.number else "-",
-        node.tree,
         _daemon(facts, node.number),
+        ENTRY_STATES[node.tree],
         str(len(node.links)),
         _queue(facts, node),
     ]
@@ -315,7 +320,7 @@ def _daemon(facts: Facts, number: int) -> str:
     if peer.away is not None:
         return f"seen {short(peer.away)} ago"
     # Without corosync, the state of a daemon that was seen before is not known.
-    return "never seen" if peer.life is None else "unknown"
+    return f"not seen for {short(facts.ocfs2.uptime)}+" if facts.ocfs2 and peer.life is None else "unknown"
 
 
 def _queue(facts: Facts, node: TreeNode) -> str:
@@ -324,7 +329,7 @@ def _queue(facts: Facts, node: TreeNode) -> str:
         return "-"
     linking = [facts.fs_name(fs) for fs in node.links] if node.tree != "unfit" else []
     why = f"{' '.join(linking)} still {'uses' if len(linking) == 1 else 'use'} it" if linking else node.queue
-    held = f", entry locked by {', '.join(node.holders)}" if node.holders else ""
+    held = f", held by {', '.join(node.holders)}" if node.holders else ""
     return f"{'' if node.queue_seconds is None else since(node.queue_seconds) + ': '}{why}{held}"
 
 
@@ -357,24 +362,33 @@ def _filesystems(facts: Facts) -> list[str]:
     return columns(rows)
 
 
-def _lockspaces(facts: Facts) -> list[str]:
+def _lockspaces(facts: Facts, found: Sequence[Finding]) -> list[str]:
     rows = [["LOCKSPACE", "OWNER", "UUID", "STATE", "MEMBERS", "LOCKS", "MOUNTED HERE"]]
     for group in facts.groups:
         use = facts.use(group)
         name, uuid = (group.label or "-", group.fs[:8]) if is_volume(group.fs) else (group.fs, "-")
         locks = screens_dlm.locks(facts, group)
-        rows.append([name, use.owner, uuid, group.state, names(_members(group)), locks, names(use.mount_points)])
-    return [*(columns(rows) if facts.groups else ()), *screens_dlm.refused_joins(facts)]
+        rows.append(
+            [name, use.owner, uuid, _state(group, found), names(_members(group)), locks, names(use.mount_points)]
+        )
+    return columns(rows) if facts.groups else []
 
 
-def _foot(facts: Facts) -> list[str]:
+def _past(facts: Facts, *, details: bool) -> list[str]:
+    """What has happened, and is over."""
+    if facts.ocfs2 is None:
+        return []
     lines = []
-    if facts.ocfs2:
-        line = f"{'lockspaces here' if facts.dlm else 'volumes in use here'}: {facts.ocfs2.live_regions}"
-        if death := facts.ocfs2.last_death:
-            line += f"     last failure: {clean(death.node)}, {since(death.ago)} ago,"
-            line += f" group stopped for {took(death.stopped_for)}"
-        lines += [line, *replayed(facts)]
+    if details:
+        lines.append(f"{'lockspaces here' if facts.dlm else 'volumes in use here'}: {facts.ocfs2.live_regions}")
+    if death := facts.ocfs2.last_death:
+        stop = f"volumes were stopped for {took(death.stopped_for)}"
+        lines.append(f"last failure: {clean(death.node)}, {since(death.ago)} ago; {stop}")
+    return [*lines, *replayed(facts)]
+
+
+def _notes(facts: Facts) -> list[str]:
+    lines = []
     for report in (facts.o2cb, facts.ocfs2):
         lines += [f"note: {clean(note)}" for note in (report.notes if report else ())]
     if facts.changed_keys:

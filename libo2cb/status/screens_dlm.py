@@ -1,8 +1,10 @@
 """The lines of the status that only the driver dlm has. Pure."""
 
+from collections import defaultdict
+
 from libo2cb.status.facts import Facts
-from libo2cb.status.human import clean, since
-from libo2cb.status.schema import Group
+from libo2cb.status.human import clean, since, some
+from libo2cb.status.schema import Group, RefusedJoin
 from libo2cb.wording import errno_name
 
 
@@ -23,11 +25,14 @@ def _waiting(count: int) -> str:
 
 def refused_joins(facts: Facts, only: str | None = None) -> list[str]:
     """Why joins were refused, of all lockspaces or of one. They are in the past, so they are not findings."""
+    by_cause: defaultdict[tuple[int, str], list[RefusedJoin]] = defaultdict(list)
+    for join in facts.ocfs2.refused_joins if facts.ocfs2 else ():
+        if only in {None, join.lockspace}:
+            by_cause[join.errno, join.why].append(join)
     return [
         clean(
-            f"join of {facts.fs_name(join.lockspace)} refused {since(join.ago)} ago,"
-            f" {errno_name(join.errno)}: {join.why}"
+            f"join of {some([facts.fs_name(join.lockspace) for join in joins])} refused {since(joins[0].ago)} ago,"
+            f" {errno_name(errno)}: {why}"
         )
-        for join in (facts.ocfs2.refused_joins if facts.ocfs2 else ())
-        if only in {None, join.lockspace}
+        for (errno, why), joins in by_cause.items()
     ]

@@ -104,13 +104,18 @@ class Setup:
 
     def start(self, daemon: str) -> str:
         """The command that starts a daemon on this node, and what happens until then."""
-        if self.kind.in_sandbox:
-            return f"{self.sandbox('start', self.node)}; until then nothing changes"
-        if self.traits.simulated:
-            return f"{daemon} --config FILE, with the file that is read here; until then nothing changes"
         if self.traits.disk_heartbeat:
-            return f"systemctl start {daemon}; until then mounts keep working, but no node is added, removed or changed"
-        return f"systemctl start {daemon}; until then mounts are kept, but no new one is possible"
+            meanwhile = "until then mounts keep working, but no node is added, removed or changed"
+        elif daemon == "ocfs2_controld":
+            meanwhile = "if this node uses a volume, the others have it fenced after timeouts.grace"
+        else:
+            meanwhile = "until then mounts are kept, but no new one is possible"
+            meanwhile += ", and no failed node is recovered" if self.traits.lockspaces else ""
+        if self.kind.in_sandbox:
+            return f"{self.sandbox('start', self.node)}; {meanwhile}"
+        if self.traits.simulated:
+            return f"{daemon} --config FILE, with the file that is read here; {meanwhile}"
+        return f"systemctl start {daemon}; {meanwhile}"
 
 
 DEFAULT_SETUP: Final = Setup()

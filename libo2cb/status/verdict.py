@@ -4,20 +4,30 @@ Pure: facts in, findings out. The first finding is line one of the status: it al
 or frozen. Severity decides the order; `exit_code` is what `ocfs2_ctl status` exits with.
 
 CHANGING is only for what ends by itself. Anything that waits for an operator is ACTION or worse, and has a line "do".
+That is decided by each finding's `Reason`, and never by its text.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
 
 from libo2cb.status.facts import Facts
-from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict
+from libo2cb.status.finding import EXITS, SEVERITY, Finding, Verdict, finding_for
 from libo2cb.status.findings_groups import group_finding, unseen_findings
 from libo2cb.status.findings_heartbeat import timeout_findings
 from libo2cb.status.findings_kernel import kernel_findings
 from libo2cb.status.findings_nodes import engine_findings, node_findings, readiness_findings, unreachable_findings
+from libo2cb.status.older_daemons import UNKNOWN, wait_reason, wait_summary
+from libo2cb.status.reason import DAEMON_ABSENT, FENCE_HELD, Reason, action
 from libo2cb.status.schema import Wait
 from libo2cb.status.setup import START_ENGINE
 
 __all__ = ["EXITS", "SEVERITY", "START_ENGINE", "Finding", "Verdict", "exit_code", "findings"]
+
+OVERDUE_SECONDS: Final = 600.0
+"""After this long, something that should end by itself evidently does not."""
+_COUNTDOWNS: Final = frozenset({DAEMON_ABSENT, FENCE_HELD})
+"""These end at a configured time, however late."""
 
 
 def findings(facts: Facts) -> tuple[Finding, ...]:
@@ -40,17 +50,9 @@ def findings(facts: Facts) -> tuple[Finding, ...]:
     found += _failed_tests(facts)
     found += _failed_plugins(facts)
     found += timeout_findings(facts)
-    groups = {finding.group for finding in found if finding.group} | explained
-    nodes = {finding.node for finding in found if finding.node}
-    nodes |= {life.number for group in facts.groups if group.fs in groups for life in group.lost}
-    for report in (facts.o2cb, facts.ocfs2):
-        away = None if report is None or report.engine.up else report.engine.reason
-        for wait in report.waits if report else ():
-            reported = any(finding.mentions(wait.why) for finding in found if not finding.group)
-            if wait.fs not in groups and wait.node not in nodes and not reported and not (away and away in wait.why):
-                found.append(_wait(wait))
+    found += _other_waits(facts, tuple(found), explained)
     found += kernel_findings(facts)
-    return tuple(sorted(found, key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
+    return tuple(sorted(map(_overdue, found), key=lambda f: (SEVERITY.index(f.verdict), -(f.seconds or 0.0))))
 
 
 def exit_code(found: tuple[Finding, ...]) -> int:
@@ -61,32 +63,66 @@ def exit_code(found: tuple[Finding, ...]) -> int:
 def _mistakes(facts: Facts) -> Iterator[Finding]:
     if facts.mistakes:
         do = "correct it; running daemons keep the configuration that they have read"
-        lines = (*(("why", mistake) for mistake in facts.mistakes), ("do", do))
-        yield Finding(Verdict.ACTION, "no daemon can start with this configuration", lines=lines)
+        found = finding_for(action("config_invalid", "", do), "no daemon can start with this configuration")
+        yield replace(found, lines=(*(("why", mistake) for mistake in facts.mistakes), *found.lines))
 
 
 def _unanswered(facts: Facts) -> Iterator[Finding]:
     first = "correct the configuration, then " if facts.mistakes else ""
     for silent in facts.silent:
-        lines = (("why", silent.why), ("do", f"{first}{silent.do}"))
-        yield Finding(Verdict.SILENT, f"{silent.daemon} does not answer", lines=lines)
+        found = finding_for(action("no_answer", silent.why, f"{first}{silent.do}"), f"{silent.daemon} does not answer")
+        yield replace(found, verdict=Verdict.SILENT)
 
 
 def _failed_tests(facts: Facts) -> Iterator[Finding]:
     for test in facts.ocfs2.fencing.tests if facts.ocfs2 else ():
         if not test.ok:
-            lines = (("why", test.text), ("do", test.do or ""))
-            yield Finding(Verdict.ACTION, f"fencing of {test.node} has failed its test", lines=lines)
+            reason = action("fence_test_failed", test.text, test.do or "")
+            yield finding_for(reason, f"fencing of {test.node} has failed its test")
 
 
 def _failed_plugins(facts: Facts) -> Iterator[Finding]:
     for plugin in facts.ocfs2.failed_plugins if facts.ocfs2 else ():
-        lines = (("why", plugin.why), ("now", plugin.impact), ("do", plugin.do))
-        yield Finding(Verdict.ACTION, f"the plugin {plugin.name} of ocfs2_controld has failed", plugin.seconds, lines)
+        head = f"the plugin {plugin.name} of ocfs2_controld has failed"
+        yield finding_for(action("plugin_failed", plugin.why, plugin.do), head, plugin.seconds).plus(
+            ("now", plugin.impact)
+        )
 
 
-def _wait(wait: Wait) -> Finding:
-    lines = [("why", wait.why)] + ([("do", wait.do)] if wait.do else [])
-    verdict = Verdict.ACTION if wait.do else Verdict.CHANGING
-    head = wait.what if wait.what.endswith(" yet") else f"{wait.what} waits"
-    return Finding(verdict, head, wait.seconds, tuple(lines), wait.fs, wait.node)
+def _other_waits(facts: Facts, found: Sequence[Finding], explained: set[str]) -> Iterator[Finding]:
+    """The waits that no finding tells of yet. One that needs an operator is never hidden behind one that does not."""
+    for report in facts.reports:
+        for wait in report.waits:
+            reason = wait_reason(report, wait)
+            told = [finding for finding in found if _tells(facts, finding, wait, reason)]
+            if reason.needs_operator:
+                told = [finding for finding in told if finding.verdict is not Verdict.CHANGING]
+            if not told and (reason.needs_operator or wait.fs not in explained):
+                yield _wait(facts, wait, reason)
+
+
+def _tells(facts: Facts, finding: Finding, wait: Wait, reason: Reason) -> bool:
+    if wait.fs is not None:
+        return wait.fs == finding.group
+    if reason.code == finding.code != UNKNOWN and finding.node in {None, wait.node}:
+        return not wait.volume
+    if wait.node is None:
+        return False
+    groups = (group for group in facts.groups if group.fs == finding.group)
+    return wait.node == finding.node or any(lost.number == wait.node for group in groups for lost in group.lost)
+
+
+def _wait(facts: Facts, wait: Wait, reason: Reason) -> Finding:
+    found = finding_for(reason, wait_summary(wait), wait.seconds, wait.node)
+    if wait.fs and wait.summary:
+        return found.about((facts.fs_name(wait.fs),), wait.fs)
+    return found.about((wait.volume,)) if wait.volume else replace(found, group=wait.fs)
+
+
+def _overdue(finding: Finding) -> Finding:
+    if finding.needs_operator or finding.code in _COUNTDOWNS or (finding.seconds or 0.0) < OVERDUE_SECONDS:
+        return finding
+    do = "this should have ended by itself: see ocfs2_ctl status on the other nodes, and the log of the daemons here"
+    verdict = Verdict.ACTION if finding.verdict is Verdict.CHANGING else finding.verdict
+    lines = (*(line for line in finding.lines if line[0] != "do"), ("do", do))
+    return replace(finding, verdict=verdict, lines=lines, needs_operator=True)

@@ -9,11 +9,12 @@ from libo2cb.engine.advice import quorum_advice
 from libo2cb.engine.port import Cut
 from libo2cb.kernel.port import NodeEntry
 from libo2cb.status.process import DaemonRun
+from libo2cb.status.reason import STARTING, Reason, action
 from libo2cb.status.schema import CutLink, EngineState, Identity, ListedNode, LockRequest, O2cbReport, TreeNode, Wait
 from libo2cb.status.schema_heartbeat import Heartbeat
 from libo2cb.wording import shown
 from o2cb_controld.state import State
-from o2cb_controld.status.reasons import describe_change, describe_request, why_queued
+from o2cb_controld.status.reasons import describe_change, describe_request, queue_reason, why_not_ready
 from o2cb_controld.status.waits import current_waits
 from o2cb_controld.topology import ORPHANS, Conflict, Difference, Nothing, invalid_nodes
 from protocol.identity import NodeIdentity
@@ -67,6 +68,7 @@ def build(state: State, now: float, facts: Facts) -> O2cbReport:
         **facts.process.named(facts.made),
         ready=state.ready,
         reason=None if state.ready else state.unready or "it has just started",
+        code=None if state.ready else unready.code if (unready := why_not_ready(state)) else STARTING,
         cluster=engine.cluster or None,
         local=engine.local or None,
         local_name=local_name,
@@ -134,13 +136,24 @@ def _waits(state: State, now: float, facts: Facts, difference: Difference) -> tu
     for subject, wait in state.waits.items():
         seconds, found = now - wait.since, known.get(subject)
         if found is not None and seconds >= state.report_after:
-            do = found.remedy(seconds) or None
-            waits.append(Wait(what=subject, seconds=seconds, why=found.why, do=do, node=found.node or None))
+            waits.append(_wait(subject, seconds, found.after(seconds), found.node))
     if facts.silent is not None:
-        call, seconds = facts.silent
-        why_silent = "the kernel has not returned from this call; all other changes wait behind it"
-        waits.append(Wait(what=call, seconds=seconds, why=why_silent, do="see the kernel's log (dmesg)"))
+        why = "the kernel has not returned from this call; all other changes wait behind it"
+        waits.append(_wait(*facts.silent, action("kernel_call_hung", why, "see the kernel's log (dmesg)")))
     return tuple(sorted(waits, key=lambda w: -w.seconds))
+
+
+def _wait(what: str, seconds: float, reason: Reason, node: int = 0) -> Wait:
+    return Wait(
+        what=what,
+        seconds=seconds,
+        code=reason.code,
+        why=reason.why,
+        do=reason.do or None,
+        needs_operator=reason.needs_operator,
+        summary=f"{what} waits",
+        node=node or None,
+    )
 
 
 def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tuple[TreeNode, ...]:
@@ -160,7 +173,7 @@ def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tu
         there = entries.identity if entries else wanted
         if there is None:
             continue
-        node = configured.get(number)
+        node, reason = configured.get(number), queue_reason(state, number, need) if queued else None
         differs = entries is not None and wanted is not None and not difference.exists(wanted)
         nodes.append(
             TreeNode(
@@ -173,7 +186,9 @@ def _nodes(state: State, now: float, facts: Facts, difference: Difference) -> tu
                 tree=_tree(entries, wanted, difference),
                 holders=tuple(sorted(facts.peers.get(c, f"connection {c}") for c, n in state.granted if n == number)),
                 links=facts.links.get(there.name, ()),
-                queue=f"{describe_change(state, number, need)}: {why_queued(state, number, need)}" if queued else None,
+                queue=f"{describe_change(state, number, need)}: {reason.why}" if reason else None,
+                code=reason.code if reason else None,
+                why=reason.why if reason else None,
                 queue_seconds=_seconds(state, now, describe_change(state, number, need)) if queued else None,
                 wanted=_identity(state.with_display_name(wanted)) if differs and wanted else None,
                 unreached=node.unreached or None if node else None,

@@ -2,15 +2,18 @@
 
 from typing import Final
 
+from libo2cb.status.reason import ENTRY_PENDING, Reason, waiting
 from o2cb_controld.state import LockState, ShutdownPhase, State
-from o2cb_controld.status import remedies
 from o2cb_controld.status.reasons import (
+    STOPPING,
     describe_change,
     describe_request,
     local_node_problem,
+    queue_reason,
+    stuck_change,
+    suspension,
+    unlisted_member,
     unlisted_members,
-    why_queued,
-    why_suspended,
 )
 from o2cb_controld.topology import ORPHANS
 from protocol.frozen import frozen
@@ -25,58 +28,47 @@ class Wait:
     """One wait.
 
     Attributes:
-        why: what it waits for.
-        do: the remedy; empty if the wait ends by itself.
-        late: the remedy if it lasts longer than STUCK_SECONDS.
+        reason: what it waits for.
+        late: the reason once it has lasted for STUCK_SECONDS, if that is another.
         node: number of the node that is to be changed; 0 for none.
     """
 
-    why: str
-    do: str = ""
-    late: str = ""
+    reason: Reason
+    late: Reason | None = None
     node: int = 0
 
-    def remedy(self, seconds: float) -> str:
-        """Return the remedy for a wait of this duration."""
-        return self.do or (self.late if seconds >= STUCK_SECONDS else "")
+    def after(self, seconds: float) -> Reason:
+        """Return the reason for a wait of this duration."""
+        return self.late if self.late and seconds >= STUCK_SECONDS else self.reason
 
     @property
     def cause(self) -> str:
         """The reason and remedy, formatted for the log."""
-        if self.do:
-            return f"{self.why}; do: {self.do}"
-        return f"{self.why}; do, if it lasts: {self.late}" if self.late else self.why
-
-
-def with_remedy(state: State, reason: str) -> str:
-    """Return a reason for not being ready with its remedy, formatted for the log."""
-    do = next((w.do for w in current_waits(state).values() if w.do and w.why in reason), "")
-    return f"{reason}; do: {do}" if do else reason
+        return f"{self.reason.why}; do, if it lasts: {self.late.do}" if self.late else self.reason.sentence()
 
 
 def current_waits(state: State) -> dict[str, Wait]:
     """Return all current waits, by subject."""
     found: dict[str, Wait] = {}
-    if (suspended := why_suspended(state)) and state.shutdown is not ShutdownPhase.CLOSING:
-        found[TREE] = Wait(suspended, remedies.for_tree(state))
+    if (suspended := suspension(state)) and state.shutdown is not ShutdownPhase.CLOSING:
+        found[TREE] = Wait(suspended)
     engine = state.engine
     if state.may_change and engine.up and (wrong := local_node_problem(state)):
-        found["addition of this node"] = Wait(wrong, remedies.for_local_node(state), node=engine.local)
+        found["addition of this node"] = Wait(wrong, node=engine.local)
     for number in unlisted_members(state):
-        why_not = "it is a cluster member, but the nodelist has no node of that number"
-        found[f"addition of node {number}"] = Wait(why_not, remedies.for_unlisted_member(number), node=number)
+        found[f"addition of node {number}"] = Wait(unlisted_member(number), node=number)
     difference = state.difference()
     renewed = difference.renewed()
     for number in difference.differing():
         if number in renewed:
             continue  # whatever needs the new entry shows up as a waiting lock request or START
         need = difference.need(number)
-        do, late = remedies.for_change(state, number, need), remedies.for_stuck_change(state, number)
-        found[describe_change(state, number, need)] = Wait(
-            why_queued(state, number, need), do, late, 0 if number == ORPHANS else number
-        )
+        reason = queue_reason(state, number, need)
+        late = stuck_change(state, number, reason)
+        found[describe_change(state, number, need)] = Wait(reason, late, 0 if number == ORPHANS else number)
     for r in state.requests.values():
-        found[describe_request(r)] = Wait(r.reason if r.phase is LockState.QUEUED else "its grant is being sent")
+        why = r.reason if r.phase is LockState.QUEUED else "its grant is being sent"
+        found[describe_request(r)] = Wait(waiting(ENTRY_PENDING, why))
     if state.shutdown not in (ShutdownPhase.RUNNING, ShutdownPhase.PROMISED):
-        found["shutdown of this daemon"] = Wait(state.shutdown.value)
+        found["shutdown of this daemon"] = Wait(waiting(STOPPING, state.shutdown.value))
     return found

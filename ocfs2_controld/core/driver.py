@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, ClassVar
 
 from libo2cb.kernel.limits import DLM_LIMITS, O2CB_LIMITS, NodeLimits
+from libo2cb.status.reason import Reason
 from ocfs2_controld.core.events import Event, KernelFound, MountsRead
 from ocfs2_controld.core.filesystem import NO_DETAILS, Details, MountEvent, RefusedJoin, Service
 from protocol.frozen import EMPTY, FrozenMap, frozen
@@ -57,13 +58,11 @@ class Condition:
 
     Attributes:
         name: ring, quorum, fencing, stopped, forgotten, locks or kernel.
-        ok: whether it holds.
-        why: why not.
+        reason: why it does not hold; None if it does.
     """
 
     name: str
-    ok: bool
-    why: str = ""
+    reason: Reason | None = None
 
 
 @frozen

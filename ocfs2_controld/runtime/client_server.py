@@ -122,7 +122,8 @@ class ClientServer:
         if self.server.connections:
             self._all_gone.clear()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._all_gone.wait(), FLUSH_SECONDS)
+                async with asyncio.timeout(FLUSH_SECONDS):
+                    await self._all_gone.wait()
         self.server.close()
         await asyncio.sleep(0)  # let the connections finish closing
 

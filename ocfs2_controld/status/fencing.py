@@ -2,54 +2,61 @@
 
 import shlex
 
+from libo2cb.status.reason import FENCE_HELD, Reason, action, waiting
 from ocfs2_controld.core import votes
 from ocfs2_controld.core.cluster import FencePhase
+from ocfs2_controld.core.events import FencingReadiness
 from ocfs2_controld.core.fencing import Hold, HoldCause
 from ocfs2_controld.core.machines import is_displaced, name_of
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.table import needs_fence
-from protocol.frozen import frozen
 from protocol.identity import Life
 
 _JOIN_DELAYS = (HoldCause.QUORUM_REGAINED, HoldCause.UNOBSERVED)
 
 
-@frozen
-class FenceDelay:
-    """Why a fence is held back, and what to do; `do` is empty when waiting is enough."""
-
-    why: str
-    do: str = ""
+def join_obstacle(state: State) -> Reason | None:
+    """Return why this node's fencing keeps it from joining mount groups; None if it does not."""
+    obstacle = state.fencing.join_obstacle
+    return None if obstacle is None else _unready(state, obstacle, obstacle.why)
 
 
-def fence_delay(state: State, life: Life, now: float) -> FenceDelay | None:
+def _unready(state: State, obstacle: FencingReadiness, why: str) -> Reason:
+    if state.fencing.self_fenced:
+        return action("self_fenced", why, obstacle.do)
+    return action("fencing_not_ready", why, obstacle.do) if obstacle.do else waiting("fencing_starting", why)
+
+
+def fence_delay(state: State, life: Life, now: float) -> Reason | None:
     """Return what holds back the fence of this boot; None if it is in progress or only awaits its normal turn."""
     name, obstacle = name_of(state, life), state.fencing.fence_obstacle
     if obstacle is not None and state.fencing.self_fenced:
-        return FenceDelay(obstacle.why, obstacle.do)
+        return _unready(state, obstacle, obstacle.why)
     if not state.has_quorum or _under_way(state, life):
         return None
     if is_displaced(state, life):
         why = f"another machine has taken the name or address of {name}, and the one that failed may still write"
-        return FenceDelay(why, f"power the former {name} off, then: ocfs2_ctl fence ack {shlex.quote(name)}")
+        return action(
+            "node_replaced", why, f"power the former {name} off, then: ocfs2_ctl fence ack {shlex.quote(name)}"
+        )
     manual = state.settings.fencing is FencingKind.MANUAL
     hold = state.hold_on(life.node)
     # The join delay has its own messages, and never delays the request for an acknowledgement.
     join_delay = hold is not None and hold.cause in _JOIN_DELAYS and (manual or life.unknown)
     if hold is not None and hold.until > now and not join_delay:
-        return FenceDelay(_hold_reason(state, life, hold, now))
+        return waiting(FENCE_HELD, _hold_reason(state, life, hold, now))
     if life.node in state.last_ring and (until := state.grace_ends(life.node, now)) > now:
         deadline = _deadline(state, life, until, now)
-        return FenceDelay(f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
+        return waiting(FENCE_HELD, f"{name} is a member again; {deadline} unless its ocfs2_controld answers first")
     if votes.votes_lowered(state):
         why = f"expected votes were lowered, so {name} may be running with quorum and is not fenced automatically"
         do = f"if {name} is powered off: ocfs2_ctl fence ack {shlex.quote(name)}"
         if state.settings.fencing is FencingKind.COMMAND:
             do += f"; to fence it from here: ocfs2_ctl fence now {shlex.quote(name)}"
-        return FenceDelay(why, do)
+        return action("votes_lowered", why, do)
     if obstacle is not None and not manual and state.fencer in (0, state.engine.local):
-        return FenceDelay(f"this node cannot fence {name}: {obstacle.why}", obstacle.do)
+        return _unready(state, obstacle, f"this node cannot fence {name}: {obstacle.why}")
     return None
 
 

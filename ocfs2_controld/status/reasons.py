@@ -1,11 +1,31 @@
-"""Describes what a mount group, a mount or a lock is waiting for. Pure functions of the state.
+"""What a mount group, a mount or a lock is waiting for, and what to do about it. Pure functions of the state.
 
 Invariant 17: any wait longer than five seconds is explained in status and in the log.
 """
 
 import re
 from collections.abc import Iterable, Iterator
+from typing import Final
 
+from libo2cb.engine.advice import quorum_advice
+from libo2cb.status.reason import (
+    DAEMON_ABSENT,
+    ENTRY_PENDING,
+    FENCE_FAILED,
+    FENCE_HELD,
+    FENCE_MANUAL,
+    FENCE_RUNNING,
+    GROUP_CHANGING,
+    JOINS_BLOCKED,
+    KERNEL_REFUSED,
+    MEMBERSHIP_DOWN,
+    NO_QUORUM,
+    STARTING,
+    Reason,
+    action,
+    most_urgent,
+    waiting,
+)
 from libo2cb.wording import shown
 from ocfs2_controld.core import answers, crossing, votes
 from ocfs2_controld.core.cluster import Fence, FencePhase
@@ -14,9 +34,12 @@ from ocfs2_controld.core.filesystem import Usage
 from ocfs2_controld.core.machines import name_of as name_of  # noqa: PLC0414 (used with the other wordings)
 from ocfs2_controld.core.settings import FencingKind
 from ocfs2_controld.core.state import State
-from ocfs2_controld.status.fencing import fence_delay
+from ocfs2_controld.status.fencing import fence_delay, join_obstacle
 from protocol.group import NOBODY, Group, Phase
-from protocol.identity import Life
+from protocol.identity import Life, NodeIdentity
+
+SEE_REASON: Final = "correct the problem described in the reason"
+_CHANGING: Final = "membership_changing"
 
 
 def title(state: State, fs: str) -> str:
@@ -46,34 +69,67 @@ def names(state: State, lives: tuple[Life, ...]) -> str:
     return ", ".join(dict.fromkeys(name_of(state, x) for x in lives))
 
 
-def exchange_wait(state: State) -> str:
-    """Return why the membership change is not complete; empty if it is."""
+def engine_wait(state: State) -> Reason | None:
+    """Return the reason while corosync is down, or is known to have no quorum."""
+    engine, setup = state.engine, state.settings.setup
+    if not engine.up:
+        return action(MEMBERSHIP_DOWN, f"the membership layer: {engine.why}", engine.do or setup.start_engine)
+    if engine.quorate or engine.ring is None:
+        return None
+    do = quorum_advice(engine.votes, engine.members, (n.number for n in engine.nodes), setup.driver, setup.engine)
+    return action(NO_QUORUM, f"no quorum ({_votes(state)} nodes)", do)
+
+
+def _quorum_wait(state: State, why: str) -> Reason:
+    """Without quorum, which may merely be unknown yet."""
+    return (engine_wait(state) or waiting(_CHANGING, "")).worded(why)
+
+
+def _votes(state: State) -> str:
+    return f"{len(state.engine.members)}/{len(state.engine.nodes)}"
+
+
+def exchange_wait(state: State, now: float) -> Reason | None:
+    """Return why the membership change is not complete. A daemon that does not respond is expelled in time."""
     channel = state.channel
     if not state.engine.up:
-        return f"the membership layer: {state.engine.why}"
+        return engine_wait(state)
     if state.member not in channel.members:
-        return f"the daemons' process group: {channel.why or 'not joined yet'}"
+        why = f"the daemons' process group: {channel.why or 'not joined yet'}"
+        return action("process_group_failed", why, SEE_REASON) if channel.why else waiting(_CHANGING, why)
     if channel.ring is None:
-        return "the membership layer: its ring is not known yet"
+        return waiting(_CHANGING, "the membership layer: its ring is not known yet")
     if channel.refused:
-        return "; ".join(why for _, why in sorted(channel.refused.items()))
+        return action("peer_refused", "; ".join(why for _, why in sorted(channel.refused.items())), SEE_REASON)
     if channel.change is None:
         view = state.view
         missing = [m.node for m in view.members if m not in channel.statements] if view else []
         if channel.statement_sent and state.member.node in missing:
-            return "the membership layer: it has not delivered this node's messages"
+            why, silent = "the membership layer: it has not delivered this node's messages", now - channel.since
+            return (
+                silence_wait(state, silent, why) if silent >= state.settings.report_after else waiting(_CHANGING, why)
+            )
         if crossing.statement_due(state) is not None:
-            return "the end of the fence call that this node began before the network came back"
+            why = "the end of the fence call that this node began before the network came back"
+            return waiting(FENCE_RUNNING, why)
         if missing:
-            return f"an answer from ocfs2_controld on {', '.join(state.engine.name(n) for n in missing)}"
-    return ""
+            nodes = ", ".join(state.engine.name(n) for n in missing)
+            return waiting(_CHANGING, f"an answer from ocfs2_controld on {nodes}")
+    return None
 
 
-def why_not_ready(state: State) -> str:
-    """Return why this daemon is not ready; empty if it is (invariant 16)."""
+def why_not_ready(state: State, now: float) -> Reason | None:
+    """Return why this daemon is not ready; None if it is (invariant 16)."""
     if state.table is None:
-        return exchange_wait(state) or "the first membership change is not complete yet"
-    return "" if state.locks.connected else state.locks.why
+        return exchange_wait(state, now) or waiting(STARTING, "the first membership change is not complete yet")
+    return None if state.locks.connected else o2cb_wait(state, state.locks.why)
+
+
+def o2cb_wait(state: State, why: str) -> Reason:
+    """Return the reason for something that o2cb_controld has to do."""
+    if state.locks.connected:
+        return waiting(ENTRY_PENDING, why)
+    return action("o2cb_controld_absent", why, state.settings.setup.start("o2cb_controld"))
 
 
 def undelivered_for(state: State, now: float) -> float | None:
@@ -96,6 +152,21 @@ def detection_wait(state: State, silent: float) -> str:
     return f"a node may have failed, which corosync takes up to {limit:.0f} s to detect (token and consensus)"
 
 
+def silence_wait(state: State, silent: float, why: str) -> Reason:
+    """Return the reason while corosync delivers nothing, which is normal until it has removed a failed node."""
+    if silent < state.engine.detection:
+        return waiting("failure_detection", why)
+    return action("membership_hung", why, state.settings.setup.revive_engine)
+
+
+def _delivery_wait(state: State, now: float) -> Reason | None:
+    if (silent := undelivered_for(state, now)) is None:
+        return None
+    cause = detection_wait(state, silent) or "it may be hung"
+    why = f"the membership layer: it has not delivered this node's messages for {silent:.0f} s; {cause}"
+    return silence_wait(state, silent, why)
+
+
 def one_per_node(lives: Iterable[Life]) -> tuple[Life, ...]:
     """Return one boot per node, the last of several. A known boot takes precedence over an unknown one.
 
@@ -116,168 +187,179 @@ def who_fences(state: State, life: Life) -> int:
     return state.fencer if by == NOBODY else by.node
 
 
-def fence_wait(state: State, life: Life, now: float) -> str:
+def fence_wait(state: State, life: Life, now: float) -> Reason:
     """Return why a failed boot is not fenced yet."""
     name = name_of(state, life)
     silent = f"ocfs2_controld on {name} does not answer, and {name} may still write"
     unseen = silent if life.unknown else f"{name} is lost"
-    if (reason := fence_delay(state, life, now)) is not None:
-        return f"{name} is not fenced yet: {reason.why}"
+    if (delay := fence_delay(state, life, now)) is not None:
+        return delay.worded(f"{name} is not fenced yet: {delay.why}")
     if not state.has_quorum:
-        return f"{unseen}; fencing waits for quorum"
+        return _quorum_wait(state, f"{unseen}; fencing waits for quorum")
     if state.settings.fencing is FencingKind.MANUAL:
-        return f"{unseen}; fencing is manual: an operator must confirm that it is off"
+        why = f"{unseen}; fencing is manual: an operator must confirm that it is off"
+        return _by_hand(state, life, FENCE_MANUAL, why)
     actor = who_fences(state, life)
     if not actor:
-        return f"{unseen}; no node is able to fence it"
+        return waiting(FENCE_HELD, f"{unseen}; no node is able to fence it")
     if actor != state.engine.local and not (life in state.fences and state.fences[life].requested):
-        return f"{unseen}; {state.engine.name(actor)} is fencing it; see the log there"
+        return waiting(FENCE_RUNNING, f"{unseen}; {state.engine.name(actor)} is fencing it; see the log there")
     fence = state.fences.get(life)
     if fence is None:
-        return f"{unseen}, and is not fenced yet"
+        return waiting(FENCE_RUNNING, f"{unseen}, and is not fenced yet")
     return _own_fence_wait(state, fence, life, unseen, now)
 
 
-def _own_fence_wait(state: State, fence: Fence, life: Life, unseen: str, now: float) -> str:
-    name = name_of(state, life)
+def _by_hand(state: State, life: Life, code: str, why: str) -> Reason:
+    if life.unknown and state.join_block is not None:
+        return waiting(JOINS_BLOCKED, why)  # it may be healthy, and running another lock manager's daemon
+    return action(code, why, state.settings.setup.switch_off(name_of(state, life), unseen=life.unknown))
+
+
+def _own_fence_wait(state: State, fence: Fence, life: Life, unseen: str, now: float) -> Reason:
+    name, left = name_of(state, life), max(0.0, fence.due - now)
     attempt = f"{state.settings.fence_attempt} for {name}"
     match fence.phase:
         case FencePhase.ANNOUNCED:
-            return f"{unseen}; fencing begins once the other nodes have been notified"
+            return waiting(FENCE_RUNNING, f"{unseen}; fencing begins once the other nodes have been notified")
         case FencePhase.RUNNING:
-            return f"{attempt}: attempt {fence.attempts} is running"
+            return waiting(FENCE_RUNNING, f"{attempt}: attempt {fence.attempts} is running")
         case FencePhase.FAILED:
-            left = max(0.0, fence.due - now)
             failure = f'attempt {fence.attempts} failed, "{fence.text}"'
-            return f"{attempt}: {failure}; next attempt in {left:.0f} s"
+            return _by_hand(state, life, FENCE_FAILED, f"{attempt}: {failure}; next attempt in {left:.0f} s")
         case FencePhase.WAITING:
             suspended = "ocfs2_controld starts there" if life.unknown else "it comes back"
-            return f"{unseen}; it is fenced in {max(0.0, fence.due - now):.0f} s unless {suspended} first"
+            return waiting(FENCE_HELD, f"{unseen}; it is fenced in {left:.0f} s unless {suspended} first")
         case FencePhase.DONE:
-            return f"{name} is off; the other nodes are being notified"
+            return waiting(FENCE_RUNNING, f"{name} is off; the other nodes are being notified")
 
 
-def away_waits(state: State, g: Group, now: float) -> str:
-    """Return why a mount group waits for members whose daemons are not responding; empty if there are none."""
-    return "; ".join(away_wait(state, x, now) for x in g.away)
-
-
-def away_wait(state: State, life: Life, now: float) -> str:
-    """Describe the wait for a member whose daemon is not responding."""
-    since = state.away.get(life.node, now)
-    left = max(0.0, since + state.settings.grace_seconds - now)
-    name = name_of(state, life)
-    return f"ocfs2_controld on {name} has not responded for {now - since:.0f} s; the node is fenced in {left:.0f} s"
+def away_wait(state: State, lives: Iterable[Life], now: float) -> Reason | None:
+    """Return the wait for these members, whose daemons are not responding; None if there are none."""
+    parts = []
+    for life in lives:
+        since = state.away.get(life.node, now)
+        left = max(0.0, since + state.settings.grace_seconds - now)
+        silent = f"ocfs2_controld on {name_of(state, life)} has not responded for {now - since:.0f} s"
+        parts.append(f"{silent}; the node is fenced in {left:.0f} s")
+    return waiting(DAEMON_ABSENT, "; ".join(parts)) if parts else None
 
 
 def conditions(state: State, fs: str, now: float) -> tuple[Condition, ...]:
     """Return the conditions of this mount group's START, in order."""
-    g = state.group(fs)
-    engine, channel = state.engine, state.channel
-    silent = exchange_wait(state)
-    ring_ok = not silent and engine.ring == channel.ring
-    ring = Condition("ring", ring_ok, silent or ("" if ring_ok else "quorum is not known yet for the current ring"))
-    votes = f"{len(engine.members)}/{len(engine.nodes)}"
-    quorate = engine.up and engine.quorate
-    lacking = f"no quorum ({votes} nodes)" if engine.up else "there is no quorum without the membership layer"
-    quorum = Condition("quorum", quorate, "" if quorate else lacking)
+    g, engine = state.group(fs), state.engine
+    ring = exchange_wait(state, now)
+    if ring is None and engine.ring != state.channel.ring:
+        ring = waiting(_CHANGING, "quorum is not known yet for the current ring")
+    lacking = f"no quorum ({_votes(state)} nodes)" if engine.up else "there is no quorum without the membership layer"
     pending = unfenced(state, g.lost)
-    fencing = Condition("fencing", not pending, _group_fence_wait(state, fs, pending[0], now) if pending else "")
-    why = away_waits(state, g, now)
-    if not why and (g.unstopped or g.phase is Phase.STOP):
+    stopped = away_wait(state, g.away, now)
+    if stopped is None and (g.unstopped or g.phase is Phase.STOP):
         missing = g.unstopped or tuple(x for x in g.members if x not in g.answers)
-        why = f"STOP of {title(state, fs)} on {names(state, missing)}" if missing else ""
-    return (ring, quorum, fencing, Condition("stopped", not why, why), *_local_conditions(state, fs))
+        stopped = waiting(GROUP_CHANGING, f"the stop on {names(state, missing)}") if missing else None
+    return (
+        Condition("ring", ring),
+        Condition("quorum", None if engine.up and engine.quorate else _quorum_wait(state, lacking)),
+        Condition("fencing", _group_fence_wait(state, fs, pending[0], now) if pending else None),
+        Condition("stopped", stopped),
+        *_local_conditions(state, fs),
+    )
 
 
-def _group_fence_wait(state: State, fs: str, life: Life, now: float) -> str:
+def _group_fence_wait(state: State, fs: str, life: Life, now: float) -> Reason:
     """Like `fence_wait`, but also explain why a mounted volume waits for a non-member that may have been fenced."""
-    why = fence_wait(state, life, now)
+    reason = fence_wait(state, life, now)
     if life.unknown and state.driver.rules.members_know_writers and state.local(fs).usage is Usage.USED:
-        name = name_of(state, life)
-        return f"{why} (a fence covers one boot, and no daemon here can rule out that {name} has mounted since)"
-    return why
+        doubt = f"no daemon here can rule out that {name_of(state, life)} has mounted since"
+        return reason.worded(f"{reason.why} (a fence covers one boot, and {doubt})")
+    return reason
 
 
 def _local_conditions(state: State, fs: str) -> Iterator[Condition]:
-    local = state.local(fs)
     yield from state.driver.conditions(state, fs)
-    missing = [x for x in sorted(local.needs) if x.key not in state.locks.held]
-    if missing:
-        yield Condition("locks", False, "; ".join(dict.fromkeys(lock_wait(state, x.key, x.name) for x in missing[:3])))
-    if local.refusal is not None:
-        call, _errno, why = local.refusal
-        yield Condition("kernel", False, f"{call}: {why}")
+    locks = [_lock_wait(state, x) for x in sorted(state.local(fs).needs) if x.key not in state.locks.held]
+    if urgent := most_urgent(locks):
+        yield Condition("locks", urgent.worded("; ".join(dict.fromkeys(x.why for x in locks[:3]))))
+    if refusal := state.local(fs).refusal:
+        yield Condition("kernel", _refusal(state, refusal[1], f"{refusal[0]}: {refusal[2]}"))
 
 
-def previous_boot_wait(state: State, lives: Iterable[Life]) -> str:
-    """Return the recovery that keeps one of these nodes from being linked; empty if none does."""
+def _refusal(state: State, errno: int, why: str) -> Reason:
+    return action(KERNEL_REFUSED, why, state.settings.setup.for_errno(errno))
+
+
+def previous_boot_wait(state: State, lives: Iterable[Life]) -> Reason | None:
+    """Return the recovery that keeps one of these nodes from being linked; None if none does."""
     for life in lives:
         if other := state.driver.link_blocked_by(state, life):
-            return f"the recovery of {title(state, other)} from a previous boot of {name_of(state, life)}"
-    return ""
+            why = f"the recovery of {title(state, other)} from a previous boot of {name_of(state, life)}"
+            return waiting(GROUP_CHANGING, why)
+    return None
 
 
-def lock_wait(state: State, key: tuple[int, str, int], name: str) -> str:
+def _lock_wait(state: State, node: NodeIdentity) -> Reason:
     """Return why a node-entry lock is not held yet."""
-    locks = state.locks
+    locks, lock = state.locks, f"the node-entry lock of {node.name}"
     if not locks.connected:
-        return locks.why
-    if key in locks.queued:
-        return f"the node-entry lock of {name}: {locks.queued[key]}"
-    if key in locks.refused:
-        return f"the node-entry lock of {name}: {locks.refused[key][1]}"
-    return f"the node-entry lock of {name}: o2cb_controld has not answered"
+        return o2cb_wait(state, locks.why)
+    if node.key in locks.refused and node.key not in locks.queued:
+        return action("entry_refused", f"{lock}: {locks.refused[node.key][1]}", SEE_REASON)
+    why = f"{lock}: {locks.queued.get(node.key, 'o2cb_controld has not answered')}"
+    here = state.engine.node(node.number)
+    if here is None or here.address == node.address:
+        return o2cb_wait(state, why)
+    # For example, A and B both have the name db1 in their nodelists, but resolve it differently.
+    do = (
+        f"{here.name} reports the address {node.address}, but the nodelist here has "
+        f"{here.address}: make it the same on all nodes; if the address was changed, unmount on {here.name}"
+    )
+    return action("address_mismatch", why, do)
 
 
-def group_wait(state: State, fs: str, now: float) -> str:
-    """Return what a mount group's change waits for, or would wait for; empty if nothing."""
+def group_wait(state: State, fs: str, now: float) -> Reason | None:
+    """Return what a mount group's change waits for, or would wait for; None if nothing."""
     g = state.group(fs)
-    if silent := exchange_wait(state):
+    if silent := exchange_wait(state, now):
         return silent
     if g.phase is Phase.RUN:
-        return away_waits(state, g, now)
-    for condition in conditions(state, fs, now):
-        if not condition.ok:
-            return condition.why
-    return _answers_wait(state, fs, g)
+        return away_wait(state, g.away, now)
+    reason = most_urgent(each.reason for each in conditions(state, fs, now)) or _answers_wait(state, fs, g)
+    hung = _delivery_wait(state, now)
+    return hung if reason and hung and hung.needs_operator else reason
 
 
-def _answers_wait(state: State, fs: str, g: Group) -> str:
+def _answers_wait(state: State, fs: str, g: Group) -> Reason | None:
     missing = tuple(x for x in g.members if x not in g.answers)
     if g.phase is Phase.LOCK and g.joiner is not None:
         holders = tuple(x for x in (*g.members, g.joiner) if x not in g.answers)
         ask = "; status there shows what they wait for" if state.driver.rules.locks_per_boot else ""
-        return f"the node-entry locks on {names(state, holders)}{ask}"
+        return waiting(ENTRY_PENDING, f"the node-entry locks on {names(state, holders)}{ask}")
     if silent := votes.unacknowledged(state, fs):
-        return f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
+        why = f"ocfs2_controld on {names(state, silent)} has not confirmed this node's join"
+        return action("join_unconfirmed", why, "check status there, and restart ocfs2_controld if it is hung")
     reports = ((x, answers.slow_report(state, fs, x.node)) for x in missing)
     slow = "".join(f"; the kernel of {name_of(state, x)} is busy with {shown(y.call)}" for x, y in reports if y)
-    return f"START of {title(state, fs)} on {names(state, missing)}{slow}" if missing else ""
+    return waiting(GROUP_CHANGING, f"the start on {names(state, missing)}{slow}") if missing else None
 
 
-def _cluster_wait(state: State, now: float) -> str:
+def _cluster_wait(state: State, now: float) -> Reason | None:
     """Return the cluster-wide obstacle that every join waits for, if any."""
-    obstacle = state.fencing.join_obstacle
-    if obstacle is not None and state.fencing.self_fenced:
-        return obstacle.why
+    if state.fencing.self_fenced:
+        return join_obstacle(state)
     if state.join_block is not None:
-        return state.join_block.why
-    if silent := exchange_wait(state):
+        # A block that lasts is a finding of its own. Until corosync is up, nothing can be checked.
+        return (engine_wait(state) if not state.engine.up else None) or waiting(JOINS_BLOCKED, state.join_block.why)
+    if silent := exchange_wait(state, now) or _delivery_wait(state, now):
         return silent
-    if (pending := undelivered_for(state, now)) is not None:
-        cause = detection_wait(state, pending) or "it may be hung"
-        return f"the membership layer: it has not delivered this node's messages for {pending:.0f} s; {cause}"
     if not state.has_quorum:
-        votes = f"{len(state.engine.members)}/{len(state.engine.nodes)}"
-        return f"quorum ({votes} nodes present)"
-    return "" if obstacle is None else obstacle.why
+        return _quorum_wait(state, f"quorum ({_votes(state)} nodes present)")
+    return join_obstacle(state)
 
 
-def admission_wait(state: State, fs: str, now: float) -> str:
-    """Return what a join of this lockspace would wait for inside the kernel; empty if it would succeed."""
-    if why := _cluster_wait(state, now) or why_not_ready(state):
-        return why
+def admission_wait(state: State, fs: str, now: float) -> Reason | None:
+    """Return what a join of this lockspace would wait for inside the kernel; None if it would succeed."""
+    if reason := _cluster_wait(state, now) or why_not_ready(state, now):
+        return reason
     g = state.group(fs)
     if pending := unfenced(state, state.table.unseen if g.idle and state.table else g.lost):
         return fence_wait(state, pending[0], now)
@@ -286,25 +368,46 @@ def admission_wait(state: State, fs: str, now: float) -> str:
     return previous_boot_wait(state, g.members)
 
 
-def device_wait(state: State, fs: str) -> str:
+def device_wait(state: State, fs: str) -> Reason:
     """Return why the device of an unmounted filesystem is not free yet."""
     user = state.driver.device_user(state, fs) or "its user is not known yet"
-    return f"the device is still in use after its unmount: {user}"
+    do = "stop whatever still uses the device (umount -l, other namespaces); if the device is gone, restore it"
+    return action("device_in_use", f"the device is still in use after its unmount: {user}", do)
 
 
-def why_mount_waits(state: State, fs: str, now: float) -> str:
+def leave_wait(state: State, fs: str, now: float) -> Reason:
+    """Return why this node has not left a mount group yet."""
+    refusal = state.local(fs).refusal
+    own = _refusal(state, *refusal[1:]) if refusal else waiting(GROUP_CHANGING, "its own leave")
+    return exchange_wait(state, now) or own
+
+
+def mount_wait(state: State, fs: str, now: float) -> Reason:
     """Return what a MOUNT of this filesystem waits for."""
     local, g = state.local(fs), state.group(fs)
     if local.usage is Usage.RELEASING:
         return device_wait(state, fs)
     if local.usage is Usage.LEAVING:
-        return f"this node's own leave of {title(state, fs)}: {group_wait(state, fs, now) or 'in progress'}"
+        return _behind(state, fs, now, f"this node's own leave of {title(state, fs)}")
     if state.service is not True:
-        return "o2cb_controld: its service lock"
-    if why := _cluster_wait(state, now):
-        return why
+        return o2cb_wait(state, "o2cb_controld: its service lock")
+    if reason := _cluster_wait(state, now):
+        return reason
     if state.fencing.awaits_disk_test(local.since) and local.usage is Usage.JOINING:
-        return "the test of this node's connection to the shared disks"
+        return waiting("fencing_starting", "the test of this node's connection to the shared disks")
     if g.joiner is not None and g.joiner != state.me:
-        return f"{name_of(state, g.joiner)}, which joins first: {group_wait(state, fs, now) or 'in progress'}"
-    return group_wait(state, fs, now) or "its turn to join"
+        return _behind(state, fs, now, f"{name_of(state, g.joiner)}, which joins first")
+    return group_wait(state, fs, now) or waiting(GROUP_CHANGING, "its turn to join")
+
+
+def _behind(state: State, fs: str, now: float, what: str) -> Reason:
+    """Another change of the group comes first."""
+    reason = group_wait(state, fs, now) or waiting(GROUP_CHANGING, "in progress")
+    return reason.worded(f"{what}: {reason.why}")
+
+
+def start_wait(state: State, fs: str, now: float) -> Reason:
+    """Return why a mount group that is stopped here has not started again."""
+    return (
+        group_wait(state, fs, now) or _delivery_wait(state, now) or waiting(GROUP_CHANGING, state.local(fs).stop_cause)
+    )

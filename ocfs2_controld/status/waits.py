@@ -5,13 +5,14 @@ from typing import Final
 
 from libo2cb.events import Event as Logged
 from libo2cb.events import log
+from libo2cb.status.reason import Reason, action, waiting
 from libo2cb.wording import shown
 from ocfs2_controld.core import answers, votes
 from ocfs2_controld.core.filesystem import Local, Usage
 from ocfs2_controld.core.state import State
 from ocfs2_controld.core.step import Step
 from ocfs2_controld.core.table import lost_lives, needs_fence
-from ocfs2_controld.status import remedies
+from ocfs2_controld.status.fencing import join_obstacle
 from ocfs2_controld.status.reasons import (
     admission_wait,
     away_wait,
@@ -19,12 +20,14 @@ from ocfs2_controld.status.reasons import (
     device_wait,
     exchange_wait,
     fence_wait,
-    group_wait,
+    leave_wait,
+    mount_wait,
     name_of,
     one_per_node,
+    silence_wait,
+    start_wait,
     title,
     undelivered_for,
-    why_mount_waits,
 )
 from protocol.frozen import FrozenMap, frozen
 from protocol.group import Phase
@@ -43,18 +46,30 @@ class Wait:
     Attributes:
         what: the subject of the wait; the string stays the same for as long as the wait lasts.
         since: when it began.
-        why: what it waits for.
-        do: the remedy; empty if the wait ends by itself.
-        fs: the filesystem, or empty.
+        reason: what it waits for.
+        fs: the filesystem whose group it concerns, or empty.
         node: the node waited for, or 0.
+        volume: the name of a volume that waits to be mounted, and has no group here yet.
+        summary: the headline in status, without `volume`; by default, that `what` waits.
     """
 
     what: str
     since: float
-    why: str
-    do: str = ""
+    reason: Reason
     fs: str = ""
     node: int = 0
+    volume: str = ""
+    summary: str = ""
+
+    @property
+    def why(self) -> str:
+        """The cause."""
+        return self.reason.why
+
+    @property
+    def do(self) -> str:
+        """The remedy."""
+        return self.reason.do
 
 
 def waiting_since(state: State) -> Iterator[float]:
@@ -95,22 +110,26 @@ def waits(state: State, now: float) -> tuple[Wait, ...]:
 
 
 def _engine_waits(state: State, now: float) -> Iterator[Wait]:
-    if silent := exchange_wait(state):
-        yield Wait("the membership change", state.channel.since, silent, remedies.for_channel(state, now))
+    if reason := exchange_wait(state, now):
+        yield Wait("the membership change", state.channel.since, reason)
     if (pending := undelivered_for(state, now)) is not None:
         why = f"the membership layer has not delivered them for {pending:.0f} s"
-        why, do = ": ".join(filter(None, (why, detection_wait(state, pending)))), remedies.for_silence(state, pending)
-        yield Wait("delivery of this node's messages", state.in_flight_since, why, do)
+        why = ": ".join(filter(None, (why, detection_wait(state, pending))))
+        yield Wait("delivery of this node's messages", state.in_flight_since, silence_wait(state, pending, why))
 
 
 def _fence_waits(state: State, now: float) -> Iterator[Wait]:
-    if (obstacle := state.fencing.join_obstacle) is not None:
-        yield Wait("this node cannot mount", state.fencing.blocked_since, obstacle.why, obstacle.do)
+    if reason := join_obstacle(state):
+        yield _stated("this node cannot mount", state.fencing.blocked_since, reason)
     for life in one_per_node(needs_fence(state.table)) if state.table is not None else ():
         fence = state.fences.get(life)
         since = fence.since if fence is not None else state.channel.since
-        why, do = fence_wait(state, life, now), remedies.for_fence(state, life, now)
-        yield Wait(f"fencing of {name_of(state, life)}", since, why, do, "", life.node)
+        yield Wait(f"fencing of {name_of(state, life)}", since, fence_wait(state, life, now), node=life.node)
+
+
+def _stated(what: str, since: float, reason: Reason, node: int = 0) -> Wait:
+    """A wait whose subject is a whole sentence."""
+    return Wait(what, since, reason, node=node, summary=what)
 
 
 def _expulsion_waits(state: State, now: float) -> Iterator[Wait]:
@@ -119,7 +138,7 @@ def _expulsion_waits(state: State, now: float) -> Iterator[Wait]:
             name = state.engine.name(node)
             why = f"ocfs2_controld on {name} does not answer, but without its vote the others would have no quorum"
             do = f"see ocfs2_ctl status on {name}, and restart its daemons or reboot it"
-            yield Wait(f"{name} is not expelled yet", due, why, do, "", node)
+            yield _stated(f"{name} is not expelled yet", due, action("vote_needed", why, do), node)
 
 
 def _eviction_waits(state: State, now: float) -> Iterator[Wait]:
@@ -129,48 +148,41 @@ def _eviction_waits(state: State, now: float) -> Iterator[Wait]:
         why = f"{out.why}, but without its vote the others {without} have no quorum"
         missing = {n.number for n in state.engine.nodes} - state.engine.members
         do = f"{'bring the missing nodes up, or ' if missing else ''}reboot {name}"
-        yield Wait(f"{name} is not evicted yet", out.due, why, do, "", node)
+        yield _stated(f"{name} is not evicted yet", out.due, action("vote_needed", why, do), node)
 
 
 def _absent_daemon_waits(state: State, now: float) -> Iterator[Wait]:
     """Yield absent peer daemons of running groups. I/O continues, but their nodes are fenced after the grace time."""
     groups = (state.group(fs) for fs in state.locals) if state.away else ()
     for life in sorted({x for g in groups if g.phase is Phase.RUN and state.me in g.members for x in g.away}):
-        what, since = f"ocfs2_controld on {name_of(state, life)} is not back yet", state.away.get(life.node, now)
-        yield Wait(what, since, away_wait(state, life, now), "", "", life.node)
+        if reason := away_wait(state, (life,), now):
+            what = f"ocfs2_controld on {name_of(state, life)} is not back yet"
+            yield _stated(what, state.away.get(life.node, now), reason, life.node)
 
 
 def _filesystem_waits(state: State, fs: str, local: Local, now: float) -> Iterator[Wait]:
-    name, do = title(state, fs), ""
+    name = title(state, fs)
     if local.usage in (Usage.JOINING, Usage.WITHDRAWING):
-        yield Wait(
-            f"MOUNT of {name}", local.since, why_mount_waits(state, fs, now), remedies.for_group(state, fs, now), fs
-        )
-    elif local.usage is Usage.RELEASING:
-        why = device_wait(state, fs)
-        do = "stop whatever still uses the device (umount -l, other namespaces); if the device is gone, restore it"
-        yield Wait(f"leave of {name}", local.since, why, do, fs)
-    elif local.usage is Usage.LEAVING:
-        why = exchange_wait(state) or (local.refusal[2] if local.refusal else "its own leave is in progress")
-        do = remedies.for_channel(state, now) or remedies.for_refusal(state, fs)
-        yield Wait(f"leave of {name}", local.since, why, do, fs)
+        yield Wait(f"MOUNT of {name}", local.since, mount_wait(state, fs, now), fs, summary="the mount waits")
+    elif local.usage in (Usage.RELEASING, Usage.LEAVING):
+        reason = device_wait(state, fs) if local.usage is Usage.RELEASING else leave_wait(state, fs, now)
+        yield Wait(f"leave of {name}", local.since, reason, fs, summary="the unmount waits")
     elif local.usage in (Usage.MOUNTING, Usage.MOUNTING_AGAIN):
         why = "the client was allowed to mount, and has not reported the result"
-        if now - local.since >= MOUNT_SECONDS:
-            do = "see what the mount waits for in the kernel (dmesg), or kill its client"
-        yield Wait(f"mount of {name}", local.since, why, do, fs)
+        do = "see what the mount waits for in the kernel (dmesg), or kill its client"
+        reason = action("mount_hung", why, do) if now - local.since >= MOUNT_SECONDS else waiting("mounting", why)
+        yield Wait(f"mount of {name}", local.since, reason, fs, summary="the mount waits")
     # A group can stop at any time during a mount or a device check. The reasons of a join or leave already cover it.
     if local.stopped_at is not None and local.region and local.usage not in _JOINING_OR_LEAVING:
-        why = group_wait(state, fs, now) or local.stop_cause
-        yield Wait(f"START of {name}", local.stopped_at, why, remedies.for_group(state, fs, now), fs)
+        yield Wait(f"START of {name}", local.stopped_at, start_wait(state, fs, now), fs, summary="the restart waits")
 
 
 def _admission_waits(state: State, now: float) -> Iterator[Wait]:
     """Yield the first pending mount of each filesystem. `fs` is unset: this node is not in the group yet."""
     first = {mount.fs: mount for mount in reversed([*state.driver.pending_mounts(state)])}
     for fs, mount in sorted(first.items()):
-        what = f"MOUNT of {mount.label or title(state, fs)}"
-        yield Wait(what, mount.since, admission_wait(state, fs, now), remedies.for_group(state, fs, now))
+        name, reason = mount.label or title(state, fs), admission_wait(state, fs, now) or waiting("mounting", "")
+        yield Wait(f"MOUNT of {name}", mount.since, reason, volume=name, summary="the mount waits")
 
 
 def _unmanaged_mount_waits(state: State) -> Iterator[Wait]:
@@ -179,7 +191,7 @@ def _unmanaged_mount_waits(state: State) -> Iterator[Wait]:
         points = ", ".join(shown(point) for point in state.mounts.get(fs, ()))
         why = f"{fs} was mounted without asking this daemon: other nodes will not be told if this node fails"
         do = f'unmount it, and mount it with a tool that asks: all do if its cluster stack is "{MANAGED_STACK}"'
-        yield Wait(f"the mount group of {points}", since, why, do)
+        yield Wait(f"the mount group of {points}", since, action("unmanaged_mount", why, do))
 
 
 def log_long_waits(s: Step) -> None:
@@ -197,7 +209,7 @@ def log_long_waits(s: Step) -> None:
         reason = "".join(c for c in w.why if not c.isdigit())
         named[w.what] = (w.since, reason)
         if s.state.logged_waits.get(w.what) != named[w.what]:
-            cause = f"{w.why}; do: {w.do}" if w.do else w.why
+            cause = w.reason.sentence()
             s.do(log(Logged.WAITING, "warning", what=w.what, seconds=round(s.now - w.since, 3), cause=cause))
     if s.state.logged_waits != FrozenMap(named):
         s.state.logged_waits = FrozenMap(named)

@@ -140,8 +140,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "ready-before-the-tree-stands",
         "law 16",
         REASONS,
-        "        if not passes:\n            return f",
-        "        if False:\n            return f",
+        "        if not passes:\n            return waiting",
+        "        if False:\n            return waiting",
     ),
     _m(
         "o2cb-waits-in-silence",
@@ -738,8 +738,8 @@ MUTATIONS: tuple[Mutation, ...] = (
         "ready-before-the-first-change",
         "law 16",
         EXPLAIN,
-        "    if state.table is None:\n        return exchange_wait(state)",
-        "    if not state.engine.up:\n        return exchange_wait(state)",
+        "    if state.table is None:\n        return exchange_wait(state, now)",
+        "    if not state.engine.up:\n        return exchange_wait(state, now)",
     ),
     _m(
         "ocfs2-waits-in-silence",

@@ -86,7 +86,7 @@ def test_restarts_do_not_touch_the_kernel_and_a_dead_node_is_removed_before_the_
     n1.kill(O2CB)
     n1.fenced("n2")
     until("n2 is unlinked", lambda: "2" not in n1.dlm.links[vm.uuid])
-    said = ends(n1.tool("hb_ctl", "-I"), 3)
+    said = ends(n1.tool("hb_ctl", "-I", "--details"), 3)
     assert "fencing n2 OK | node removal WAIT" in said
     assert "the removal of n2 from the kernel" in said
     assert f"LOCKSPACE LINKS {vm.uuid} 1 " in said

@@ -22,7 +22,8 @@ def test_a_healthy_member_is_fenced_and_recovered(up):
     for arguments, why in [
         (("n3",), "stdin is not a terminal"),
         (("n2", "--yes-i-am-sure"), "n2 is this node"),
-        (("3", "--yes-i-am-sure"), "there is no node named 3"),
+        (("2", "--yes-i-am-sure"), "n2 is this node"),
+        (("9", "--yes-i-am-sure"), "there is no node named 9"),
     ]:
         code, said = fence_now(n2, *arguments)
         assert code

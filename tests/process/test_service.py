@@ -99,7 +99,7 @@ def test_ready_is_sent_once_per_run_even_with_a_queued_change(monkeypatch: pytes
             until("both lines are those of the reports", lambda: (o2cb.line, ocfs2.line) == shown(n1))
 
             lab.power_off("n2")
-            ocfs2.until_line("STOPPED", "vm", "n2 has failed and is not yet fenced", "an operator must confirm")
+            ocfs2.until_line("STOPPED", "vm", "n2 has failed", "is not yet fenced", "an operator must confirm")
             o2cb.until_line("removal of n2 is queued")
             n1.kill(O2CB)
             n1.kill(OCFS2)

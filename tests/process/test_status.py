@@ -88,7 +88,7 @@ def test_a_live_members_new_address_asks_for_its_unmount(up: Up) -> None:
     code, text = status(n1)
     assert code == 2, text
     assert text.startswith("ACTION")
-    assert "removal of n2 is queued: 1 filesystem still refers to it" in text
+    assert "n2 has the new address 10.0.0.99, but the kernel still uses" in text
     n2.umount("/vm")
     until("n2 has its new address", lambda: n1.addresses().get("n2") == "10.0.0.99")
     lab.rest()

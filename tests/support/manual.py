@@ -57,9 +57,10 @@ def walk() -> list[tuple[str, list[str]]]:
 
 
 def plain(line: str) -> str:
-    """Normalize what varies between runs: times, pids and column widths."""
+    """Normalize what varies between runs: times, pids, versions and column widths."""
     line = re.sub(r"\b\d+(\.\d+)? s\b", "# s", line)
-    line = re.sub(r"\bup \d+\w+", "up #", line)
+    line = re.sub(r"\b(up|seen) \d+\w+", r"\1 #", line)
+    line = re.sub(r"\S+ up #", "# up #", line)
     line = re.sub(r"\bpid \d+", "pid #", line)
     return " ".join(line.split())
 
@@ -75,7 +76,10 @@ def follows(shown: list[str], said: list[str]) -> str:
 
 
 def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | None = None) -> None:
-    """Run the sandbox page's commands in a home directory, and compare what they print with the page."""
+    """Run the sandbox page's commands in a home directory, and compare what they print with the page.
+
+    The samples of status in the README and in status.md have to be among that output too.
+    """
     steps = walk()
     assert len(steps) > 4
     script = "set -eu\n" + "".join(f"echo '@@ {i}'\n{body}" for i, (body, _) in enumerate(steps)) + "echo '@@ end'\n"
@@ -106,6 +110,11 @@ def walk_through(home: Path, commands: Path, more: dict[str, str], user: str | N
     assert len(said) == len(steps) + 1
     for (body, shown), text in zip(steps, said, strict=False):
         assert follows(shown, text.splitlines()) == "", f"the page shows, for\n{body}\na line that is not in\n{text}"
+    for page in (DOCS.parent / "README.md", DOCS / "status.md"):
+        samples = [body.splitlines() for info, body in blocks(page) if info == "text sandbox"]
+        assert samples
+        for shown in samples:
+            assert any(not follows(shown, text.splitlines()) for text in said), f"{page.name} shows {shown}:\n{output}"
     assert not (home / "box" / "hub.json").exists(), "the sandbox is still running"
 
 

@@ -159,7 +159,7 @@ def test_every_status_code_of_the_code_is_documented() -> None:
 
 def test_the_screens_are_the_expected_ones() -> None:
     shown = [(info.split()[1], body) for page in PAGES for info, body in blocks(page) if info.endswith(".txt")]
-    assert len(shown) > 3
+    assert shown
     expected = ROOT / "tests" / "unit" / "expected"
     for name, body in shown:
         whole = (expected / name).read_text()

@@ -64,7 +64,10 @@ SHELLS = {
     "ocfs2_controld.plugins.plocks.plugin",
     "ocfs2_controld.runtime.ports",
     "ocfs2_controld.runtime.queries",
+    "ocfs2_controld.status.facts",
     "ocfs2_controld.status.report",
+    "ocfs2_controld.status.report_groups",
+    "ocfs2_controld.status.report_nodes",
     "ocfs2_controld.plugins.dlm_tool.server",
     "ocfs2_controld.plugins.registry",
     "ocfs2_controld.core.plugin",
@@ -94,6 +97,7 @@ PURE_LIBRARY = {
     "libo2cb.engine.corosync.nodelist",
     "libo2cb.engine.corosync.callbacks",
     "libo2cb.engine.advice",
+    "libo2cb.status.reason",
     "libo2cb.engine.o2cb.follower",
     "libo2cb.sandbox.engine.model",
     "libo2cb.sandbox.kernel.dlm.barrier",
@@ -360,3 +364,10 @@ def test_no_test_module_is_imported():
     """Shared helpers belong in tests/support."""
     importing = re.compile(r"^ *from tests\b[\w.]*(\.test_\w+ import| import .*\btest_)", re.MULTILINE)
     assert [path for path in (ROOT / "tests").rglob("*.py") if importing.search(path.read_text())] == []
+
+
+def test_no_source_uses_wait_for_which_can_lose_a_cancellation() -> None:
+    """On Python 3.11, a task whose cancellation meets its result runs on. `asyncio.timeout` has no such fault."""
+    sources = [path for top in ("libo2cb", "o2cb_controld", "ocfs2_controld") for path in (ROOT / top).rglob("*.py")]
+    assert sources
+    assert [path for path in sources if "asyncio.wait_for(" in path.read_text()] == []

@@ -4,26 +4,15 @@ import re
 import shutil
 import subprocess
 import tomllib
-from errno import ENOENT
 from pathlib import Path
 
 import pytest
 
 from libo2cb.config import parse
 from libo2cb.daemon.units import UNITS, text
-from libo2cb.engine.corosync.session import NOT_RESPONDING
-from libo2cb.engine.port import ConfiguredNode, EngineUp
-from libo2cb.kernel.links import LINKS_REFUSED
-from libo2cb.status.facts import Facts
-from libo2cb.status.schema import TreeNode
-from libo2cb.status.verdict import findings
-from o2cb_controld import events as told
-from o2cb_controld.controller import step
-from o2cb_controld.state import Cause, Pin, State
-from o2cb_controld.status.reasons import describe_cause
+from libo2cb.engine.port import ConfiguredNode
 from o2cb_controld.topology import invalid_nodes
-from tests.support.manual import BLOCKS, DOCS, PAGES, ROOT, corosync_key, rows, section, snippets, typed
-from tests.unit import samples
+from tests.support.manual import BLOCKS, PAGES, ROOT, corosync_key, section, snippets, typed
 
 TEXT = "".join(page.read_text() for page in PAGES)
 COROSYNC = shutil.which("corosync")
@@ -106,35 +95,3 @@ def test_the_package_has_a_place_for_each_command() -> None:
     commands = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
     del commands["ocfs2_hb_ctl"]  # ocfs2-tools has that name; ocfs2_ctl accepts its flags
     assert [name for name in commands if f'"{name}": (' not in (ROOT / "debian" / "commands.py").read_text()] == []
-
-
-def sentences() -> list[str]:
-    """The daemons' messages for the table of startup problems, each produced by the real code."""
-    up = EngineUp("prod", 1, (ConfiguredNode(1, "n1", "10.0.0.1"),))
-    state, _ = step(State("classic", 7777), 0.0, up)
-    absent, _ = step(state, 0.0, told.KernelReadFailed(ENOENT))
-    _, another = step(state, 0.0, told.KernelRead(("other",), ()))
-    _, differs = step(State("classic", 7777, expected="test"), 0.0, up)
-    alone = TreeNode(name="n1", number=1, address="127.0.1.1", port=7777, unreached="why", do="do")
-    return [
-        findings(Facts(o2cb=samples.o2cb().model_copy(update={"nodes": (alone,)})))[0].head,
-        NOT_RESPONDING,
-        absent.unready,
-        *(str(dict(getattr(a, "fields", ()))) for a in (*another, *differs)),
-        invalid_nodes([ConfiguredNode(0, "n0", "10.0.0.9")], 7777)[0].why,
-        describe_cause(Cause(Pin.HEARTBEAT_UNKNOWN, ("F",))),
-        LINKS_REFUSED,
-    ]
-
-
-def test_each_documented_startup_problem_matches_a_real_message() -> None:
-    said = sentences()
-    table = [
-        cells[0].strip("`")
-        for cells in rows(section((DOCS / "troubleshooting.md").read_text(), "## A daemon does not become ready"))
-        if cells[0] != "Message"
-    ]
-    assert len(table) == 8
-    for words in table:
-        pattern = ".*".join(re.escape(part.strip()) for part in words.split("..."))
-        assert any(re.search(pattern, sentence) for sentence in said), words

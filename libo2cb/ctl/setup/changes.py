@@ -72,7 +72,7 @@ Change: TypeAlias = FileChange | Command
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add --yes and --dry-run."""
     how = parser.add_mutually_exclusive_group()
-    how.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    how.add_argument("--yes", "--yes-i-am-sure", action="store_true", help="do not ask for confirmation")
     how.add_argument("--dry-run", action="store_true", help="only show what would change")
 
 

@@ -18,7 +18,7 @@ from libo2cb.fence.agent import FenceAgent, install_advice
 from libo2cb.fence.runner import execute
 from libo2cb.fence.scsi import disk, keys, topology
 from libo2cb.fence.scsi.multipath import FROM_FILE, key_settings, maps, wwid
-from libo2cb.fence.secret_file import DeviceError
+from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.kernel import block
 from libo2cb.kernel.superblock import read_superblock
 from libo2cb.tools.common import Failure
@@ -145,9 +145,9 @@ def _require_reservations(path: str, agent: FenceAgent, timeout: float) -> None:
     tool = disk.tool_of(agent) or disk.SG_PERSIST
     try:
         answer = disk.send(path, agent.option(tool.option), tool, f"{tool.read} -c", timeout)
+    except NotInstalled:
+        raise
     except DeviceError as trouble:
-        if trouble.do.startswith("apt-get"):
-            raise
         why = str(trouble)
     else:
         # mpathpersist 0.9.4 has denied this type for a LUN on which sg_persist reports and uses it.

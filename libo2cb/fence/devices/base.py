@@ -65,3 +65,9 @@ class Device(ABC):
         None if two nodes cannot both be fenced by devices of this kind, so that neither needs a head start.
         """
         return self.agent.timing.waits
+
+
+class Caveat(str):
+    """The answer of a test that has passed, but leaves a case in which a fence may need an operator."""
+
+    __slots__ = ()

@@ -3,7 +3,7 @@
 import time
 
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.devices.base import Device
+from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.evidence import Evidence, Trust
 from libo2cb.fence.proof import Proof
 from libo2cb.fence.secret_file import DeviceError
@@ -97,10 +97,10 @@ class PowerDevice(Device):
             raise DeviceError(why, self.off_while_running())
         answer = f"{agent.name} answers: {node} is {status}"
         if status == "on" and (error := evidence.saw_on(forgive=self.off_at_boot)):
-            return f"{answer}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack"
+            return Caveat(f"{answer}; that cannot be recorded ({error}), so a power failure of {node} needs fence ack")
         if evidence.read() is Trust.OFF_WHILE_RUNNING and not self.off_at_boot:
             doubt = f"it once reported off while {node} was running, so a power failure of {node} needs fence ack"
-            return f"{answer}; {doubt} (after a repair, remove {evidence.doubt_file})"
+            return Caveat(f"{answer}; {doubt} (after a repair, remove {evidence.doubt_file})")
         return answer
 
     def off_while_running(self) -> str:

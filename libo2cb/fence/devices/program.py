@@ -6,7 +6,7 @@ It may ignore `action` and cut the power whenever it is given a target. So it ge
 from contextlib import suppress
 
 from libo2cb.fence.agent import FenceAgent
-from libo2cb.fence.devices.base import Device
+from libo2cb.fence.devices.base import Caveat, Device
 from libo2cb.fence.proof import Proof
 from libo2cb.fence.secret_file import DeviceError
 
@@ -37,7 +37,7 @@ class PlainProgram(Device):
 
     def test(self, *, runs: bool) -> str:  # noqa: ARG002 (the interface)
         """Calls nothing."""
-        return f"{self.agent.name} {UNTESTED} {self.agent.node}"
+        return Caveat(f"{self.agent.name} {UNTESTED} {self.agent.node}")
 
     def unfence(self) -> None:
         """The operator has written `unfence = true`, so the program knows `on`."""

@@ -19,6 +19,7 @@ from typing import Final
 
 from libo2cb.fence import sbd
 from libo2cb.fence.agent import FenceAgent
+from libo2cb.fence.devices.base import Caveat
 from libo2cb.fence.devices.power import PowerDevice
 from libo2cb.fence.evidence import Trust
 from libo2cb.fence.proof import Proof
@@ -144,7 +145,9 @@ class SbdDevice(PowerDevice):
         longer = f" is too short for the watchdog, so a fence waits {safe} s" if safe > msgwait else ""
         answer = f"{name} answers: {node} is {'off' if off else 'on'} (msgwait {msgwait} s{longer})"
         if error:
-            return f"{answer}; that cannot be recorded ({error}), so an interrupted fence of {node} needs fence ack"
+            return Caveat(
+                f"{answer}; that cannot be recorded ({error}), so an interrupted fence of {node} needs fence ack"
+            )
         return answer
 
     def off_while_running(self) -> str:

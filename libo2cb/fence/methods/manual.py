@@ -14,7 +14,7 @@ class ManualMethod(FenceMethod):
     description = schema.Fencing(
         kind="manual",
         alone=False,
-        title="manual (a failed node waits for an operator)",
+        title="manual",
         sentence="an operator powers a failed node off and confirms that with ocfs2_ctl fence ack NODE",
     )
 
@@ -24,7 +24,7 @@ class ManualMethod(FenceMethod):
             "manual: when a node fails, its volumes stop on all nodes until you have powered it off and run ocfs2_ctl"
             " fence ack NODE"
         )
-        yield note("fencing", what, f"to recover unattended, {USE_AGENTS}")
+        yield note("fencing", what, f"to recover unattended, run ocfs2_ctl fence setup; or {USE_AGENTS}")
 
 
 class NoFencing(FenceMethod):

@@ -21,7 +21,7 @@ from libo2cb.fence.agent import OUTPUT_BYTES, FenceAgent
 from libo2cb.fence.runner import TEXT_CHARACTERS, FenceResult, execute
 from libo2cb.fence.scsi import topology
 from libo2cb.fence.scsi.rules import Reading
-from libo2cb.fence.secret_file import DeviceError
+from libo2cb.fence.secret_file import DeviceError, NotInstalled
 from libo2cb.kernel import block
 from libo2cb.wording import one_line
 from protocol.frozen import frozen
@@ -161,7 +161,7 @@ def _run(path: str, program: str, arguments: str, timeout: float) -> FenceResult
 def _failure(path: str, program: str, tool: Tool, result: FenceResult) -> DeviceError:
     if result.code in {126, 127}:
         why = f"{_words(program)[0]} is not installed (package {tool.package})"
-        return DeviceError(why, f"apt-get install {tool.package}")
+        return NotInstalled(why, f"apt-get install {tool.package}")
     why = result.text if Path(path).exists() else "there is no such device"
     return DeviceError(why, "check this node's connection to the disk")
 

@@ -49,13 +49,13 @@ def _decide(s: Step, fs: str, mounter: Mounter) -> tuple[int, str] | None:
         return ALREADY, with_warning(s, "Already mounted, go ahead")
     if state.join_block is not None and state.join_block.confirmed:
         return EBUSY, state.join_block.why
-    why = admission_wait(state, fs, s.now)
-    if not why:
+    reason = admission_wait(state, fs, s.now)
+    if reason is None:
         return 0, with_warning(s, "OK")
     if s.now < mounter.deadline:
         return None
-    s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
-    return ETIMEDOUT, f"gave up after {state.settings.mount_seconds:.0f} s: {why}"
+    s.do(log(Event.DEADLINE, "warning", fs=fs, cause=reason.why))
+    return ETIMEDOUT, f"gave up after {state.settings.mount_seconds:.0f} s: {reason.why}"
 
 
 def _have_unseen_fenced(s: Step, fs: str) -> None:

@@ -12,6 +12,7 @@ How it differs from "links":
 
 from collections.abc import Iterable, Iterator
 
+from libo2cb.status.reason import NODE_IN_USE, Reason, waiting
 from ocfs2_controld.core.actions import CallKernel
 from ocfs2_controld.core.driver import Condition, Driver, PendingMount, Rules
 from ocfs2_controld.core.events import (
@@ -31,7 +32,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.dlm import admission, lockspaces, recovery, stagger, withdraw
 from ocfs2_controld.drivers.dlm.state import DlmState, dlm_state, update
 from ocfs2_controld.mount.requests import set_usage
-from ocfs2_controld.status.reasons import name_of, previous_boot_wait, title
+from ocfs2_controld.status.reasons import name_of, o2cb_wait, previous_boot_wait, title
 from protocol.frozen import replace
 from protocol.group import Group, Leave, Started, Withdraw
 from protocol.identity import Life
@@ -168,8 +169,7 @@ class DlmDriver(Driver):
 
     def conditions(self, state: State, fs: str) -> Iterable[Condition]:
         """Return the condition that the entries of failed nodes have been removed."""
-        why = _forget_wait(state, fs)
-        return (Condition("forgotten", not why, why),)
+        return (Condition("forgotten", _forget_wait(state, fs)),)
 
     def slow_call(self, state: State) -> str:
         """Since Linux 6.12 the removal of a node waits until a TCP connect to it has timed out."""
@@ -199,12 +199,12 @@ class DlmDriver(Driver):
 DLM = DlmDriver()
 
 
-def _forget_wait(state: State, fs: str) -> str:
-    """Describe the lost boot's entry that blocks a lockspace's START or a join; empty if there is none."""
+def _forget_wait(state: State, fs: str) -> Reason | None:
+    """Describe the lost boot's entry that blocks a lockspace's START or a join; None if there is none."""
     for life in recovery.unforgotten(state, fs):
         what = f"the removal of {name_of(state, life)} from the kernel"
         if pins := [title(state, other) for other, local in sorted(state.locals.items()) if life.node in local.links]:
-            return f"{what}: {pins[0]} still links it"
-        return f"{what}: {state.locks.why or 'o2cb_controld has not answered'}"
+            return waiting(NODE_IN_USE, f"{what}: {pins[0]} still links it")
+        return o2cb_wait(state, f"{what}: {state.locks.why or 'o2cb_controld has not answered'}")
     g = state.group(fs)
     return previous_boot_wait(state, () if g.joiner is None else (*g.members, g.joiner))

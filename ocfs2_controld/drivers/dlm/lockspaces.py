@@ -29,8 +29,7 @@ from ocfs2_controld.group import kernel_calls
 from ocfs2_controld.group.stop import stop_group
 from ocfs2_controld.mount.limits import check_limits
 from ocfs2_controld.mount.requests import set_usage
-from ocfs2_controld.status import remedies
-from ocfs2_controld.status.reasons import fence_wait, unfenced, why_mount_waits
+from ocfs2_controld.status.reasons import fence_wait, mount_wait, unfenced
 from protocol.framing import BadMessage
 from protocol.frozen import FrozenMap, replace
 from protocol.group import Leave, Phase, Withdraw
@@ -121,7 +120,7 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     if state.join_block is not None and state.join_block.confirmed:
         return EBUSY, state.join_block.why
     if state.fencing.self_fenced:
-        return EIO, why_mount_waits(state, join.fs, now)
+        return EIO, mount_wait(state, join.fs, now).why
     if not engine.up and state.table is not None:
         return ENOTCONN, f"the membership layer is unavailable: {engine.why}"
     if engine.ring is not None and not engine.quorate:
@@ -129,10 +128,10 @@ def _reason_to_refuse(state: State, join: WaitingJoin, now: float) -> tuple[int,
     # A node that was never seen may be about to start its daemon.
     pending = unfenced(state, (x for x in state.group(join.fs).lost if not x.unknown))
     if pending and state.settings.fencing is FencingKind.MANUAL:
-        return EAGAIN, fence_wait(state, pending[0], now)
+        return EAGAIN, fence_wait(state, pending[0], now).why
     if join.deadline <= now:
         after = "" if votes.unacknowledged(state, join.fs) else f" after {state.settings.join_seconds:.0f} s"
-        return ETIMEDOUT, f"gave up{after}: {why_mount_waits(state, join.fs, now)}"
+        return ETIMEDOUT, f"gave up{after}: {mount_wait(state, join.fs, now).why}"
     return None
 
 
@@ -141,7 +140,7 @@ def refuse(s: Step, fs: str, errno: int, why: str, do: str = "") -> None:
     state, join = s.state, dlm_state(s.state).join
     if join is None or join.fs != fs:
         return
-    refused = RefusedJoin(fs, errno, why, do or remedies.for_group(state, fs, s.now), s.now)
+    refused = RefusedJoin(fs, errno, why, do or mount_wait(state, fs, s.now).do, s.now)
     if state.local(fs).usage is Usage.JOINING:
         set_usage(s, fs, Usage.IDLE)
         kernel_calls.take_down(s, fs)

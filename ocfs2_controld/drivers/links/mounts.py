@@ -31,7 +31,7 @@ from ocfs2_controld.core.step import Step
 from ocfs2_controld.drivers.links.holders import count_manual, holders, kind_of, mounts, released_by
 from ocfs2_controld.drivers.links.state import MountState, mount_state, update
 from ocfs2_controld.mount.requests import ALREADY, answer_mount, answer_unmount, defer_answer, set_usage, with_warning
-from ocfs2_controld.status.reasons import why_mount_waits
+from ocfs2_controld.status.reasons import mount_wait
 from protocol.client import MOUNT_SERVICE
 from protocol.frozen import EMPTY, FrozenMap
 from protocol.group import Join
@@ -332,7 +332,7 @@ def _join_was_sent(s: Step, fs: str) -> bool:
 
 def _log_timeout(s: Step, fs: str) -> str:
     """Log that a MOUNT has timed out and why, and return the message for its client."""
-    why = why_mount_waits(s.state, fs, s.now)
+    why = mount_wait(s.state, fs, s.now).why
     s.do(log(Event.DEADLINE, "warning", fs=fs, cause=why))
     after = "" if votes.unacknowledged(s.state, fs) else f" after {s.state.settings.mount_seconds:.0f} s"
     return f"gave up{after}: {why}"

@@ -1,5 +1,7 @@
 """What status reports about a real corosync, and that its advice works."""
 
+import json
+import re
 import time
 from dataclasses import replace
 
@@ -76,3 +78,28 @@ def test_a_cut_of_the_dlms_link_is_named_and_one_of_the_other_link_is_not() -> N
         print(f"named on both nodes after {time.monotonic() - cut:.1f} s")
         network.unmute(1, ["10.99.0.2"])
         n1.until_o2cb("no link is cut", lambda report: not report.cut_links)
+
+
+def test_addresses_that_the_kernel_still_uses_are_named_and_probed() -> None:
+    """Corosync moves to another network under a mount, and then the old addresses are removed."""
+    with RealLab.of(2, Settings(corosync=cluster.Settings(transport="knet", token=3000)), daemons=False) as lab:
+        with_dlm(lab, "10.99.0.", "10.99.1.")
+        volume = lab.volume("vm")
+        for node in lab.nodes.values():
+            node.ready()
+        for node in lab.nodes.values():
+            node.mount(volume, "/vm")
+
+        def ports() -> list[tuple[str, str]]:
+            (tool := lab["n1"].tool("hb_ctl", "--check", "--json")).wait()
+            return [(x["grade"], x["what"]) for x in json.loads(tool.said())["lines"] if x["topic"] == "ports"]
+
+        for seat in lab.cluster.seats.values():
+            conf = seat.directory / "etc" / "corosync.conf"
+            conf.write_text(re.sub(r"ring0_addr.*\n", "", conf.read_text()))
+        assert lab.cluster.reload(1).returncode == 0
+        assert finding(lab["n1"], "the kernel still uses 10.99.0.2").mentions("keep it, or restore it")
+        assert [grade for grade, _ in ports()] == ["note"]
+        assert lab.cluster.run(2, ("ip", "addr", "del", "10.99.0.2/24", "dev", "eth0")).returncode == 0
+        [(grade, what)] = ports()
+        assert (grade, "10.99.0.2" in what) == ("wrong", True)

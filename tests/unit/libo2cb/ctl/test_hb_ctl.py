@@ -13,6 +13,7 @@ import pytest
 
 from libo2cb.client.report import Unanswered, ask_report, server_uids
 from libo2cb.ctl import hb_ctl
+from libo2cb.ctl.__main__ import main
 from libo2cb.sandbox.kernel.refs import SandboxRefs
 from libo2cb.status import screens
 from libo2cb.status.facts import Facts
@@ -79,8 +80,8 @@ def test_silent_daemons_leave_what_the_kernel_and_the_mount_table_say(
     stand(node)
     assert run(node, "-I") == 3
     text = capsys.readouterr().out
-    assert text.startswith("NO ANSWER  o2cb_controld does not answer\n")
-    assert f"  do   start it: o2cb_sandbox --home {node.home} start n1; until then nothing changes" in text
+    assert text.startswith("NO ANSWER  o2cb_controld does not answer  [no_answer]\n")
+    assert f"  do   start it: o2cb_sandbox --home {node.home} start n1; if this node uses a volume" in text
     assert "kernel tree: cluster demo" in text
     assert "n1*   1   10.0.0.1:7777" in text
     assert f"{UUID}  n1" in text
@@ -275,7 +276,7 @@ def test_a_mistake_in_the_configuration_hides_no_daemon_and_is_told(
     node.config.write_text(f"{node.config.read_text()}[cluster]\nprot = 7777\n[log]\nlevel = 3\n")
     assert run(node, "-I") == 2
     said = capsys.readouterr().out.splitlines()
-    assert said[0] == "ACTION  no daemon can start with this configuration"
+    assert said[0] == "ACTION  no daemon can start with this configuration  [config_invalid]"
     assert 'cluster.prot: unknown key (did you mean "port"?)' in said[1]
     assert "log.level" in said[2]
     assert said[3].startswith("  do   correct it")
@@ -296,7 +297,9 @@ def test_of_a_configuration_that_says_too_little_the_mistake_is_told(
     node.config.write_text(text)
     assert run(node, "-I") == 2
     said = capsys.readouterr().out
-    assert said.startswith(f"ACTION  no daemon can start with this configuration\n  why  {node.config} line ")
+    assert said.startswith(
+        f"ACTION  no daemon can start with this configuration  [config_invalid]\n  why  {node.config} line "
+    )
 
 
 def test_with_the_classic_driver_nothing_is_asked_of_the_daemon_that_does_not_run(
@@ -368,3 +371,40 @@ def test_the_daemon_that_is_asked_is_the_one_that_is_blamed(node: Node) -> None:
         ask_report(O2cbReport, str(node.home / "o"), frozenset({0}))
     assert (silence.value.daemon, silence.value.do) == ("o2cb_controld", "start it")
     assert "ocfs2" not in silence.value.why
+
+
+@pytest.mark.parametrize("name", ["vm-images", "7B61593D", "7b61593d-5e2f", "/srv/vm/", "/dev/vg/vm", samples.VM])
+def test_status_takes_a_volume_by_any_name_that_it_prints(node, capsys, name):
+    node.tells(samples.dead()).start()
+    for arguments in ([name], ["-u", name]):
+        assert main(["status", *arguments, "--config", str(node.config)]) == 2
+        assert capsys.readouterr().out.startswith(f"{samples.VM}: 0 refs\nSTOPPED")
+
+
+def test_a_label_of_two_volumes_is_refused_but_not_the_form_that_status_prints(node, capsys):
+    twins = samples.ocfs2(groups=(samples.vm(), samples.backup(label="vm-images")))
+    node.tells(Facts(samples.o2cb(), twins)).start()
+    assert run(node, "-I", "-u", "vm-images") == 1
+    assert f"give one of {samples.VM} (vm-images) {samples.BK}" in capsys.readouterr().err
+    assert run(node, "-I", "-u", "vm-images/94A94C12") == 0
+    assert capsys.readouterr().out.startswith(samples.BK)
+    assert run(node, "-I", "-u", "web") == 1
+    assert "in use: vm-images/7B61593D vm-images/94A94C12" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", ["3", "N3", "n3!"])
+def test_a_fence_is_acknowledged_by_the_node_id_or_as_status_marks_the_name(node, name):
+    node.tells(samples.dead()).start()
+    assert run(node, "--fenced", name, "--yes-i-am-sure") == 0
+    assert client.Fenced("n3", samples.BOOT) in node.seen
+
+
+def test_an_id_that_two_machines_have_had_names_no_node(node, capsys):
+    facts = samples.dead()
+    peers = (samples.peer(1), samples.peer(2), samples.peer(3, name="new"))
+    node.tells(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"nodes": peers}))).start()
+    assert run(node, "--fenced", "3", "--yes-i-am-sure") == 1
+    assert "the id 3 has belonged to n3 new" in capsys.readouterr().err
+    assert run(node, "--fenced", "n9", "--yes-i-am-sure") == 1
+    assert "there is no node named n9" in capsys.readouterr().err
+    assert not [message for message in node.seen if isinstance(message, client.Fenced)]

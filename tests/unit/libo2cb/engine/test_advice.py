@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from libo2cb.engine.advice import MANUAL_FENCING, UNSAFE, advice
+from libo2cb.engine.advice import UNSAFE, advice
 from libo2cb.engine.port import Configured, ConfiguredNode, EngineUp, MembershipEvent
 from libo2cb.events import Event, Log
 from libo2cb.status import screens
@@ -29,7 +29,7 @@ THREE = (*TWO, ConfiguredNode(3, "n3", "10.0.0.3"))
         (3, "none", False, ["destroys data"]),
         (2, "command", False, ["two nodes without two_node"]),
         (2, "manual", False, ["will not recover automatically", "two nodes without two_node"]),
-        (2, "manual", True, ["will not recover automatically", "both wait for an operator"]),
+        (2, "manual", True, ["will not recover automatically", "power off only one"]),
         (2, "none", True, ["destroys data", "data is lost"]),
         (2, "", True, []),
         (1, "manual", False, ["will not recover automatically"]),
@@ -73,7 +73,7 @@ def test_status_shows_notes_and_the_classic_driver() -> None:
 
 @pytest.mark.parametrize(
     ("kind", "warning"),
-    [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, f"; {MANUAL_FENCING}"), (FencingKind.NONE, f"; {UNSAFE}")],
+    [(FencingKind.COMMAND, ""), (FencingKind.MANUAL, ""), (FencingKind.NONE, f"; {UNSAFE}")],
 )
 def test_every_mount_is_warned_that_recovery_is_not_automatic(kind: FencingKind, warning: str) -> None:
     desk = ManualCluster(fencing=kind)

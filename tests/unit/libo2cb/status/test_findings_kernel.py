@@ -23,7 +23,7 @@ def problem(kind, *lockspaces, do="repair it"):
 )
 def test_a_problem_is_line_one(kind, do, first, code):
     facts = Facts(samples.o2cb(), samples.ocfs2(kernel_problems=(problem(kind, samples.VM, do=do),)))
-    assert screens.status(facts)[:2] == [f"{first} 9 s  W", "  why  Y"]
+    assert screens.status(facts)[:2] == [f"{first} 9 s  W  [{kind}]", "  why  Y"]
     assert exit_code(findings(facts)) == code
 
 
@@ -33,7 +33,7 @@ def test_only_a_filesystem_without_the_problem_is_said_to_run(affected, running)
     assert [
         line.split()[0] for line in screens.status(facts)[3:] if line.startswith(("backup ", "vm")) and "  " not in line
     ] == running
-    assert ("FROZEN 9 s  W" in screens.filesystem(facts, samples.BK, 1)) == (not running)
+    assert ("FROZEN 9 s  W  [port_blocked]" in screens.filesystem(facts, samples.BK, 1)) == (not running)
 
 
 def test_no_firewall_is_blamed_for_a_link_that_is_down():
@@ -47,7 +47,7 @@ def test_a_replay_that_runs_is_a_change_and_a_finished_one_is_history():
     running = JournalReplay(lockspace=samples.VM, node="n3", done=False, seconds=4)
     done = [JournalReplay(lockspace=samples.BK, node="n3", done=True, seconds=1.25, ago=ago) for ago in (30, 900)]
     lines = screens.status(Facts(samples.o2cb(), samples.ocfs2(journal_replays=(running, *done))))
-    assert lines[0] == "CHANGING 4 s  vm-images: the journal of n3 is being replayed"
+    assert lines[0] == "CHANGING 4 s  vm-images: the journal of n3 is being replayed  [journal_replay]"
     assert [line for line in lines if "was replayed" in line] == [
         "backup: the journal of n3 was replayed 30 s ago, in 1.2 s"
     ]

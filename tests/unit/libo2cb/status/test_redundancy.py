@@ -30,7 +30,7 @@ def test_a_dead_node_stays_in_the_table_and_only_the_strict_exit_code_changes():
     lines = screens.status(facts)
     assert lines[0].startswith("OK  cluster prod, 2/3 nodes")
     assert lines[1] == "DEGRADED  n3 is missing; quorum is lost if n1 or n2 fails"
-    assert lines[5].split() == ["n3", "3", "10.0.0.13", "offline", "-", "seen", "1m", "ago", "-", "-"]
+    assert lines[5].split() == ["n3", "3", "10.0.0.13", "offline", "seen", "1m", "ago"]
     assert "degraded: n3 is missing" in screens.headline(facts)
     assert (exit_code(findings(facts)), strict_exit_code(facts)) == (0, 1)
     assert [strict_exit_code(each) for each in (samples.healthy(), samples.dead())] == [0, 2]

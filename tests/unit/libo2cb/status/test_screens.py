@@ -61,10 +61,10 @@ def test_a_queued_node_names_what_links_it_and_else_says_what_the_daemon_does() 
     def shown(**changes: object) -> str:
         assert facts.o2cb is not None
         nodes = (*facts.o2cb.nodes[:2], waiting.model_copy(update=changes))
-        lines = screens.status(replace(facts, o2cb=facts.o2cb.model_copy(update={"nodes": nodes})))
+        lines = screens.status(replace(facts, o2cb=facts.o2cb.model_copy(update={"nodes": nodes})), details=True)
         return next(line for line in lines if line.startswith("n3 ")).partition("6 s: ")[2]
 
-    held = ", entry locked by ocfs2_controld pid 4711"
+    held = ", held by ocfs2_controld pid 4711"
     said = "removal of n3: ocfs2_controld holds its node-entry lock for a filesystem"
     assert shown() == f"backup still uses it{held}"
     assert shown(links=(samples.VM, samples.BK)) == f"vm-images backup still use it{held}"
@@ -117,7 +117,7 @@ def test_manual_fencing_asks_for_the_operator_at_once() -> None:
     text = "\n".join(screens.status(Facts(facts.o2cb, ocfs2)))
     assert "why  fencing is manual: an operator must confirm that n3 is off" in text
     assert "ocfs2_ctl fence ack n3" in text
-    assert "fencing: manual (a failed node waits for an operator)" in text
+    assert "fencing: manual\n" in text
 
 
 def test_loss_of_quorum_stops_every_group_and_says_so_first() -> None:
@@ -127,7 +127,7 @@ def test_loss_of_quorum_stops_every_group_and_says_so_first() -> None:
         samples.o2cb(engine=samples.engine(1, 3)), samples.ocfs2(engine=samples.engine(1, 3), groups=(group,))
     )
     lines = screens.status(facts)
-    assert lines[0] == "STOPPED 3 s  vm-images on n1 n2 n3: 1 of 3 votes"
+    assert lines[0] == "STOPPED 3 s  vm-images on n1 n2 n3: 1 of 3 votes  [no_quorum]"
     assert "  do   bring the missing nodes up, or repair the network to them; umount works without quorum" in lines
     assert exit_code(findings(facts)) == 2
 
@@ -149,11 +149,12 @@ def test_without_quorum_nobody_is_to_be_switched_off() -> None:
         )
         lines = screens.status(Facts(samples.o2cb(engine=engine), ocfs2))
         assert lines[:3] == [
-            "STOPPED 3 s  vm-images on n1: 1 of 3 nodes are here",
+            "STOPPED 3 s  vm-images on n1: 1 of 3 nodes are here  [no_quorum]",
             "  why  n2 and n3 may still be running with quorum: do not power any node off",
             "  do   bring the missing nodes up, or repair the network to them; umount works without quorum",
         ]
-        assert "only a fence" not in "\n".join(lines)
+        assert dict(findings(Facts(ocfs2=ocfs2))[0].lines)["but"] == "nothing is frozen: its members keep writing"
+        assert {finding.code for finding in findings(Facts(ocfs2=ocfs2))} == {"no_quorum"}
         assert "fence ack" not in "\n".join(lines)
 
 
@@ -171,7 +172,7 @@ def test_a_wait_that_nothing_else_explains_is_told_and_its_do_makes_it_an_action
     found = findings(facts)
     assert found[0].verdict is Verdict.ACTION
     assert screens.status(facts)[:3] == [
-        "ACTION 8 s  MOUNT of scratch waits",
+        "ACTION 8 s  MOUNT of scratch waits  [unknown]",
         "  why  the device cannot be read",
         "  do   look at the cable",
     ]

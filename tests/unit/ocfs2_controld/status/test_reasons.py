@@ -9,7 +9,7 @@ from libo2cb.status.facts import Facts
 from libo2cb.status.screens import _daemon, status
 from libo2cb.status.verdict import START_ENGINE, Verdict, findings
 from ocfs2_controld.core.settings import FencingKind
-from ocfs2_controld.status import reasons, remedies
+from ocfs2_controld.status import reasons
 from protocol.identity import Life
 from tests.cluster.world import World, uuid
 from tests.support.group_events import OLD, started, statement, told, view
@@ -78,11 +78,11 @@ def test_a_word_that_has_come_back_is_owed_no_more() -> None:
 def test_whose_own_statement_has_not_come_back_waits_for_the_engine() -> None:
     state, _ = told(started(), ChannelRing(OLD, (1, 2, 3)))
     own = "the membership layer: it has not delivered this node's messages"
-    assert reasons.exchange_wait(state) == own
+    assert reasons.exchange_wait(state, 0.0).why == own
     state, _ = told(state, statement(2, view(OLD, 1, 2, 3)))
-    assert reasons.exchange_wait(state) == own
+    assert reasons.exchange_wait(state, 0.0).why == own
     state, _ = told(state, statement(1, view(OLD, 1, 2, 3)))
-    assert reasons.exchange_wait(state) == "an answer from ocfs2_controld on n3"
+    assert reasons.exchange_wait(state, 0.0).why == "an answer from ocfs2_controld on n3"
 
 
 def test_a_name_with_a_blank_is_quoted_in_what_is_to_be_typed() -> None:
@@ -90,7 +90,7 @@ def test_a_name_with_a_blank_is_quoted_in_what_is_to_be_typed() -> None:
     world.settle()
     state = world.nodes[1].ocfs2
     assert state is not None
-    assert remedies.for_fence(state, Life(12, ""), 0.0).endswith("then:  ocfs2_ctl fence ack 'nodeid 12'")
+    assert reasons.fence_wait(state, Life(12, ""), 0.0).do.endswith("then:  ocfs2_ctl fence ack 'nodeid 12'")
 
 
 def test_without_its_engine_a_node_is_told_to_start_it_and_not_to_look_for_others() -> None:
@@ -130,7 +130,7 @@ def test_a_node_that_was_never_away_is_not_said_to_be_back() -> None:
     facts = samples.queued()
     assert facts.ocfs2 is not None
     groups = tuple(group.model_copy(update={"lost": ()}) for group in facts.ocfs2.groups)
-    lines = status(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"groups": groups})))
+    lines = status(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"groups": groups})), details=True)
     (then,) = [line for line in lines if line.startswith("  then")]
     assert then.endswith("(it has a new address in the configuration; its mount waits)")
 

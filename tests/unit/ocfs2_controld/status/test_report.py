@@ -13,7 +13,7 @@ from libo2cb.status.screens import status
 from libo2cb.status.verdict import Verdict, findings
 from ocfs2_controld.core.events import JoinBlock
 from ocfs2_controld.core.settings import FencingKind
-from ocfs2_controld.status.report import life_text
+from ocfs2_controld.status.report_nodes import life_text
 from protocol.handshake import standard, started_of
 from protocol.identity import Life
 from tests.cluster.manual import ManualCluster

@@ -1,0 +1,67 @@
+"""Why something waits or has failed, as data. Decisions use its code and `needs_operator`, never its sentences.
+
+A reason is made by `waiting` or `action`, with a literal code. docs/troubleshooting.md has a row for each code, and a
+test compares the two. A code is an interface: once released, it keeps its meaning.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from protocol.frozen import frozen
+
+# The codes that more than one module needs.
+MEMBERSHIP_DOWN: Final = "membership_down"
+NO_QUORUM: Final = "no_quorum"
+JOINS_BLOCKED: Final = "joins_blocked"
+ENTRY_PENDING: Final = "entry_pending"
+NODE_IN_USE: Final = "node_in_use"
+NODE_CHANGING: Final = "node_changing"
+DAEMON_ABSENT: Final = "daemon_absent"
+FENCE_HELD: Final = "fence_held"
+FENCE_MANUAL: Final = "fence_manual"
+FENCE_RUNNING: Final = "fence_running"
+FENCE_FAILED: Final = "fence_failed"
+GROUP_CHANGING: Final = "group_changing"
+KERNEL_REFUSED: Final = "kernel_refused"
+STARTING: Final = "starting"
+
+
+@frozen
+class Reason:
+    """One cause of a wait or a problem.
+
+    Attributes:
+        code: its stable name.
+        why: the cause.
+        do: the remedy; may be empty if no operator is needed.
+        needs_operator: it does not end unless somebody acts.
+    """
+
+    code: str
+    why: str
+    do: str = ""
+    needs_operator: bool = False
+
+    def worded(self, why: str) -> "Reason":
+        """The same reason, with its cause told in another sentence."""
+        return replace(self, why=why)
+
+    def sentence(self) -> str:
+        """Cause and remedy, as the log has them."""
+        return f"{self.why}; do: {self.do}" if self.do else self.why
+
+
+def waiting(code: str, why: str, do: str = "") -> Reason:
+    """A reason that ends by itself."""
+    return Reason(code, why, do)
+
+
+def action(code: str, why: str, do: str) -> Reason:
+    """A reason that needs an operator."""
+    return Reason(code, why, do, needs_operator=True)
+
+
+def most_urgent(reasons: Iterable[Reason | None]) -> Reason | None:
+    """The first reason that needs an operator, or else the first of all."""
+    return min(filter(None, reasons), key=lambda reason: not reason.needs_operator, default=None)

@@ -1,0 +1,99 @@
+"""Verdicts follow from the reasons' records, and every code is in the manual."""
+
+import ast
+import importlib
+import re
+from pathlib import Path
+
+import pytest
+
+from libo2cb.status import reason
+from libo2cb.status.facts import Facts
+from libo2cb.status.older_daemons import NOT_READY, UNKNOWN
+from libo2cb.status.schema import Wait
+from libo2cb.status.verdict import Verdict, exit_code, findings
+from protocol.health import Kind
+from tests.support.reports import report
+from tests.unit import group_scenes, node_scenes, samples
+
+ROOT = Path(__file__).parents[4]
+GROUP_SCENES = "lost_by_hand fence_fails fence_runs engine_away no_quorum engine_hangs no_seat no_o2cb daemon_away"
+NODE_SCENES = "renumbered taken_out of_one_address port_taken no_tree beats_outside readdressed still_connected"
+
+
+def unseen_node():
+    manual = samples.COMMAND.model_copy(update={"kind": "manual", "alone": False})
+    lost = samples.Lost(name="n3", number=3, life="3/unknown")
+    return [Facts(samples.o2cb(), samples.ocfs2(groups=(), unfenced=(lost,), fencing=manual))]
+
+
+def scene(name):
+    """A function that gives the facts of all nodes in a situation."""
+    if name == "unseen_node":
+        return unseen_node
+    if name in NODE_SCENES.split():
+        node = getattr(node_scenes, name)()
+        node.after(6.0)
+        return lambda: [node.facts()]
+    world = getattr(group_scenes, name)()
+    return lambda: [Facts(ocfs2=report(world, number)) for number, node in world.nodes.items() if node.ocfs2]
+
+
+def judged(everywhere):
+    found = [findings(facts) for facts in everywhere]
+    return [(exit_code(each), [(x.verdict, x.code, x.needs_operator) for x in each]) for each in found]
+
+
+@pytest.mark.parametrize("name", ["unseen_node", *GROUP_SCENES.split(), *NODE_SCENES.split()])
+def test_rewording_every_cause_and_remedy_changes_no_verdict(name, monkeypatch):
+    ask, record = scene(name), reason.Reason
+    before = judged(ask())
+    assert any(code for code, _ in before)
+    for text in ("", "reworded", "ocfs2_ctl fence ack, not yet"):
+        monkeypatch.setattr(reason, "Reason", lambda code, *_, text=text, **rest: record(code, text, text, **rest))
+        assert judged(ask()) == before
+        assert not text or any(x.mentions(text) for facts in ask() for x in findings(facts))
+
+
+def test_a_wait_that_needs_an_operator_is_not_hidden_behind_one_that_does_not():
+    wait = Wait(what="x", seconds=9.0, why="y", do="z", node=3, code="vote_needed", needs_operator=True)
+    facts = samples.queued()
+    assert exit_code(findings(facts)) == 1
+    found = findings(Facts(facts.o2cb, facts.ocfs2.model_copy(update={"waits": (wait,)})))
+    assert (found[0].verdict, found[0].code) == (Verdict.ACTION, "vote_needed")
+
+
+@pytest.mark.parametrize(
+    ("code", "seconds", "verdict"),
+    [("mounting", 599, Verdict.CHANGING), ("mounting", 600, Verdict.ACTION), ("daemon_absent", 900, Verdict.CHANGING)],
+)
+def test_nothing_but_a_countdown_is_changing_for_good(code, seconds, verdict):
+    wait = Wait(what="x", seconds=seconds, why="y", code=code, needs_operator=False)
+    [found] = findings(Facts(ocfs2=samples.ocfs2(waits=(wait,))))
+    assert (found.verdict, "do" in dict(found.lines)) == (verdict, verdict is Verdict.ACTION)
+
+
+def test_an_older_daemons_wait_for_corosync_is_not_told_twice():
+    down = samples.EngineState(up=False, reason="connection refused")
+    wait = Wait(what="the membership change", seconds=9.0, why="the membership layer: connection refused", do="start")
+    found = findings(Facts(ocfs2=samples.ocfs2(engine=down, groups=(), waits=(wait,))))
+    assert [finding.code for finding in found] == ["membership_down"]
+
+
+def codes_in_the_source():
+    for path in (path for top in ("libo2cb", "o2cb_controld", "ocfs2_controld") for path in (ROOT / top).rglob("*.py")):
+        if "status.reason import" not in (source := path.read_text()):
+            continue
+        module = importlib.import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
+        for node in ast.walk(ast.parse(source)):
+            match node:
+                case ast.Call(ast.Name("waiting" | "action"), [ast.Constant(code), *_]):
+                    yield code
+                case ast.Call(ast.Name("waiting" | "action"), [ast.Name(name), *_]) if name.isupper():
+                    yield getattr(module, name)
+
+
+def test_the_manual_has_a_row_for_each_code_and_for_no_other():
+    text = (ROOT / "docs" / "troubleshooting.md").read_text().partition("\n## The log")[0]
+    rows = [code for cell in re.findall(r"(?m)^\| (`\w+`.*?) \|", text) for code in re.findall(r"`(\w+)`", cell)]
+    assert sorted(rows) == sorted({*codes_in_the_source(), *Kind, UNKNOWN, NOT_READY})
