@@ -1,55 +1,75 @@
 """The sentences that status shows for a problem. Pure."""
 
-from collections.abc import Callable
+from typing import Final
 
+from libo2cb.status.reason import Reason
 from ocfs2_controld.core.cluster import Engine
 from protocol.health import Kind, Problem
 
+SILENCE_SECONDS: Final = 60.0
+"""A silent node should have been removed within this time, or within twice corosync's time to detect a failure."""
 
-def describe(problem: Problem, node: int, engine: Engine, title: Callable[[str], str]) -> tuple[str, str, str]:
-    """What is wrong, the evidence, and what to do (empty if it ends by itself).
+
+def describe(problem: Problem, node: int, engine: Engine) -> tuple[str, Reason]:
+    """What is wrong, without the names of the volumes; and the evidence with the remedy.
 
     Args:
+        problem: what was found.
         node: the node that has found it.
         engine: has the nodelist.
-        title: gives the name by which people know a lockspace.
     """
+    what, why, do = _sentences(problem, node, engine)
+    silent = problem.kind is Kind.NODE_SILENT
+    if silent and problem.seconds >= max(SILENCE_SECONDS, 2 * engine.detection):
+        why = "the cluster should have removed it by now, so corosync may be hung"
+        do = f"on {engine.name(node)}: if corosync-quorumtool -s hangs, kill corosync and start it again (mounts stay)"
+        return what, Reason(problem.kind.value, why, do, needs_operator=True)
+    return what, Reason(problem.kind.value, why, do, needs_operator=not silent)
+
+
+def _sentences(problem: Problem, node: int, engine: Engine) -> tuple[str, str, str]:
     here, place = engine.name(node), problem.place
-    volumes = ", ".join(map(title, problem.lockspaces))
     fence = f"fence it to free its locks: ocfs2_ctl fence now {here}"
     repair = f"repair the storage path on {here} (dmesg, multipath -ll); if that takes too long, {fence}"
     match problem.kind:
         case Kind.DISK_FAILED:
-            what = f"{volumes}: {here} has lost its disk, and locks that it holds may block the other nodes"
+            what = f"{here} has lost its disk, and locks that it holds may block the other nodes"
             return what, f"{place} cannot be read on {here}: {problem.detail}", repair
         case Kind.DISK_STALLED:
-            what = f"{volumes}: disk I/O has stalled on {here}, and any locks that it holds block the other nodes"
+            what = f"disk I/O has stalled on {here}, and any locks that it holds block the other nodes"
             return what, f"a {problem.detail} on {place} does not complete", repair
         case Kind.JOURNAL_ABORTED:
             why = f"a write to the journal on {place} has failed; OCFS2 panics {here} at its next change there"
-            return f"{volumes}: the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
+            return f"the journal is aborted on {here}", why, f"{fence}; then repair its storage path"
         case Kind.FILESYSTEM_ERROR:
-            what = f"{volumes}: OCFS2 has found corruption on {here}, and may have become read-only there"
+            what = f"OCFS2 has found corruption on {here}, and may have become read-only there"
             return what, f"see dmesg on {here}", f"unmount it on all nodes, then: fsck.ocfs2 -f {place}"
         case Kind.WITHDRAWN:
             why = f"it has found an I/O error or an inconsistency on {place} (dmesg), and all I/O there fails"
             do = f"unmount it on {here}, or if that hangs, {fence}; after an inconsistency, run fsck.gfs2 offline"
-            return f"{volumes}: GFS2 has withdrawn on {here}", why, do
+            return f"GFS2 has withdrawn on {here}", why, do
+        case Kind.REPLAY_FAILED:
+            what = f"the journal of {engine.name(problem.peer)} cannot be replayed on {here}, and its locks wait"
+            why = f"every attempt on {place} fails: {problem.detail}"
+            do = f"see dmesg on {here}, and repair its storage path; if the journal is damaged, stop all nodes, then:"
+            return what, why, f"{do} fsck.ocfs2 -f {place}"
+        case Kind.REPLAY_STUCK:
+            do = f"see dmesg on all nodes that have it mounted, and check their paths to {place}"
+            return f"the replay of a failed node's journal does not finish on {here}", "it has taken minutes", do
         case Kind.RECOVERY_STUCK:
-            return _stuck_recovery(volumes, here, engine.name(problem.peer) if problem.peer else "")
+            return _stuck_recovery(here, engine.name(problem.peer) if problem.peer else "")
         case Kind.PORT_BLOCKED | Kind.CONNECTION_DEAD | Kind.NODE_SILENT:
-            what, why, do = about_network(problem, node, engine)
-            return f"{volumes}: {what}", why, do
+            return about_network(problem, node, engine)
 
 
-def _stuck_recovery(volumes: str, here: str, peer: str) -> tuple[str, str, str]:
-    what = f"{volumes}: lock recovery does not finish on {here}" + (f", which waits for {peer}" if peer else "")
+def _stuck_recovery(here: str, peer: str) -> tuple[str, str, str]:
+    what = f"lock recovery does not finish on {here}" + (f", which waits for {peer}" if peer else "")
     do = f"look at status and dmesg on {peer or here}; if it hangs: ocfs2_ctl fence now {peer or here}"
     return what, "the kernel grants no lock until all members have finished recovery", do
 
 
 def about_network(problem: Problem, node: int, engine: Engine) -> tuple[str, str, str]:
-    """The same for a problem between the DLM of `node` and that of `problem.peer`."""
+    """What is wrong, the evidence and the remedy for a problem between the DLMs of `node` and `problem.peer`."""
     here, peer, target = engine.name(node), engine.name(problem.peer), f"{problem.place} port {problem.port}"
     if problem.kind is Kind.NODE_SILENT:
         limit = f", which takes up to {engine.detection:.0f} s" if engine.detection else ""

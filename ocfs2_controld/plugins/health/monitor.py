@@ -15,7 +15,7 @@ from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
 from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader
 from ocfs2_controld.plugins.health.ports import PortTester
-from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, running_peers
+from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, Reach, running_peers
 from ocfs2_controld.plugins.health.replays import Replay, ReplayTracker
 from ocfs2_controld.plugins.health.sample import Sample
 from protocol.health import Problem
@@ -26,6 +26,8 @@ REPLAY_INTERVAL: Final = 0.25
 MAX_DELAY: Final = 1.0
 """For how long a sample waits for a change of the lockspaces. With INTERVAL, this must not exceed problems.MAX_STEP."""
 PROBE_INTERVAL: Final = 3.0
+ANSWER_SECONDS: Final = 1.0
+"""Once a probe has had no answer for this long, the previous one no longer shows that the port is open."""
 MAX_NEW_READS: Final = 32
 """Test reads that are started after one sample. With more disks than that, they take turns."""
 
@@ -68,6 +70,7 @@ class Monitor:
         self._disks: dict[str, _Disk] = {}
         self._probing: dict[int, asyncio.Task[None]] = {}
         self._port_probes: dict[int, PortProbe] = {}
+        self._unanswered_since: dict[int, float] = {}
 
     def update(self, state: State) -> None:
         """Follow the controller's lockspaces."""
@@ -124,7 +127,7 @@ class Monitor:
         disks = {
             device: DiskProbe(disk.read.pid if disk.read else 0, disk.error) for device, disk in self._disks.items()
         }
-        problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_probes)
+        problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_states(now))
         self._judged(problems, self.replays.update(now, self._lockspaces, self._sample))
 
     def _probe_disks(self, now: float) -> None:
@@ -146,10 +149,21 @@ class Monitor:
         for peer in self._probing.keys() - peers:
             self._probing.pop(peer).cancel()
             self._port_probes.pop(peer, None)
+            self._unanswered_since.pop(peer, None)
         for peer in peers - self._probing.keys():
             self._probing[peer] = self._context.spawn(self._probe_port(peer))
 
     async def _probe_port(self, peer: int) -> None:
         while True:
+            self._unanswered_since[peer] = time.monotonic()
             self._port_probes[peer] = await self._ports.probe(self._sample.endpoints, self._local, peer)
+            del self._unanswered_since[peer]
             await asyncio.sleep(PROBE_INTERVAL)
+
+    def _port_states(self, now: float) -> dict[int, PortProbe]:
+        """A probe into a partition takes many seconds. Meanwhile it must not pass for a dead connection."""
+        states = dict(self._port_probes)
+        for peer, since in self._unanswered_since.items():
+            if now - since >= ANSWER_SECONDS and (peer not in states or states[peer].reach is Reach.OPEN):
+                states[peer] = PortProbe(Reach.UNDECIDED)
+        return states

@@ -9,12 +9,13 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from ocfs2_controld.plugins.health.sample import Disk, Filesystem
+from ocfs2_controld.plugins.health.sample import Disk, Filesystem, ReplayFailure
 
 _JOURNAL_ABORT: Final = re.compile(r"Aborting journal on device (\S+)-\d+\.")
 _ERROR: Final = re.compile(r"OCFS2: ERROR \(device (\S+)\): ")
 _MOUNT_OR_UNMOUNT: Final = re.compile(r"ocfs2: (?:Mounting|Unmounting) device \((\d+),(\d+)\)")
 _REPLAY: Final = re.compile(r"ocfs2: (Begin|End) replay journal \(node (\d+), slot (\d+)\) on device \((\d+),(\d+)\)")
+_REPLAY_ERROR: Final = re.compile(r"\(ocfs2rec.* ERROR: Error -(\d+) recovering node (\d+) on device \((\d+),(\d+)\)!")
 
 
 class Ocfs2Log:
@@ -26,6 +27,7 @@ class Ocfs2Log:
         self._errors: dict[str, int] = {}
         self._mounted: dict[str, int] = {}
         self._replaying: dict[str, int] = {}
+        self._failures: dict[str, ReplayFailure] = {}
         self._replays: list[tuple[str, int]] = []
 
     def read(self, line: str) -> None:
@@ -39,12 +41,18 @@ class Ocfs2Log:
             device = f"{found[1]}:{found[2]}"
             self._mounted[device] = self._lines
             self._replaying.pop(device, None)
+            self._failures.pop(device, None)
+        elif found := _REPLAY_ERROR.match(line):
+            device = f"{found[3]}:{found[4]}"
+            self._replaying.pop(device, None)
+            self._failures[device] = ReplayFailure(int(found[2]), int(found[1]), self._lines)
         elif found := _REPLAY.match(line):
             device = f"{found[4]}:{found[5]}"
-            if found[1] == "Begin":  # a volume has one recovery thread, so this ends a replay that has failed
+            if found[1] == "Begin":  # a volume has one recovery thread
                 self._replaying[device] = int(found[2])
             else:
                 self._replaying.pop(device, None)
+                self._failures.pop(device, None)
                 self._replays.append((device, int(found[3])))
 
     def take_replays(self) -> list[tuple[str, int]]:
@@ -62,6 +70,7 @@ class Ocfs2Log:
             device,
             recovering=(self._replaying[device],) if device in self._replaying else (),
             error=disk is not None and self._since_mount(self._errors, device, disk),
+            replay_failure=self._failures.get(device),
         )
 
     def _since_mount(self, lines: Mapping[str, int], device: str, disk: Disk) -> bool:

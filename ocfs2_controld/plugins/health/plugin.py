@@ -5,7 +5,6 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 from libo2cb.engine.port import ChannelDown, ChannelEvent, ChannelMembers, Delivered
@@ -165,7 +164,9 @@ class KernelHealth(Plugin):
         if problem.kind is not Kind.NODE_SILENT:  # that comes before most failures, which are logged anyway
             shown = self._described(self._state.engine.local, problem, 0.0)
             cause = f"{shown.what}: {shown.why}; do: {shown.do}" if event is Event.KERNEL_PROBLEM else shown.what
-            entry = log(event, level, kind=shown.kind, fs=problem.lockspaces[0], peer=shown.peer, cause=cause)
+            fs = problem.lockspaces[0]
+            label = self._state.local(fs).label or None
+            entry = log(event, level, kind=shown.kind, fs=fs, label=label, peer=shown.peer, cause=cause)
             self.context.logger.write(entry)
 
     def _log_replays(self, replayed: list[Replay]) -> None:
@@ -186,16 +187,18 @@ class KernelHealth(Plugin):
 
     def _described(self, node: int, problem: Problem, age: float) -> KernelProblem:
         engine = self._state.engine
-        what, why, do = describe(problem, node, engine, partial(title, self._state))
+        summary, reason = describe(replace(problem, seconds=problem.seconds + age), node, engine)
         return KernelProblem(
             kind=problem.kind.value,
             node=engine.name(node),
             lockspaces=problem.lockspaces,
             peer=engine.name(problem.peer) if problem.peer else None,
             seconds=problem.seconds + age,
-            what=what,
-            why=why,
-            do=do or None,
+            what=f"{', '.join(title(self._state, name) for name in problem.lockspaces)}: {summary}",
+            summary=summary,
+            why=reason.why,
+            do=reason.do or None,
+            needs_operator=reason.needs_operator,
         )
 
     def _shown(self, replay: Replay, now: float) -> JournalReplay:

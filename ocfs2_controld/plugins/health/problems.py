@@ -4,13 +4,14 @@ Nothing here looks at locks or at processes that wait for them, so a lock that i
 A problem is something that keeps the holder from ever giving it back, or the request from being answered.
 """
 
+import os
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import replace
 from enum import Enum
 from typing import Final
 
-from ocfs2_controld.plugins.health.sample import Sample
+from ocfs2_controld.plugins.health.sample import ReplayFailure, Sample
 from protocol.frozen import EMPTY, frozen
 from protocol.health import Kind, Problem
 
@@ -23,6 +24,10 @@ MAX_STEP: Final = 3.0
 """The most that the time between two judgements counts for. After a longer gap this machine itself was paused or
 starved, and whatever we wait for has had no chance either."""
 MIN_RETRANSMITS: Final = 3
+RETRY_SECONDS: Final = 60.0
+"""OCFS2 repeats a failed replay at once, and may not log its success. This long without an error counts as that."""
+REPLAY_SECONDS: Final = 300.0
+"""No journal takes this long. GFS2 does not repeat a replay that has failed, and keeps its locks blocked."""
 
 
 class Reach(Enum):
@@ -33,6 +38,8 @@ class Reach(Enum):
     """Nothing is accepted there, although corosync reaches the node."""
     SILENT = "silent"
     """corosync does not deliver messages either. The node has probably failed."""
+    UNDECIDED = "undecided"
+    """It was open, but the probe that is running has no answer yet."""
 
 
 @frozen
@@ -79,12 +86,22 @@ class _Suspicion:
     progress: Hashable = None
 
 
+@frozen
+class _ReplayErrors:
+    """The last error of a series of failed replays, and when the first and the last were seen."""
+
+    failure: ReplayFailure
+    first: float
+    last: float
+
+
 class ProblemFinder:
     """Remembers for how long each suspicion has lasted."""
 
     def __init__(self) -> None:
         self._lasted: dict[Hashable, float] = {}
         self._judged = 0.0
+        self._replay_errors: dict[str, _ReplayErrors] = {}
 
     def judge(
         self,
@@ -99,7 +116,7 @@ class ProblemFinder:
         before, self._lasted = self._lasted, {}
         found: dict[Hashable, Problem] = {}
         suspicions = (*_of_filesystems(sample, disks), *_of_network(lockspaces, sample, ports))
-        for each in (*suspicions, *_of_recovery(lockspaces, sample)):
+        for each in (*suspicions, *_of_recovery(lockspaces, sample), *self._of_replays(now, lockspaces, sample)):
             # Recovery may ask one node after another, and is stuck all the same.
             subject = each.problem.lockspaces if each.problem.kind is Kind.RECOVERY_STUCK else each.problem.subject
             key = (each.problem.kind, subject, each.progress)
@@ -107,6 +124,26 @@ class ProblemFinder:
             if lasted >= each.after:
                 found.setdefault(each.problem.subject, replace(each.problem, seconds=lasted))
         return tuple(found.values())
+
+    def _of_replays(self, now: float, lockspaces: Mapping[str, Lockspace], sample: Sample) -> Iterator[_Suspicion]:
+        """Errors in a single burst, as during a path failover, are no problem. Those that keep coming are."""
+        before, self._replay_errors = self._replay_errors, {}
+        for name, filesystem in sample.filesystems.items():
+            disk = sample.disks.get(filesystem.device)
+            base = Problem(Kind.REPLAY_STUCK, (name,), place=disk.title if disk else f"device {filesystem.device}")
+            if failure := filesystem.replay_failure:
+                errors = before.get(name) or _ReplayErrors(failure, now, now)
+                if errors.failure != failure:
+                    errors = _ReplayErrors(failure, errors.first if now - errors.last < REPLAY_SECONDS else now, now)
+                self._replay_errors[name] = errors
+                retrying = filesystem.recovering or now - errors.last < RETRY_SECONDS
+                if retrying and errors.last - errors.first >= ERROR_SECONDS:
+                    detail = os.strerror(failure.errno)
+                    yield _Suspicion(replace(base, kind=Kind.REPLAY_FAILED, peer=failure.node, detail=detail))
+                    continue
+            start = lockspaces[name].start if name in lockspaces else None
+            if start is not None and (filesystem.recovering or filesystem.blocked) and not filesystem.withdrawn:
+                yield _Suspicion(base, REPLAY_SECONDS, (start, filesystem.recovering))
 
 
 def _of_filesystems(sample: Sample, probes: Mapping[str, DiskProbe]) -> Iterator[_Suspicion]:
@@ -147,7 +184,7 @@ def _of_network(
             yield _Suspicion(base)
         elif probe.reach is Reach.SILENT:
             yield _Suspicion(replace(base, kind=Kind.NODE_SILENT))
-        elif count := sample.retransmits.get(address):
+        elif probe.reach is Reach.OPEN and (count := sample.retransmits.get(address)):
             after = STALL_SECONDS if count >= MIN_RETRANSMITS else float("inf")
             yield _Suspicion(replace(base, kind=Kind.CONNECTION_DEAD), after)
 

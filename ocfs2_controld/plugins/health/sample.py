@@ -26,6 +26,21 @@ class LockRecovery:
 
 
 @frozen
+class ReplayFailure:
+    """The last of the failed attempts to replay a journal, as OCFS2 has logged it.
+
+    Attributes:
+        node: whose journal it is.
+        errno: of the last attempt.
+        line: its number in the log, which tells one attempt from the next.
+    """
+
+    node: int
+    errno: int
+    line: int
+
+
+@frozen
 class Filesystem:
     """A mounted OCFS2 or GFS2.
 
@@ -36,6 +51,7 @@ class Filesystem:
         blocked: GFS2: locks are blocked until the journals of all failed nodes are replayed.
         error: OCFS2: it has found corruption.
         withdrawn: GFS2: it has withdrawn.
+        replay_failure: OCFS2: the last one, unless a replay has succeeded since.
     """
 
     device: str
@@ -44,6 +60,7 @@ class Filesystem:
     blocked: bool = False
     error: bool = False
     withdrawn: bool = False
+    replay_failure: ReplayFailure | None = None
 
 
 @frozen

@@ -6,9 +6,10 @@ import pytest
 from libo2cb.engine.port import ChannelMember
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.plugins.health import monitor
-from ocfs2_controld.plugins.health.problems import Lockspace
-from ocfs2_controld.plugins.health.sample import Filesystem, LockRecovery, Sample
+from ocfs2_controld.plugins.health.problems import Lockspace, PortProbe, Reach
+from ocfs2_controld.plugins.health.sample import Endpoints, Filesystem, LockRecovery, Sample
 from protocol.frozen import FrozenMap
+from protocol.health import Kind
 from tests.engine.hubs import PATIENCE
 from tests.unit.ocfs2_controld.plugin_support import state_of
 
@@ -62,3 +63,32 @@ def test_a_sample_waits_for_a_stopped_lockspace_but_not_for_ever(monkeypatch, st
     watcher = monitor.Monitor(None, SimpleNamespace(read=read), None, lambda *_: judged.set())
     asyncio.run(play())
     assert sampled[0] == ("second" if starts else None)
+
+
+@pytest.mark.parametrize(("answers", "found"), [(True, {Kind.CONNECTION_DEAD}), (False, set())])
+def test_retransmissions_are_a_dead_connection_only_while_the_port_answers(monkeypatch, answers, found):
+    """In a partition the last probe has succeeded, and the next one takes long to fail."""
+    clock, kinds, first = SimpleNamespace(now=0.0), set(), iter([True])
+    monkeypatch.setattr(monitor, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(monitor, "PROBE_INTERVAL", 0)
+
+    async def probe(*_):
+        if not next(first, answers):
+            await asyncio.Event().wait()
+        return PortProbe(Reach.OPEN)
+
+    async def play():
+        for clock.now in range(0, 30, 2):
+            watcher._judge()
+            await asyncio.sleep(0)
+
+    watcher = monitor.Monitor(
+        SimpleNamespace(spawn=asyncio.ensure_future),
+        None,
+        SimpleNamespace(probe=probe),
+        lambda problems, _: kinds.update(problem.kind for problem in problems),
+    )
+    watcher._lockspaces = {"vm": Lockspace(frozenset({2}), start=1)}
+    watcher._sample = Sample(endpoints=Endpoints(7777, {2: "10.0.0.2"}), retransmits={"10.0.0.2": 5})
+    asyncio.run(play())
+    assert kinds == found

@@ -209,10 +209,54 @@ def test_each_problem_reaches_the_other_nodes_and_has_a_remedy_unless_it_ends_by
     message = Problems((Problem(kind, ("vm", "web"), 2, "10.0.0.2", 7777, "", 9.0),))
     [problem] = health.decode(health.encode(message)).problems
     assert problem == message.problems[0]
-    what, why, do = describe(problem, 1, Engine(), str)
-    assert what.startswith("vm, web: ")
-    assert why
-    assert bool(do) == (kind is not Kind.NODE_SILENT)
+    what, reason = describe(problem, 1, Engine())
+    assert what
+    assert reason.why
+    assert reason.code == kind.value
+    assert bool(reason.do) == reason.needs_operator == (kind is not Kind.NODE_SILENT)
+
+
+def test_a_silent_node_that_corosync_never_removes_needs_an_operator():
+    problem = Problem(Kind.NODE_SILENT, ("vm",), 2, seconds=100.0)
+    assert describe(problem, 1, Engine(detection=7.0))[1].needs_operator
+    assert not describe(problem, 1, Engine(detection=66.0))[1].needs_operator
+
+
+REPLAY_ERROR = (
+    "(ocfs2rec-88F01F,900,0):__ocfs2_recovery_thread:1470 ERROR: Error -5 recovering node 2 on device (253,0)!"
+)
+
+
+@pytest.mark.parametrize("begins", [[], [REPLAY.format("Begin")]], ids=["before it begins", "after it has begun"])
+@pytest.mark.parametrize(
+    ("fails_until", "then", "seconds", "found"),
+    [
+        (600, [], 600, {(Kind.REPLAY_FAILED, 2)}),
+        (600, [], 6, {(Kind.REPLAY_FAILED, 2)}),
+        (0, [], 6, set()),
+        (20, [REPLAY.format("Begin"), REPLAY.format("End")], 22, set()),
+        (20, [], 600, set()),
+    ],
+    ids=["for good", "found soon", "one burst", "then succeeds", "then succeeds silently"],
+)
+def test_a_replay_is_a_problem_while_it_keeps_failing(captured, tmp_path, *, begins, fails_until, then, seconds, found):
+    lockspaces, reader = captured("healthy")[0], KernelReader(tmp_path / "healthy")
+
+    def failing(now):
+        for line in [*begins, REPLAY_ERROR] * 3 if now <= fails_until else then:
+            reader.ocfs2_log.read(line)
+        return reader.read(lockspaces, OCFS2)
+
+    assert after(seconds, lockspaces, failing) == found
+
+
+def test_a_replay_that_never_ends_is_a_problem_on_ocfs2_and_gfs2(captured):
+    lockspaces, sample = captured("replaying")
+    assert after(200, lockspaces, sample) == set()
+    for name, filesystem in sample.filesystems.items():
+        if filesystem.recovering or filesystem.blocked:
+            assert after(400, lockspaces, replace(sample, filesystems={name: filesystem})) == {(Kind.REPLAY_STUCK, 0)}
+    assert after(400, {name: replace(space, start=None) for name, space in lockspaces.items()}, sample) == set()
 
 
 def test_messages_of_other_versions_and_garbage_are_ignored_and_long_ones_are_cut():
