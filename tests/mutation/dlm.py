@@ -304,7 +304,7 @@ OF_DLM = (
         "everybody-is-admitted",
         "law 18",
         ADMISSION,
-        "    if not why:\n",
+        "    if reason is None:\n",
         "    if True:\n",
     ),
     Mutation(
