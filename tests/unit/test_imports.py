@@ -82,11 +82,13 @@ SHELLS = {
     "ocfs2_controld.plugins.reservations.plugin",
     "ocfs2_controld.plugins.reservations.survey",
     "ocfs2_controld.plugins.dlm_guard.plugin",
+    "ocfs2_controld.plugins.health.disks",
     "ocfs2_controld.plugins.health.joins",
     "ocfs2_controld.plugins.health.kernel",
     "ocfs2_controld.plugins.health.monitor",
     "ocfs2_controld.plugins.health.plugin",
     "ocfs2_controld.plugins.health.ports",
+    "ocfs2_controld.plugins.health.probe_helper",
     "ocfs2_controld.plugins.peer_check",
     "ocfs2_controld.plugins.quorum_device",
 }

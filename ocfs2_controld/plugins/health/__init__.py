@@ -9,7 +9,8 @@ before a join.
     problems.py  which observations are problems (pure)
     replays.py   whose journal is or was replayed (pure)
     messages.py  the sentences for status (pure)
-    kernel.py    reads the files, and probes the disks
+    kernel.py    reads the files
+    disks.py     probes the disks, through the process probe_helper.py
     ports.py     probes the DLM's port
     joins.py     tests that port before a join
     monitor.py   schedules samples and probes

@@ -2,7 +2,8 @@
 
 A join that cannot reach a member hangs in the kernel for good, and freezes the lockspace on the other nodes too. So the
 controller holds each join back until the port has been probed in both directions. Only a port that is known to be
-blocked refuses the join; if the test cannot tell in time, the join goes ahead.
+blocked refuses the join; if the test cannot tell in time, the join goes ahead. A direction that fresh probes
+show to be open is not probed again.
 """
 
 import asyncio
@@ -43,10 +44,17 @@ class JoinTester:
         ports: makes the probes.
         send: multicasts a message.
         state: gives the controller's present state.
+        reaches_us: whether fresh probes of a peer show this node's port open.
     """
 
-    def __init__(self, ports: PortTester, send: Callable[[Message], None], state: Callable[[], State]) -> None:
-        self._ports, self._send, self._state = ports, send, state
+    def __init__(
+        self,
+        ports: PortTester,
+        send: Callable[[Message], None],
+        state: Callable[[], State],
+        reaches_us: Callable[[int], bool],
+    ) -> None:
+        self._ports, self._send, self._state, self._reaches_us = ports, send, state, reaches_us
         self._announced: dict[int, tuple[str, float]] = {}
         self._own: tuple[str, asyncio.Future[set[int]]] | None = None
 
@@ -65,6 +73,14 @@ class JoinTester:
         for node in [node for node, (lockspace, _) in self._announced.items() if node in members(state, lockspace)]:
             del self._announced[node]
 
+    def skip(self, lockspace: str) -> bool:
+        """Announce a join and return True, if the port is known to be open to and from every other node."""
+        engine = self._state().engine
+        if not all(self._ports.has_reached(n) and self._reaches_us(n) for n in engine.members - {engine.local}):
+            return False
+        self._send(Joining(lockspace))
+        return True
+
     async def test(self, lockspace: str, endpoints: Endpoints, answering: set[int]) -> tuple[str, str]:
         """Why the join would hang, and what to do; both empty if it would not. The caller limits the time.
 
@@ -77,8 +93,9 @@ class JoinTester:
         self._send(Joining(lockspace))
         peers = await own[1] | members(self._state(), lockspace)
         local = self._state().engine.local
-        probes = [self._outward(endpoints, local, peer) for peer in peers if is_current(self._state(), endpoints, peer)]
-        probes += [self._inward(local, peer) for peer in peers & answering]
+        unknown = (n for n in peers if not self._ports.has_reached(n) and is_current(self._state(), endpoints, n))
+        probes = [self._outward(endpoints, local, peer) for peer in unknown]
+        probes += [self._inward(local, peer) for peer in peers & answering if not self._reaches_us(peer)]
         tasks = [asyncio.create_task(probe) for probe in probes]
         try:
             for task in asyncio.as_completed(tasks):

@@ -1,12 +1,10 @@
-"""Reads the kernel's state, and probes disks. Every function here may block, so none runs on the event loop."""
+"""Reads the kernel's state. Every function here may block, so none runs on the event loop."""
 
 import os
-import subprocess
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
 from io import FileIO
 from pathlib import Path
-from subprocess import DEVNULL, PIPE
 from typing import Final
 
 from libo2cb.kernel.block import device_node, number_text
@@ -20,37 +18,6 @@ _COMPLETED_FIELDS: Final = (4, 11, 15)
 """Writes, discards and flushes in a block device's file `stat`. Its file `inflight` counts all three as writes."""
 _UNREADABLE: Final = (OSError, ValueError, IndexError)
 """A lockspace, a node or a device can go away between any two reads."""
-
-
-class DiskRead:
-    """One read of a device's first block that bypasses the cache.
-
-    A child process does it. A thread of ours that waits for a dead disk could not be killed, so the daemon could
-    neither exit nor be replaced.
-
-    Attributes:
-        pid: of the child; 0 until it runs.
-    """
-
-    def __init__(self, path: str) -> None:
-        self.pid = 0
-        self._command = ("dd", f"if={path}", "of=/dev/null", "bs=4096", "count=1", "iflag=direct", "status=none")
-        self._path = path
-
-    def run(self) -> str:
-        """Wait for the read, however long it takes. Returns its error; empty if there was none.
-
-        Raises:
-            OSError: the device has no file, or the child could not be started.
-        """
-        Path(self._path).stat()
-        with subprocess.Popen(  # noqa: S603 (no shell)
-            self._command, stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE, env={"PATH": os.defpath, "LC_ALL": "C"}
-        ) as child:
-            self.pid = child.pid
-            message = child.communicate()[1].decode("utf-8", "replace").strip()
-        # dd ends its message with the text of the errno. A signal says nothing about the disk.
-        return (message.rpartition(": ")[2] or "dd has failed") if child.returncode > 0 else ""
 
 
 class KernelReader:
@@ -81,14 +48,14 @@ class KernelReader:
         self._opened.close()
 
     def read(
-        self, lockspaces: Collection[str], ocfs2: Mapping[str, tuple[str, ...]], reads: Iterable[DiskRead] = ()
+        self, lockspaces: Collection[str], ocfs2: Mapping[str, tuple[str, ...]], reads: Iterable[int] = ()
     ) -> Sample:
         """Take a sample.
 
         Args:
             lockspaces: those of this node.
             ocfs2: the mount points of those that belong to a mounted OCFS2.
-            reads: the test reads that have not returned.
+            reads: the threads of the test reads that have not returned.
         """
         for line in self._log.read()[0] if self._log else ():
             self.ocfs2_log.read(line)
@@ -131,8 +98,8 @@ class KernelReader:
             (lockspaces[device], slot) for device, slot in self.ocfs2_log.take_replays() if device in lockspaces
         )
 
-    def _waiting(self, reads: Iterable[DiskRead]) -> Iterator[int]:
-        for pid in (read.pid for read in reads):
+    def _waiting(self, reads: Iterable[int]) -> Iterator[int]:
+        for pid in reads:
             with suppress(*_UNREADABLE):
                 if self._text(f"proc/{pid}/stat").rpartition(")")[2].split()[0] == "D":
                     yield pid

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -13,9 +13,10 @@ from libo2cb.status.lockspaces import is_volume
 from libo2cb.threads import in_thread
 from ocfs2_controld.core.plugin import PluginContext
 from ocfs2_controld.core.state import State
-from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader
+from ocfs2_controld.plugins.health.disks import DiskProber
+from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.ports import PortTester
-from ocfs2_controld.plugins.health.problems import DiskProbe, Lockspace, PortProbe, ProblemFinder, Reach, running_peers
+from ocfs2_controld.plugins.health.problems import Lockspace, PortProbe, ProblemFinder, Reach, running_peers
 from ocfs2_controld.plugins.health.replays import Replay, ReplayTracker
 from ocfs2_controld.plugins.health.sample import Sample
 from protocol.health import Problem
@@ -28,15 +29,6 @@ MAX_DELAY: Final = 1.0
 PROBE_INTERVAL: Final = 3.0
 ANSWER_SECONDS: Final = 1.0
 """Once a probe has had no answer for this long, the previous one no longer shows that the port is open."""
-MAX_NEW_READS: Final = 32
-"""Test reads that are started after one sample. With more disks than that, they take turns."""
-
-
-@dataclass(slots=True)
-class _Disk:
-    error: str = ""
-    read: DiskRead | None = None
-    due: float = 0.0
 
 
 class Monitor:
@@ -67,7 +59,7 @@ class Monitor:
         self._sample = Sample()
         self._changed = asyncio.Event()
         self._busy_until = 0.0
-        self._disks: dict[str, _Disk] = {}
+        self._disks = DiskProber()
         self._probing: dict[int, asyncio.Task[None]] = {}
         self._port_probes: dict[int, PortProbe] = {}
         self._unanswered_since: dict[int, float] = {}
@@ -99,7 +91,7 @@ class Monitor:
         while True:
             await self._give_way()
             self._changed.clear()
-            lockspaces, readers = self._lockspaces, [disk.read for disk in self._disks.values() if disk.read]
+            lockspaces, readers = self._lockspaces, [x.pending for x in self._disks.collect().values() if x.pending]
             with suppress(OSError):  # no thread or descriptor to spare: try again next time
                 sample = await in_thread(partial(self._reader.read, lockspaces, self._mounts, readers), "health")
                 replayed += sample.replayed  # the kernel reports each only once
@@ -114,6 +106,14 @@ class Monitor:
                     async with asyncio.timeout(None if idle else INTERVAL - REPLAY_INTERVAL):
                         await self._changed.wait()
 
+    def close(self) -> None:
+        """End the disk probes."""
+        self._disks.close()
+
+    def probes(self, peer: int) -> bool:
+        """Whether this node and a peer probe each other regularly, because they share a running lockspace."""
+        return peer in self._probing
+
     async def _give_way(self) -> None:
         """Let a mount or a recovery finish first: a sample would compete with it for the interpreter lock."""
         limit = time.monotonic() + MAX_DELAY
@@ -122,27 +122,11 @@ class Monitor:
 
     def _judge(self) -> None:
         now = time.monotonic()
-        self._probe_disks(now)
+        disks, paths = self._disks.collect(), {number: device_node(x.name) for number, x in self._sample.disks.items()}
+        self._disks.probe(paths, now, PROBE_INTERVAL)
         self._probe_ports()
-        disks = {
-            device: DiskProbe(disk.read.pid if disk.read else 0, disk.error) for device, disk in self._disks.items()
-        }
         problems = self._finder.judge(now, self._lockspaces, self._sample, disks, self._port_states(now))
         self._judged(problems, self.replays.update(now, self._lockspaces, self._sample))
-
-    def _probe_disks(self, now: float) -> None:
-        self._disks = {device: self._disks.get(device) or _Disk() for device in self._sample.disks}
-        due = sorted((disk.due, device) for device, disk in self._disks.items() if not disk.read and disk.due <= now)
-        for _, device in due[:MAX_NEW_READS]:
-            disk = self._disks[device]
-            disk.read = DiskRead(device_node(self._sample.disks[device].name))
-            self._context.spawn(self._read(disk, disk.read))
-
-    @staticmethod
-    async def _read(disk: _Disk, read: DiskRead) -> None:
-        with suppress(OSError):  # it could not be started, which says nothing about the disk
-            disk.error = await in_thread(read.run, "disk probe")
-        disk.read, disk.due = None, time.monotonic() + (0 if disk.error else PROBE_INTERVAL)
 
     def _probe_ports(self) -> None:
         peers = running_peers(self._lockspaces).keys()

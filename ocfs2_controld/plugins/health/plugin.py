@@ -40,7 +40,7 @@ class KernelHealth(Plugin):
         self._reader = reader or KernelReader()
         self._channel = context.channel(health.CHANNEL)
         self._ports = PortTester(self._send)
-        self._joins = JoinTester(self._ports, self._send, lambda: self._state)
+        self._joins = JoinTester(self._ports, self._send, lambda: self._state, self._reaches_us)
         self._monitor = Monitor(context, self._reader, self._ports, self._judged)
         self._seen: tuple[object, ...] = ()
         self._daemons: set[int] = set()
@@ -87,6 +87,7 @@ class KernelHealth(Plugin):
 
     async def close(self) -> None:
         """Leave the channel. A test read that hangs is left behind."""
+        self._monitor.close()
         await self._channel.close()
         self._reader.close()
 
@@ -136,9 +137,16 @@ class KernelHealth(Plugin):
                 blocked = (await self._ports.probe(endpoints, self._state.engine.local, joiner)).reach is Reach.BLOCKED
         self._send(Probed(joiner, serial, blocked))
 
+    def _reaches_us(self, peer: int) -> bool:
+        """Whether a peer finds our port open: it has just said so, or it probes us regularly and reports nothing."""
+        _, problems = self._remote.get(peer, (0.0, ()))
+        if any(problem.port and problem.peer == self._state.engine.local for problem in problems):
+            return False
+        return self._ports.was_reached_by(peer) or (peer in self._daemons and self._monitor.probes(peer))
+
     async def _test(self, lockspace: str) -> None:
         why = do = ""
-        if len(self._state.engine.members) > 1 and self._daemons:
+        if len(self._state.engine.members) > 1 and self._daemons and not self._joins.skip(lockspace):
             with suppress(OSError):  # TimeoutError is one
                 async with asyncio.timeout(min(MAX_TEST_SECONDS, TEST_SHARE * self.context.config.timeouts.join)):
                     endpoints = await in_thread(self._reader.endpoints, "health")

@@ -6,6 +6,7 @@ answer both before and after a message of ours has come back.
 """
 
 import asyncio
+import time
 from collections.abc import Callable, Collection
 from contextlib import closing
 from errno import EADDRNOTAVAIL, EHOSTUNREACH, ENETUNREACH
@@ -22,6 +23,8 @@ from protocol.health import Message, Ping, Probed, ProbeMe
 TRIES: Final = 4
 """SYNs in each of the two rounds, half a second apart."""
 PING_SECONDS: Final = 4.0
+FRESH_SECONDS: Final = 4.0
+"""For how long a probe that found a port open spares a join its own. This exceeds the monitor's interval."""
 _NO_WAY: Final = frozenset({EADDRNOTAVAIL, EHOSTUNREACH, ENETUNREACH})
 """Other errors, such as a lack of descriptors, say nothing about the network."""
 
@@ -38,6 +41,16 @@ class PortTester:
         self._serials = count(1)
         self._pings: dict[int, asyncio.Event] = {}
         self._answers: dict[tuple[int, int], asyncio.Future[bool]] = {}
+        self._reached: dict[int, float] = {}
+        self._reached_by: dict[int, float] = {}
+
+    def has_reached(self, peer: int) -> bool:
+        """Whether a fresh probe has found a node's port open."""
+        return time.monotonic() < self._reached.get(peer, 0.0)
+
+    def was_reached_by(self, peer: int) -> bool:
+        """Whether a node has just answered that it does not find this one's port blocked."""
+        return time.monotonic() < self._reached_by.get(peer, 0.0)
 
     def ping_delivered(self, serial: int) -> None:
         """A Ping of this daemon has come back."""
@@ -49,12 +62,15 @@ class PortTester:
         waiting = self._answers.get((answer.serial, node))
         if waiting and not waiting.done():
             waiting.set_result(answer.blocked)
+            self._reached_by[node] = 0.0 if answer.blocked else time.monotonic() + FRESH_SECONDS
 
     def members_left(self, members: Collection[ChannelMember]) -> None:
         """These daemons will not answer any more."""
         for serial, node in self._answers:
             if any(member.node == node for member in members):
                 self.answered(node, Probed(0, serial, blocked=False))
+        for member in members:
+            self._reached[member.node] = self._reached_by[member.node] = 0.0
 
     async def ping(self) -> bool:
         """Whether corosync delivers a message now. All messages that were sent before it have then been delivered."""
@@ -77,7 +93,9 @@ class PortTester:
         try:
             with closing(SynProbe(here, there, endpoints.port)) as probe:
                 if await probe.send(TRIES, listening=True):
+                    self._reached[peer] = time.monotonic() + FRESH_SECONDS
                     return PortProbe(Reach.OPEN)
+                self._reached[peer] = 0.0
                 delivers = await self.ping()
                 if await probe.send(TRIES, listening=True):
                     return PortProbe(Reach.OPEN)

@@ -55,7 +55,7 @@ class DiskProbe:
     """The state of the test reads of one device.
 
     Attributes:
-        pending: the pid of the read that has not returned; 0 if there is none.
+        pending: the thread id of the read that has not returned; 0 if there is none.
         error: why the last read that returned has failed; empty if it succeeded.
     """
 

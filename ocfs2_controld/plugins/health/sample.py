@@ -105,7 +105,7 @@ class Sample:
         retransmits: by peer address, how often the oldest unacknowledged packet of a DLM connection was sent again.
         aborted: the devices, as "MAJOR:MINOR", whose journal has been aborted since they were mounted.
         replayed: lockspace and journal of each replay that this node has finished since the previous sample.
-        waiting: the pids of the test reads that wait for I/O, and not just for a processor.
+        waiting: the thread ids of the test reads that wait for I/O, and not just for a processor.
     """
 
     recoveries: Mapping[str, LockRecovery] = EMPTY

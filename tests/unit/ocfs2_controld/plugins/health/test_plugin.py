@@ -19,7 +19,7 @@ from ocfs2_controld.core.events import PortTested
 from ocfs2_controld.core.filesystem import Local
 from ocfs2_controld.drivers.dlm.driver import DLM
 from ocfs2_controld.drivers.dlm.state import WaitingJoin, update
-from ocfs2_controld.plugins.health import monitor
+from ocfs2_controld.plugins.health import monitor, ports
 from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.plugin import KernelHealth
 from protocol.frozen import FrozenMap
@@ -137,5 +137,31 @@ def test_both_nodes_report_a_blocked_port_at_the_kernels_address_until_it_is_ope
                 assert problem.why == "the kernel still uses 127.0.0.2, while the cluster now has 127.0.1.2 for n2"
             it.two.dlm.listen()
             await eventually(lambda: not it.one.problems() and not it.two.problems())
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("listening", "why"),
+    [((1, 2), ""), ((2,), "the DLM on n2 cannot reach n1"), ((1,), "the DLM on n1 cannot reach n2")],
+)
+def test_a_join_is_not_tested_while_the_regular_probes_find_the_port_open_in_both_directions(
+    listening, why, monkeypatch
+):
+    monkeypatch.setattr(ports, "FRESH_SECONDS", 600)
+
+    async def play():
+        async with two_nodes() as it:
+            for node in (it.one, it.two):
+                if node.number in listening:
+                    node.dlm.listen()
+                node.has(1, 2)
+            await eventually(it.two.problems if why else lambda: it.two.plugin._ports.has_reached(1))
+            tests, test = [], it.two.plugin._joins.test
+            it.two.plugin._joins.test = lambda *arguments: tests.append(arguments) or test(*arguments)
+            it.two.has(1, 2, joining=True)
+            assert (await it.two.tested()).why.partition(" at ")[0] == why
+            assert len(tests) == bool(why)
+            await eventually(lambda: why or 2 in it.one.plugin._joins._announced)
 
     asyncio.run(play())

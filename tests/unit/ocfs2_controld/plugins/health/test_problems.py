@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from ocfs2_controld.core.cluster import Engine
-from ocfs2_controld.plugins.health.kernel import DiskRead, KernelReader
+from ocfs2_controld.plugins.health.kernel import KernelReader
 from ocfs2_controld.plugins.health.messages import describe
 from ocfs2_controld.plugins.health.monitor import INTERVAL, PROBE_INTERVAL
 from ocfs2_controld.plugins.health.ocfs2_log import Ocfs2Log
@@ -172,10 +172,6 @@ def test_a_disk_that_fails_reads_or_is_removed_is_lost_but_not_at_the_first_erro
     assert after(2, lockspaces, sample, disks=failing) == set()
     assert after(4, lockspaces, sample, disks=failing) == {(Kind.DISK_FAILED, 0)}
     assert after(4, lockspaces, replace(sample, disks={})) == {(Kind.DISK_FAILED, 0)}
-
-
-def test_a_test_read_returns_its_error(tmp_path):
-    assert DiskRead(str(tmp_path)).run() in {"Is a directory", "Invalid argument"}
 
 
 def test_ipv6_addresses_are_read_in_the_kernels_byte_order():
