@@ -19,9 +19,14 @@ LAST_BYTE: Final = 2**63 - 1
 """The end offset of a lock that extends to the end of the file, however the file grows."""
 
 _MAGIC: Final = b"o2pl"
-_HEAD: Final = _MAGIC + bytes((MAJOR, MINOR))
+HEAD: Final = _MAGIC + bytes((MAJOR, MINOR))
 _RECORD: Final = struct.Struct("<HIIQQQQ??QI")
-_MAX_RECORDS: Final = (64 * 1024 - len(_HEAD)) // _RECORD.size
+_MAX_RECORDS: Final = (64 * 1024 - len(HEAD)) // _RECORD.size
+
+# For the fast path, to which a LockRecord costs too much. The fields are the same, and are not checked.
+RECORD_SIZE: Final = _RECORD.size
+pack_record: Final = _RECORD.pack
+unpack_record: Final = _RECORD.unpack_from
 
 
 class BadLockMessage(ValueError):
@@ -78,7 +83,7 @@ class LockRecord(NamedTuple):
 def encode(words: Sequence[LockRecord]) -> Iterator[bytes]:
     """Pack records into as many messages as needed, in order."""
     for at in range(0, len(words), _MAX_RECORDS):
-        yield _HEAD + b"".join([_RECORD.pack(*word) for word in words[at : at + _MAX_RECORDS]])
+        yield HEAD + b"".join([_RECORD.pack(*word) for word in words[at : at + _MAX_RECORDS]])
 
 
 def decode(message: bytes) -> list[LockRecord]:
@@ -87,13 +92,13 @@ def decode(message: bytes) -> list[LockRecord]:
     Raises:
         BadLockMessage: it is not a valid message.
     """
-    if not message.startswith(_MAGIC) or len(message) < len(_HEAD):
+    if not message.startswith(_MAGIC) or len(message) < len(HEAD):
         raise BadLockMessage("it is not a POSIX lock message")
     if (major := message[len(_MAGIC)]) != MAJOR:
         raise BadLockMessage(f"it has version {major} of the POSIX lock protocol, but this daemon has {MAJOR}")
-    if (len(message) - len(_HEAD)) % _RECORD.size:
+    if (len(message) - len(HEAD)) % _RECORD.size:
         raise BadLockMessage(f"its {len(message)} bytes end in the middle of a record")
-    words = list(map(LockRecord._make, _RECORD.iter_unpack(message[len(_HEAD) :])))
+    words = list(map(LockRecord._make, _RECORD.iter_unpack(message[len(HEAD) :])))
     for word in words:
         if word.verb <= Verb.BUSY and not (word.start <= word.end <= LAST_BYTE and word.value <= LAST_BYTE):
             raise BadLockMessage(f"bytes {word.start} to {word.end}, or position {word.value}, are out of range")

@@ -245,3 +245,22 @@ class ChannelPort(Protocol):
 
     async def close(self) -> None:
         """Flush queued messages, leave the group, and stop."""
+
+
+Receiver = Callable[[], tuple[int, bytes] | None]
+"""Returns the next message as its sender's node and its payload, without passing it to the sink.
+
+None means that something else came, or nothing. The sink has then got what was pending, and the caller must return to
+the event loop.
+"""
+
+
+@runtime_checkable
+class Pollable(Protocol):
+    """A ChannelPort whose messages can also be fetched, by a caller to whom a pass of the event loop is too slow."""
+
+    def source(self) -> tuple[int, Receiver] | None:
+        """Return a descriptor to poll and its Receiver, valid until the loop runs again; None while disconnected.
+
+        It must not be called from within the sink.
+        """

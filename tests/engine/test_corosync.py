@@ -5,6 +5,7 @@ import ctypes
 import errno
 import os
 import platform
+import select
 import threading
 from collections.abc import Callable
 from dataclasses import replace
@@ -490,3 +491,23 @@ def test_port_starts_only_once_and_can_be_closed_unstarted() -> None:
             await engine.channel(1, "never").close()
 
     asyncio.run(run())
+
+
+def test_a_caller_that_fetches_messages_itself_learns_of_the_end_of_corosync() -> None:
+    async def scene() -> None:
+        async with running_corosync(1) as engine, channel(engine) as (port, ear):
+            fd, receive = port.source()
+
+            def fetch() -> tuple[int, bytes] | None:
+                assert select.select([fd], [], [], PATIENCE)[0]
+                return receive()
+
+            port.send(b"fetched")
+            assert fetch() == (1, b"fetched")
+            assert receive() is None
+            engine.cluster.kill(1)
+            assert fetch() is None
+            assert port.source() is None
+            assert [type(e) for e in await ear.until(has(ChannelDown))] == [ChannelDown]
+
+    asyncio.run(scene())

@@ -3,10 +3,12 @@
 import inspect
 import sys
 import textwrap
+from graphlib import CycleError
 
 import pytest
 
 from ocfs2_controld.plugins.plocks.file import LockedFile
+from ocfs2_controld.plugins.plocks.lane import Lane
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.peers import Peers
 from ocfs2_controld.plugins.plocks.table import LockTable
@@ -28,6 +30,30 @@ BREAKS = {
     "a close leaves the waiter": (LockManager, "_release", "if r.flags & CLOSE else ()", "if False else ()"),
     "an absent daemon has no locks": (Peers, "is_exempt", " and number not in uses.numbers", ""),
     "old answers are written again": (LockTable, "replay", "self.writes.clear()", "pass"),
+    "a lane takes over a reader": (Lane, "fits", "r.exclusive and ", ""),
+    "a lane takes over a waiter that no lock blocks": (Lane, "fits", " and r.parked_on is not None", ""),
+    "a lane takes over two waiters for one range": (Lane, "fits", "== len(remote)", ">= 0"),
+    "a lock passes a lane's waiter": (Lane, "lock", "not self._asked and ", ""),
+    "a lane has two waiters": (Lane, "wait", "self._asked or ", ""),
+    "a close leaves a lane's waiter": (Lane, "unlock", "first <= end and start <= last", "False"),
+    "a partial unlock wakes nobody in a lane": (Lane, "unlock", " and other != unlocked", " and False"),
+    "a lane gives what another owner holds": (Lane, "unlock", "(alone or ", "(True or "),
+    "a lane gives what is locked": (Lane, "handle_ask", " or self.file.locks.is_locked(start, end)", ""),
+    "a lane forgets the first of two ASKs": (Lane, "handle_ask", "asked in self.owed or ", ""),
+    "one GIVE is enough": (Lane, "handle_give", "if not self._asked:", "self._asked.clear()\n        if True:"),
+    "a lane forgets a BUSY": (Lane, "handle_busy", "self._busy.add(serial)", "pass"),
+    "a DROP is for every waiter": (Lane, "handle_drop", "if ask[:2] != (node, serial)", "if False"),
+    "a lane never stalls": (Lane, "has_stalled", " or not seen.isdisjoint(self._seen)", ""),
+    "a lane closes without its remote waiters": (Lane, "close", "in self.owed.items()", "in ()"),
+    "a lane gives what it has asked for": (Lane, "_give", "(file.last_range, *self._loans)", "self._loans"),
+    "a lane keeps the right that it gives": (Lane, "_give", "reading=True", "reading=False"),
+    "an F_SETLK waits in a lane": (LockManager, "try_fast_message", "exclusive and wait and", "exclusive and"),
+    "a lane serves a local reader": (LockManager, "try_fast_path", "wait and exclusive and", "wait and"),
+    "a lane outlives a HELLO": (LockManager, "handle_message", "yield from self._close_lanes(now)", "pass"),
+    "a lane outlives a change of members": (LockManager, "set_groups", "yield from self._close_lanes(now)", "pass"),
+    "a snapshot lacks a lane's waiter": (LockTable, "open_requests", "in self.lane_waiters.values()", "in ()"),
+    "a lane's waiter keeps its serial": (LockTable, "renumber", "self.lane_waiters[key] = serial, user, raw", "pass"),
+    "a lane's grant is not stored": (LockTable, "grant_lane_waiter", "self.entries.append(", "bool("),
     "answers are written one by one": (
         LockTable,
         "decide",
@@ -35,7 +61,27 @@ BREAKS = {
         "extend([[other.reply] for",
     ),
 }
-RARE = {"rights outlive a leave": "a leave", "answers are written one by one": "a kill, two answers"}
+RARE = {
+    "rights outlive a leave": "a leave",
+    "answers are written one by one": "a kill, two answers",
+    "a lane takes over a reader": "a remote reader beside a lane",
+    "a lane takes over a waiter that no lock blocks": "a lane after a turn",
+    "a lane takes over two waiters for one range": "a lane finds two waiters",
+    "a lock passes a lane's waiter": "more processes beside a lane",
+    "a lane has two waiters": "more processes beside a lane",
+    "a close leaves a lane's waiter": "a signal in a lane",
+    "a partial unlock wakes nobody in a lane": "a wider unlock in a lane",
+    "a lane gives what another owner holds": "a stranger unlocks in a lane",
+    "a lane forgets the first of two ASKs": "a second waiter finds a lane",
+    "a lane forgets a BUSY": "a BUSY for a lane",
+    "a DROP is for every waiter": "a DROP for a lane",
+    "a lane never stalls": "a reserved range",
+    "a lane gives what it has asked for": "ASKs cross in lanes",
+    "an F_SETLK waits in a lane": "an F_SETLK meets a lane",
+    "a lane serves a local reader": "a local reader beside a lane",
+    "a lane outlives a HELLO": "a new ring in a lane",
+    "a lane outlives a change of members": "a join in a lane",
+}
 """Faults that random histories rarely hit, and the scenario that shows each."""
 
 
@@ -56,5 +102,5 @@ def test_a_broken_rule_is_noticed(monkeypatch, name):
     assert source.count(old) == 1
     exec(source.replace(old, new), vars(sys.modules[kind.__module__]), made)  # noqa: S102 (our own source)
     monkeypatch.setattr(kind, method, made[method])
-    with pytest.raises(AssertionError):
-        search(RARE[name]) if name in RARE else sum(map(simulate, range(300)))
+    with pytest.raises((AssertionError, CycleError, KeyError)):
+        search(RARE[name]) if name in RARE else sum(map(simulate, range(600)))

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.table import LockTable
-from protocol.plocks import LAST_BYTE
+from protocol.plocks import HEAD, LAST_BYTE, decode
 from tests.plocks.kernel import FSID, drain, record
 
 FAR = 10**9
@@ -106,7 +106,8 @@ def steps(name, n):
         yield
         senders = deque([node])
         while senders and managers[sender := senders.popleft()].out.due:
-            yield from managers[3 - sender].handle_message(sender, managers[sender].out.take(), now)
+            message = HEAD + b"".join(managers[sender].out.take())
+            yield from managers[3 - sender].handle_message(sender, decode(message), now)
             senders.append(3 - sender)
         for manager in managers.values():
             for done in (manager.table.entries, manager.table.writes):

@@ -20,6 +20,7 @@ from libo2cb.engine.port import (
     ChannelRing,
     Delivered,
     Reason,
+    Receiver,
 )
 
 MAX_PAYLOAD: Final = 64 * 1024
@@ -77,6 +78,10 @@ class CorosyncChannel:
             raise ValueError(f"a message has at most {MAX_PAYLOAD} bytes, not {len(payload)}")
         if self._link is not None:
             self._link.send(payload)
+
+    def source(self) -> tuple[int, Receiver] | None:
+        """See Pollable."""
+        return self._link.source() if self._link is not None and self._session.delivers else None
 
     async def close(self) -> None:
         """Flush queued messages, leave the group, and stop.
@@ -177,6 +182,12 @@ class _ChannelLink(Connection):
         """Send a message now, or queue it behind earlier ones."""
         if not self._attached:
             return
+        if not self._unsent:
+            try:
+                if self._cpg.mcast(payload):
+                    return
+            except CorosyncError:
+                pass  # _flush meets it again, and reports it
         self._unsent.append(payload)
         self._size += len(payload)
         if self._timer is None:
@@ -185,6 +196,15 @@ class _ChannelLink(Connection):
             self._session.lose(f"corosync is not accepting messages: more than {MAX_UNSENT} bytes are queued")
             self._unsent.clear()
             self._size = 0
+
+    def source(self) -> tuple[int, Receiver]:
+        """See Pollable."""
+        return self._cpg.fileno(), self._receive
+
+    def _receive(self) -> tuple[int, bytes] | None:
+        if (message := self._cpg.take_message()) is None:
+            self._session.dispatch(self._cpg, self._handle_callback)
+        return message
 
     def _flush(self) -> None:
         self._timer = None

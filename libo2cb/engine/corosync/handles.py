@@ -132,11 +132,14 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
     LIBRARY = "cpg"
     PREFIX = "cpg"
     OPEN: ClassVar[dict[int, Any]] = {}
+    _fetching = False
+    _fetched: tuple[int, bytes] | None = None
 
     def __init__(self, number: int) -> None:
         super().__init__(number)
         self._room = select.poll()
         self._room.register(self.fileno(), select.POLLOUT)
+        self._part = FFI.new("struct iovec *")
 
     @classmethod
     def open(cls) -> Self:
@@ -178,12 +181,27 @@ class Cpg(Handle[Message | Confchg | TotemConfchg]):
         """
         if not self._room.poll(0):
             return False
-        data = FFI.from_buffer(payload)
-        part = FFI.new("struct iovec *", (FFI.cast("void *", data), len(payload)))
+        part, data = self._part, FFI.from_buffer(payload)
+        part.iov_base, part.iov_len = data, len(payload)
         error = self._library.cpg_mcast_joined(self._number, TYPE_AGREED, part, 1)
         if error not in (OK, TRY_AGAIN):
             raise CorosyncError("cpg_mcast_joined", error)
         return bool(error == OK)
+
+    def take_message(self) -> tuple[int, bytes] | None:
+        """Return node and payload if the next event is a message. Otherwise take() has the event or the error."""
+        self._fetching, self._fetched = not self._said, None
+        if self._fetching:
+            self._library.cpg_dispatch(self._number, DISPATCH_ONE_NONBLOCKING)
+            self._fetching = False
+        return self._fetched
+
+    def deliver(self, node: int, pid: int, payload: bytes) -> None:
+        """Queue a message, or keep it for take_message(); called by the callback."""
+        if self._fetching:
+            self._fetched = node, payload
+        else:
+            self.emit(Message(ChannelMember(node, pid), payload))
 
 
 def group_members(group: bytes) -> tuple[ChannelMember, ...]:
@@ -400,9 +418,15 @@ def _callback(kind: str, opened: dict[int, Any]) -> Callable[[Callable[..., obje
     return make
 
 
-@_callback("cpg_deliver_fn_t", Cpg.OPEN)
-def _deliver(_group: Any, node: int, pid: int, data: Any, size: int) -> Message:
-    return Message(ChannelMember(node, pid), bytes(FFI.buffer(data, size)) if size else b"")
+def _delivered(number: int, _group: Any, node: int, pid: int, data: Any, size: int) -> None:
+    handle = Cpg.OPEN[number]
+    try:
+        handle.deliver(node, pid, FFI.buffer(data, size)[:] if size else b"")
+    except BaseException as error:  # noqa: BLE001 (take() raises it)
+        handle.fail(error)
+
+
+_deliver: Final = FFI.callback("cpg_deliver_fn_t", _delivered)
 
 
 @_callback("cpg_confchg_fn_t", Cpg.OPEN)

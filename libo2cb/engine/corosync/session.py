@@ -143,6 +143,26 @@ class Connector(Generic[E]):
             context = {"message": f"{self._name}: an event handler failed", "exception": error}
             asyncio.get_running_loop().call_exception_handler(context)
 
+    @property
+    def delivers(self) -> bool:
+        """Whether a connection is open, and its events go to the sink."""
+        return self._sink is not None and self._lost is not None and not self._lost.done()
+
+    def dispatch(self, handle: Source, hear: Handler) -> None:
+        """Pass a batch of a handle's pending events to its handler."""
+        lost = self._lost
+        if lost is None or lost.done():
+            return
+        try:
+            for event in handle.take(BATCH):
+                hear(event)
+                if lost.done() or self._paused.get(handle):
+                    return
+        except CorosyncError as error:
+            self.lose(f"{self._link.farewell if self._link else Connection.farewell}: {error.head()}")
+        except Exception as error:  # noqa: BLE001 (passed on)
+            self.fail(error)
+
     def lose(self, reason: str) -> None:
         """Schedule dropping the current connection. It delivers no more events, and the sink gets the reason."""
         if self._lost is not None and not self._lost.done():
@@ -234,21 +254,7 @@ class Connector(Generic[E]):
     def _listen(self, handle: Source) -> None:
         if handle in self._readers and not self._paused.get(handle):
             fd, hear = self._readers[handle]
-            asyncio.get_running_loop().add_reader(fd, self._dispatch, handle, hear)
-
-    def _dispatch(self, handle: Source, hear: Handler) -> None:
-        lost = self._lost
-        if lost is None or lost.done():
-            return
-        try:
-            for event in handle.take(BATCH):
-                hear(event)
-                if lost.done() or self._paused.get(handle):
-                    return
-        except CorosyncError as error:
-            self.lose(f"{self._link.farewell if self._link else Connection.farewell}: {error.head()}")
-        except Exception as error:  # noqa: BLE001 (passed on)
-            self.fail(error)
+            asyncio.get_running_loop().add_reader(fd, self.dispatch, handle, hear)
 
     def _bug(self, error: Exception) -> str:
         """Return the reason for an internal error, and report it to the loop's exception handler unless it repeats."""

@@ -5,6 +5,7 @@ snapshot, it grows to 4n slots. If it cannot, new locks are refused below 3n, so
 """
 
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from io import FileIO
 from math import inf
@@ -13,7 +14,7 @@ from typing import Final
 from libo2cb.errors import IoError
 from libo2cb.wording import os_error_text
 from ocfs2_controld.plugins.plocks.journal import Journal, JournalDamaged
-from ocfs2_controld.plugins.plocks.manager import LockManager
+from ocfs2_controld.plugins.plocks.manager import DECLINED, GRANTED, LockManager
 from ocfs2_controld.plugins.plocks.quota import Quota
 from ocfs2_controld.plugins.plocks.records import CLOSE, FLAGS_AT, Steps
 from ocfs2_controld.plugins.plocks.table import LockTable
@@ -123,18 +124,23 @@ class LockDevice:
         """Return whether a request may be read now."""
         return bool(self.reads_allowed) and not self.table.full and not self.paused
 
-    def read_one(self, manager: LockManager, now: float) -> bytes | None:
-        """Read a request, and answer it if the fast path can. Otherwise return it, for `LockManager.handle_request`."""
+    def read_one(self, manager: LockManager, now: float, send: Callable[[], None] | None = None) -> bytes | None:
+        """Read a request, and serve it if the fast path can. Otherwise return it, for `LockManager.handle_request`.
+
+        `send` is called if records are due, and before the reply: another node waits for them.
+        """
         raw = self._journal.read_request(self._file.readinto)
         self.drained = raw is None
         if raw is None:
             return None
         self.reads_allowed -= 1
-        granted = manager.try_fast_path(raw, now)
-        self._journal.commit_request(granted=granted)
-        if not granted:
+        result = manager.try_fast_path(raw, now)
+        self._journal.commit_request(granted=result == GRANTED)
+        if result == DECLINED:
             return raw
-        if not raw[FLAGS_AT] & CLOSE:
+        if manager.out.due and send:
+            send()
+        if result == GRANTED and not raw[FLAGS_AT] & CLOSE:
             self._file.write(raw)
         return None
 
@@ -162,6 +168,15 @@ class LockDevice:
             yield
         table.writes.clear()
 
+    def flush_grants(self) -> None:
+        """Like `flush`, for the few locks that one message has granted in lanes."""
+        table = self.table
+        for entry in table.entries:
+            self._journal.append_one(entry)
+            self._file.write(entry[2])
+        table.entries.clear()
+        table.writes.clear()
+
     def maintain(self, manager: LockManager, now: float) -> Steps:
         """Grow, compact or shrink the journal as needed, and set what may be read and granted until the next call."""
         journal, table, bound = self._journal, self.table, self.table.snapshot_bound()
@@ -171,7 +186,7 @@ class LockDevice:
         else:
             self.no_room = ""
         # See Journal.compact: where no snapshot fits beside the entries, none is reserved.
-        reserved = len(table.undecided) + (bound if journal.slots >= 2 * bound + _SLOTS_PER_READ else 0)
+        reserved = table.count_undecided() + (bound if journal.slots >= 2 * bound + _SLOTS_PER_READ else 0)
         is_full = journal.slots - journal.used - reserved < _SLOTS_PER_READ and journal.used > self._compacted
         oversized = journal.slots > 2 * (4 * bound + SPARE_SLOTS)
         if is_full or oversized or manager.needs_snapshot:

@@ -1,6 +1,7 @@
 """One file: decides its waiting requests, local and remote, and keeps this node's rights on it. No I/O."""
 
 import errno
+from collections.abc import Iterable
 from math import inf
 from typing import Final
 
@@ -64,9 +65,9 @@ class LockedFile:
         """Whether any request waits, local or remote."""
         return bool(self.queue.local or self.queue.remote)
 
-    def record_request(self, start: int, end: int, now: float) -> None:
+    def record_request(self, start: int, end: int, now: float, asked: bool = False) -> None:
         """Remember what a local process asks for, and how soon after the last unlock."""
-        self.last_range, self.relocking, self.asked = (start, end), now - self.released_at < GAP, False
+        self.last_range, self.relocking, self.asked = (start, end), now - self.released_at < GAP, asked
 
     def missing_rights(self, start: int, end: int, exclusive: bool) -> list[int] | None:
         """Return the nodes that have yet to allow this lock, or None while the members are not known."""
@@ -77,14 +78,41 @@ class LockedFile:
             rights = self.rights.get(node)
             if rights is None or not spans.covers(rights[exclusive], start, end):
                 if self._peers.is_exempt(node, self.number):
-                    self._gain(node, 0, LAST_BYTE, exclusive=True)
+                    self.gain(node, 0, LAST_BYTE, exclusive=True)
                 else:
                     missing.append(node)
         return missing
 
+    def gain(self, node: int, start: int, end: int, *, exclusive: bool) -> None:
+        """Record the right to read in a range, and with `exclusive` also the right to write."""
+        rights = self.rights.get(node)
+        if rights is None or len(rights[0]) + len(rights[1]) > 4 * MAX_RIGHTS:
+            rights = self.rights[node] = ([], [])
+        spans.add(rights[0], start, end)
+        if exclusive:
+            spans.add(rights[1], start, end)
+
+    def lose(self, node: int, start: int, end: int, *, reading: bool) -> None:
+        """Give up the right to write in a range, and with `reading` also the right to read."""
+        if rights := self.rights.get(node):
+            spans.remove(rights[1], start, end)
+            if reading:
+                spans.remove(rights[0], start, end)
+
     def enqueue(self, request: LocalRequest) -> None:
         """Add a local F_SETLK, F_SETLKW or F_GETLK. Call `run_queue` after this and the methods below."""
         self._own_queue().add_local(request, self.locks)
+
+    def record_ask(self, request: LocalRequest, node: int, serial: int) -> None:
+        """Record the outstanding ASK of a request in the queue."""
+        request.asked[node] = serial
+        self.queue.asking[request] = None
+        self._peers.asks.setdefault(node, {})[serial] = request
+
+    def take_remote(self) -> Iterable[RemoteRequest]:
+        """Remove and return all waiters, none of which may be local."""
+        queue, self.queue = self.queue, _NO_WAITERS
+        return queue.remote.values()
 
     def finish(self, request: LocalRequest, reply: bytes) -> Steps:
         """Remove a request from the queue, and give it and its twins this reply."""
@@ -236,18 +264,16 @@ class LockedFile:
             start = max(start, self.last_range[1] + 1)
         elif self.last_range[0] > r.end:
             end = min(end, self.last_range[0] - 1)
-        self._lose(r.node, start, end, reading=r.exclusive)
-        self._out.retract_busy(r.node, r.serial)
+        self.lose(r.node, start, end, reading=r.exclusive)
+        self._out.retract_busy(self._peers.fsid, r.node, r.serial)
         self._out.add(LockRecord(Verb.GIVE, r.node, self._peers.fsid, r.serial, self.number, start, end, r.exclusive))
         for ours in rivals:
             self.withdraw(ours, r.node)
             self.queue.schedule(ours)
 
     def _ask(self, r: LocalRequest, node: int, now: float) -> None:
-        serial = r.asked[node] = self._out.next_serial()
-        r.since = now
-        self.queue.asking[r] = None
-        self._peers.asks.setdefault(node, {})[serial] = r
+        r.since, serial = now, self._out.next_serial()
+        self.record_ask(r, node, serial)
         what = (r.number, r.start, r.end, r.exclusive, r.wait, r.place[0])
         self._out.add(LockRecord(Verb.ASK, node, r.fsid, serial, *what))
 
@@ -265,28 +291,13 @@ class LockedFile:
         return serial
 
     def _receive_right(self, request: LocalRequest, node: int, record: LockRecord) -> None:
-        self._gain(node, record.start, record.end, exclusive=record.exclusive)
+        self.gain(node, record.start, record.end, exclusive=record.exclusive)
         self.asked = True
         if request.blocked_by == (node,):
             # A and then B wait for C's lock, and A has let B pass meanwhile. They ask each other again, so A is first.
             for other in self.rights.keys() - {node}:
-                self._lose(other, request.start, request.end, reading=not request.exclusive)
+                self.lose(other, request.start, request.end, reading=not request.exclusive)
         self._close_ask(request, node)
-
-    def _gain(self, node: int, start: int, end: int, *, exclusive: bool) -> None:
-        rights = self.rights.get(node)
-        if rights is None or len(rights[0]) + len(rights[1]) > 4 * MAX_RIGHTS:
-            rights = self.rights[node] = ([], [])
-        spans.add(rights[0], start, end)
-        if exclusive:
-            spans.add(rights[1], start, end)
-
-    def _lose(self, node: int, start: int, end: int, *, reading: bool) -> None:
-        """Give up the right to write in a range, and with `reading` also the right to read."""
-        if rights := self.rights.get(node):
-            spans.remove(rights[1], start, end)
-            if reading:
-                spans.remove(rights[0], start, end)
 
     def _remove(self, request: LocalRequest) -> None:
         for node in tuple(request.asked):

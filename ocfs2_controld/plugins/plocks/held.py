@@ -71,6 +71,15 @@ class FileLocks:
                     return HeldLock(*found, found is written, pid, other)
         return None
 
+    def is_locked(self, start: int, end: int) -> bool:
+        """Return whether any lock overlaps a range."""
+        if self._index:
+            return self.conflict(REMOTE, start, end, True) is not None
+        for reads, writes, _, _ in self.owners.values():
+            if spans.first(writes, start, end) or (reads and spans.first(reads, start, end)):
+                return True
+        return False
+
     def lock(self, owner: int, start: int, end: int, exclusive: bool, pid: int) -> None:
         """Set a lock. It replaces whatever its owner holds in that range."""
         if owner in self.owners:
@@ -121,13 +130,7 @@ class FileLocks:
         """Lock a range of an existing owner, or unlock it if `exclusive` is None."""
         reads, writes, _, user = self.owners[owner]
         before = len(reads) + len(writes)
-        index = self._index if self._index and owner not in self._index.unindexed else None
-        if index and before >= 2 * MAX_INDEXED:
-            self._reindex(index, owner, 0, LAST_BYTE, add=False)
-            index.unindexed[owner] = None
-            index = None
-        if index:
-            self._reindex(index, owner, start - 1, end + 1, add=False)
+        index = self._index and self._unindex(self._index, owner, start, end, before)
         if exclusive is not None:
             spans.add(writes if exclusive else reads, start, end)
         if reads and exclusive is not False:
@@ -136,7 +139,9 @@ class FileLocks:
             spans.remove(writes, start, end)
         if index:
             self._reindex(index, owner, start - 1, end + 1, add=True)
-        usage, added = self._usage, (len(reads) + len(writes) - before) // 2
+        if not (added := (len(reads) + len(writes) - before) // 2):
+            return
+        usage = self._usage
         usage.held += added
         usage.quota.charge(user, added)
         if not reads and not writes:
@@ -146,6 +151,17 @@ class FileLocks:
                 usage.files -= 1
             elif self._index:
                 self._index.unindexed.pop(owner, None)
+
+    def _unindex(self, index: _Index, owner: int, start: int, end: int, boundaries: int) -> _Index | None:
+        """Take the ranges that are about to change out of the trees. Return the index if they are to be put back."""
+        if owner in index.unindexed:
+            return None
+        if boundaries >= 2 * MAX_INDEXED:
+            self._reindex(index, owner, 0, LAST_BYTE, add=False)
+            index.unindexed[owner] = None
+            return None
+        self._reindex(index, owner, start - 1, end + 1, add=False)
+        return index
 
     def _reindex(self, index: _Index, owner: int, start: int, end: int, *, add: bool) -> None:
         """Add the owner's ranges that overlap a range to the trees, or remove them."""

@@ -184,6 +184,16 @@ class Journal:
         self.used, self._crc = self.used + len(entries), crc
         self._commit[0] = self.used << 32 | crc
 
+    def append_one(self, entry: Entry) -> None:
+        """Add one entry. Unlike `append` it is no generator, which would cost more than the entry."""
+        kind, serial, raw = entry
+        view, used, packed = self._view, self.used + 1, _ENTRY.pack(raw, serial, kind)
+        at = used * SLOT
+        view[at + _KIND_AT] = kind
+        view[at : at + 2 * SLOT] = packed + _EMPTY
+        self.used, self._crc = used, crc32(packed, self._crc)
+        self._commit[0] = used << 32 | self._crc
+
     def is_intact(self) -> bool:
         """Return whether the file still has its name and its size. Writing to a truncated one would be a SIGBUS."""
         status = os.fstat(self._fd)

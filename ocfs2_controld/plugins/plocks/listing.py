@@ -7,7 +7,7 @@ from typing import Final
 
 from libo2cb.status.schema import PosixLocks
 from ocfs2_controld.plugins.plocks.manager import LockManager
-from ocfs2_controld.plugins.plocks.records import Steps
+from ocfs2_controld.plugins.plocks.records import LocalRequest, Steps
 from protocol.plocks import LockRecord, Verb
 
 MAX_LISTED: Final = 20_000
@@ -45,6 +45,7 @@ def counts(manager: LockManager, fsid: int, name: str) -> PosixLocks | None:
     if not usage or not volume or not (usage.held or usage.waiting):
         return None
     only_awaited = sum([not file.locks.owners for file in volume.contended.values() if file.queue.local])
+    only_awaited += sum([not volume.files[n].locks.owners for of, n in manager.table.lane_waiters if of == fsid])
     return PosixLocks(lockspace=name, held=usage.held, waiting=usage.waiting, files=usage.files + only_awaited)
 
 
@@ -60,7 +61,9 @@ def local_locks(manager: LockManager, fsid: int) -> Iterator[ListedLock]:
             ((True, r.lock) for first in file.queue.local if first.wait for r in (first, *first.twins)),
         )
     )
-    return islice(locks, MAX_LISTED)
+    in_lanes = (LocalRequest(raw) for (of, _), (_, _, raw) in manager.table.lane_waiters.items() if of == fsid)
+    waiters = (ListedLock(r.number, r.start, r.end, True, manager.local_node, r.pid, r.owner, True) for r in in_lanes)
+    return islice(chain(locks, waiters), MAX_LISTED)
 
 
 def answer_list(manager: LockManager, node: int, question: LockRecord) -> Steps:

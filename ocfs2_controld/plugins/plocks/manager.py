@@ -21,14 +21,19 @@ from typing import Final
 
 from libo2cb.engine.port import ChannelMembers, Reason
 from ocfs2_controld.plugins.plocks.file import LockedFile
+from ocfs2_controld.plugins.plocks.lane import Lane
 from ocfs2_controld.plugins.plocks.outbox import Outbox
 from ocfs2_controld.plugins.plocks.peers import Peers
 from ocfs2_controld.plugins.plocks.records import CANCEL, CLOSE, GET, LOCK, REQUEST, UNLOCK, LocalRequest, Steps
 from ocfs2_controld.plugins.plocks.table import LockTable
-from protocol.plocks import ALL_NODES, LAST_BYTE, LockRecord, Verb
+from protocol.plocks import ALL_NODES, HEAD, LAST_BYTE, RECORD_SIZE, LockRecord, Verb, unpack_record
 
 IDLE_FILES: Final = 4096
 """Files of a lockspace whose rights are kept, at least, while nobody locks them."""
+DECLINED, GRANTED, WAITING = 0, 1, 2
+"""The results of `try_fast_path`. Plain numbers, because looking up a member of an enum is slow."""
+_MAX_FAST_MESSAGE: Final = len(HEAD) + 32 * RECORD_SIZE  # the fast path cannot yield
+_ASK, _GIVE = Verb.ASK.value, Verb.GIVE.value
 _FILE_VERBS: Final = frozenset({Verb.ASK, Verb.GIVE, Verb.BUSY, Verb.DROP})
 
 
@@ -59,6 +64,7 @@ class LockManager:
     Attributes:
         volumes: by fsid.
         turns: the files in a turn. While there are any, `tick` is due after each GAP.
+        lanes: by fsid and file. While there are any, `check_lanes` is due after each `lane.CHECK_INTERVAL`.
         needs_snapshot: the table has changed without journal entries. Nothing may be read before a snapshot is stored.
     """
 
@@ -68,10 +74,10 @@ class LockManager:
         self.out = Outbox(serial)
         self.volumes: dict[int, Volume] = {}
         self.turns: dict[LockedFile, Volume] = {}
+        self.lanes: dict[tuple[int, int], Lane] = {}
         self.needs_snapshot = False
         self._refusing = refusing
         self._groups_known = False
-        self._clock = 0  # Lamport time, for places in line
 
     def resume(self, now: float) -> Steps:
         """Adopt the locks and open requests that the table already has."""
@@ -86,40 +92,48 @@ class LockManager:
 
     # Requests from the kernel.
 
-    def try_fast_path(self, raw: bytes, now: float) -> bool:
-        """Carry out a lock or unlock that succeeds and decides no other request. Its reply is the request itself.
+    def try_fast_path(self, raw: bytes, now: float) -> int:
+        """Serve a lock or unlock that decides no other request of this node, and does not need the wait queue.
 
-        An unlock may give a range to the one remote request that waits, so `out` and `turns` may change. For any other
-        request, return False; the caller then passes it to `handle_request`.
+        Returns:
+            GRANTED if it has succeeded; its reply is the request itself. WAITING if it waits in a lane. After both,
+            `out` may be due. DECLINED if nothing has changed; the caller then passes it to `handle_request`.
         """
-        operation, exclusive, _, _, pid, fsid, number, start, end, owner = REQUEST.unpack(raw)
+        operation, exclusive, wait, _, pid, fsid, number, start, end, owner = REQUEST.unpack(raw)
         volume = self.volumes.get(fsid)
         if volume is None or (file := volume.files.get(number)) is None or fsid in self.table.batches:
-            return False
+            return DECLINED
         queue, locks, quota = file.queue, file.locks, self.table.quota
-        affects_remote = queue.remote and (queue.parked or now >= file.turn_end)
-        if queue.local or (affects_remote and (operation != UNLOCK or len(queue.remote) > 1)):
-            return False
-        if operation == UNLOCK and quota.may_split(pid):
+        lane = self.lanes.get((fsid, number)) if self.lanes else None
+        needs_queue = queue.local or (queue.remote and (queue.parked or now >= file.turn_end))
+        if operation == UNLOCK:
+            if needs_queue or not quota.may_split(pid) or (lane and not lane.unlock(owner, start, end)):
+                return DECLINED
             locks.unlock(owner, start, end)
             file.released_at = now
-            if affects_remote:
-                queue.schedule(*queue.remote.values())
-                for _ in self._run_queue(volume, file, now):
-                    pass
-            return True
-        if operation != LOCK or self._refusing or not quota.may_lock(pid):
-            return False
-        if (locks.owners and locks.conflict(owner, start, end, exclusive)) or (
-            file.missing_rights(start, end, exclusive) != []
+            return GRANTED
+        allowed = operation == LOCK and not queue.local and not self._refusing and quota.may_lock(pid)
+        if not allowed or (
+            len(locks.owners) > (owner in locks.owners) and locks.conflict(owner, start, end, exclusive)
         ):
-            return False
-        locks.lock(owner, start, end, exclusive, pid)
-        file.record_request(start, end, now)
-        return True
+            return DECLINED
+        missing = file.missing_rights(start, end, exclusive)
+        was_reserved = lane is not None and bool(lane.reserved)
+        if missing == [] and not needs_queue and (lane is None or lane.lock(start, end)):
+            locks.lock(owner, start, end, exclusive, pid)
+            result = GRANTED
+        elif missing and wait and exclusive and (lane := lane or self._open_lane(volume, file, owner)):
+            result = WAITING if lane.wait(raw, pid, start, end, missing) else DECLINED
+        else:
+            result = DECLINED
+        if result:
+            file.record_request(start, end, now, was_reserved)
+        return result
 
     def handle_request(self, raw: bytes, now: float) -> Steps:
         """Handle a request that was read."""
+        if self.lanes and (lane := self.lanes.get(REQUEST.unpack(raw)[5:7])):
+            yield from self._close_lane(lane, now)
         request = self.table.add(raw)
         if request.operation == LOCK and not self.table.quota.may_lock(request.pid, extra=0):  # it is counted already
             self.table.decide(request, request.result(-errno.ENOLCK))
@@ -138,8 +152,8 @@ class LockManager:
             if (file := volume.files.get(r.number)) is None:
                 yield from self._drop_idle_files(volume)
                 file = volume.files[r.number] = LockedFile(r.number, volume.peers, self.table, self.out)
-            self._clock += 1
-            r.place, r.since = (self._clock, self.local_node), now
+            self.out.clock += 1
+            r.place, r.since = (self.out.clock, self.local_node), now
             file.record_request(r.start, r.end, now)
             file.enqueue(r)
             yield from self._run_queue(volume, file, now)
@@ -173,6 +187,7 @@ class LockManager:
     def set_groups(self, peers: Mapping[int, tuple[int, ...] | None], now: float) -> Steps:
         """Set this node's lockspaces, each with the other nodes that may hold locks, or None if it is no member."""
         self._groups_known = True
+        yield from self._close_lanes(now)
         for fsid in self.volumes.keys() - peers.keys():
             yield from self._remove_volume(fsid, now)
         for fsid, nodes in peers.items():
@@ -237,22 +252,59 @@ class LockManager:
 
     def resync(self, now: float) -> Steps:
         """Have every node ask again, because records may have been lost."""
+        yield from self._close_lanes(now)
         self.out.add(LockRecord(Verb.HELLO))
         for volume, file in self._contended():
             yield from self._void_asks(file, None)
             yield from self._run_queue(volume, file, now)
+
+    def try_fast_message(self, node: int, message: bytes) -> bytes:  # noqa: C901 (one case per verb)
+        """Serve the leading records of another node's message that are for lanes, or not for this node.
+
+        Returns:
+            A message with the remaining records, for `handle_message`; empty if there are none.
+        """
+        at, size = len(HEAD), len(message)
+        if not self.lanes or size > _MAX_FAST_MESSAGE or (size - at) % RECORD_SIZE or not message.startswith(HEAD):
+            return message
+        while at < size:
+            verb, to, fsid, serial, number, start, end, exclusive, wait, time, _ = unpack_record(message, at)
+            if to == ALL_NODES or not start <= end <= LAST_BYTE or time > LAST_BYTE:
+                break
+            if verb == _ASK and time > self.out.clock:
+                self.out.clock = time
+            if to != self.local_node:
+                served = True
+            elif (lane := self.lanes.get((fsid, number))) is None:
+                break
+            elif verb == _GIVE:
+                served = exclusive and lane.handle_give(node, serial, start, end)
+            elif verb == _ASK:
+                self.volumes[fsid].peers.record_use(node, number)
+                served = exclusive and wait and lane.handle_ask(node, serial, start, end, time)
+            elif verb == Verb.BUSY:
+                served = lane.handle_busy(node, serial)
+            else:
+                served = verb == Verb.DROP and lane.handle_drop(node, serial)
+            if not served:
+                break
+            at += RECORD_SIZE
+        return HEAD + message[at:] if at < size else b""
 
     def handle_message(self, node: int, records: Iterable[LockRecord], now: float) -> Steps:
         """Handle another node's message."""
         touched: dict[LockedFile, Volume] = {}
         for record in records:
             if record.verb == Verb.ASK:
-                self._clock = max(self._clock, record.value)
+                self.out.clock = max(self.out.clock, record.value)
             if record.to not in (self.local_node, ALL_NODES):
                 continue
             if record.verb in _FILE_VERBS:
+                if lane := self.lanes.get((record.fsid, record.number)):
+                    yield from self._close_lane(lane, now)
                 self._handle_file_record(node, record, touched)
             elif record.verb == Verb.HELLO:
+                yield from self._close_lanes(now)
                 yield from self._handle_hello(node, touched)
             elif volume := self.volumes.get(record.fsid):
                 yield from volume.peers.handle_record(node, record, volume.files)
@@ -290,6 +342,31 @@ class LockManager:
             file.queue.schedule(ours)
             yield
 
+    # Lanes.
+
+    def check_lanes(self, now: float) -> Steps:
+        """Close the lanes that have stalled."""
+        for lane in tuple(self.lanes.values()):
+            if lane.has_stalled():
+                yield from self._close_lane(lane, now)
+            yield
+
+    def _open_lane(self, volume: Volume, file: LockedFile, owner: int) -> Lane | None:
+        if not Lane.fits(file, owner):
+            return None
+        volume.contended.pop(file.number, None)
+        lane = Lane(file, volume.peers, self.table, self.out)
+        self.lanes[lane.key] = lane
+        return lane
+
+    def _close_lane(self, lane: Lane, now: float) -> Steps:
+        self.lanes.pop(lane.key).close(self.local_node, now)
+        yield from self._run_queue(self.volumes[lane.key[0]], lane.file, now)
+
+    def _close_lanes(self, now: float) -> Steps:
+        for lane in tuple(self.lanes.values()):
+            yield from self._close_lane(lane, now)
+
     # Timers and housekeeping.
 
     def tick(self, now: float) -> Steps:
@@ -310,7 +387,7 @@ class LockManager:
             return
         idle = []
         for file in volume.files.values():
-            if not (file.locks.owners or file.has_waiters):
+            if not (file.locks.owners or file.has_waiters or (fsid, file.number) in self.lanes):
                 idle.append(file)
             yield
         for file in sorted(idle, key=attrgetter("released_at"), reverse=True)[IDLE_FILES:]:

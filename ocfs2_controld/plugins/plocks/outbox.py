@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from protocol.plocks import LockRecord, Verb
+from protocol.plocks import LockRecord, Verb, pack_record, unpack_record
 
 MAX_DELAYED: Final = 64
 """Records that may wait for a message to travel with."""
@@ -15,12 +15,15 @@ class Outbox:
         serial: where this daemon's serials begin: far from those of any predecessor, whose answers may still arrive.
 
     Attributes:
+        records: each one packed.
         due: whether they must be sent now.
+        clock: the Lamport time, for places in line.
     """
 
     def __init__(self, serial: int) -> None:
+        self.records: list[bytes] = []
         self.due = False
-        self._records: list[LockRecord] = []
+        self.clock = 0
         self._serial = serial
 
     def next_serial(self) -> int:
@@ -30,15 +33,20 @@ class Outbox:
 
     def add(self, record: LockRecord, *, urgent: bool = True) -> None:
         """Queue a record. One that is not urgent is sent with the next that is."""
-        self._records.append(record)
-        self.due = self.due or urgent or len(self._records) > MAX_DELAYED
+        self.records.append(pack_record(*record))
+        self.due = self.due or urgent or len(self.records) > MAX_DELAYED
 
-    def retract_busy(self, node: int, serial: int) -> None:
+    def add_packed(self, record: bytes) -> None:
+        """Queue an urgent record."""
+        self.records.append(record)
+        self.due = True
+
+    def retract_busy(self, fsid: int, node: int, serial: int) -> None:
         """Remove the BUSY for a request that is about to get its GIVE, if that is the last record."""
-        if self._records and (last := self._records[-1]).serial == serial and last[:2] == (Verb.BUSY, node):
-            self._records.pop()
+        if self.records and unpack_record(self.records[-1])[:4] == (Verb.BUSY, node, fsid, serial):
+            self.records.pop()
 
-    def take(self) -> list[LockRecord]:
+    def take(self) -> list[bytes]:
         """Remove and return all records."""
-        records, self._records, self.due = self._records, [], False
+        records, self.records, self.due = self.records, [], False
         return records

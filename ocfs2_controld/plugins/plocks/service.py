@@ -1,7 +1,8 @@
-"""Connects the lock manager to the device, the CPG channel and timers. Every event becomes a job."""
+"""Connects the lock manager to the device, the CPG channel and timers. What no fast path serves becomes a job."""
 
 import asyncio
 import os
+import select
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -10,8 +11,8 @@ from io import FileIO
 from time import monotonic
 from typing import Final
 
-from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered
-from ocfs2_controld.plugins.plocks import listing
+from libo2cb.engine.port import ChannelEvent, ChannelMembers, ChannelPort, ChannelRing, Delivered, Pollable
+from ocfs2_controld.plugins.plocks import lane, listing
 from ocfs2_controld.plugins.plocks.device import LockDevice
 from ocfs2_controld.plugins.plocks.file import GAP
 from ocfs2_controld.plugins.plocks.jobs import JobQueue
@@ -19,7 +20,7 @@ from ocfs2_controld.plugins.plocks.journal import Journal
 from ocfs2_controld.plugins.plocks.listing import ListedLock
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import Steps
-from protocol.plocks import BadLockMessage, LockRecord, Verb, decode, encode
+from protocol.plocks import HEAD, BadLockMessage, LockRecord, Verb, decode
 
 LIST_SECONDS: Final = 2.0
 """How long to wait for the lists of other nodes."""
@@ -29,6 +30,10 @@ MAX_BATCHES: Final = 16
 """Batches of requests that one job reads."""
 MAX_DIRECT_READS: Final = 8
 """Requests that are served without a job in one pass of the event loop, which itself costs as much as a request."""
+LINGER_MS: Final = 1
+"""While a lane is open: how long to wait for the next request or message before returning to the event loop."""
+MAX_STAY: Final = 0.004
+"""Seconds after which the event loop gets control in any case."""
 
 Groups = Mapping[int, tuple[int, ...] | None]
 """See `LockManager.set_groups`."""
@@ -78,6 +83,8 @@ class LockService:
         self._jobs = JobQueue(in_recovery, self._failure.set_result)
         self._watching = self._read_queued = False
         self._turn_timer: asyncio.TimerHandle | None = None
+        self._lane_timer: asyncio.TimerHandle | None = None
+        self._in_recovery, self._pollable = in_recovery, channel if isinstance(channel, Pollable) else None
         self._listings: dict[int, _Listing] = {}
 
     async def run(self, job: Steps) -> None:
@@ -106,16 +113,17 @@ class LockService:
         """Stop. Locks stay in the journal, and requests wait there and in the kernel."""
         self._jobs.close()
         self._watch_device(wanted=False)
-        if self._turn_timer:
-            self._turn_timer.cancel()
+        for timer in filter(None, (self._turn_timer, self._lane_timer)):
+            timer.cancel()
         self._journal.close()
         await self._channel.close()
 
     def set_groups(self, groups: Groups) -> None:
         """Follow the lockspaces. Nothing is read meanwhile, since a request may be for a volume that is new."""
         self.device.paused += 1
+        lanes = self.manager and self.manager.lanes
         # If nothing waits there is time: a mount is in progress, and should have corosync to itself.
-        self._submit(partial(self._apply_groups, groups), send=bool(self.device.table.undecided))
+        self._submit(partial(self._apply_groups, groups), send=bool(self.device.table.undecided or lanes))
 
     def poll(self) -> None:
         """Send the records that were delayed, and try again to grow the journal."""
@@ -159,14 +167,20 @@ class LockService:
         self._watch_device(wanted=device.may_read())
         if manager.turns and self._turn_timer is None:
             self._turn_timer = self._loop.call_later(GAP, self._submit, self._end_turns)
+        if manager.lanes and self._lane_timer is None:
+            self._lane_timer = self._loop.call_later(lane.CHECK_INTERVAL, self._submit, self._check_lanes)
         if table.undecided or manager.out.due or device.no_room or table.quota.exceeded:
             self._on_wait()
 
-    def _send(self, records: list[LockRecord]) -> Steps:
+    def _send(self, records: list[bytes]) -> Steps:
         for at in range(0, len(records) if self.present else 0, RECORDS_PER_MESSAGE):  # else `resync` will repeat them
-            for message in encode(records[at : at + RECORDS_PER_MESSAGE]):
-                self._channel.send(message)
+            self._channel.send(HEAD + b"".join(records[at : at + RECORDS_PER_MESSAGE]))
             yield
+
+    def _send_now(self) -> None:
+        """Send the due records if they make one message. Otherwise they stay due, for a job."""
+        if self.manager and self.present and len(self.manager.out.records) <= RECORDS_PER_MESSAGE:
+            self._channel.send(HEAD + b"".join(self.manager.out.take()))
 
     def _apply_groups(self, groups: Groups, manager: LockManager, now: float) -> Steps:
         yield from manager.set_groups(groups, now)
@@ -175,6 +189,10 @@ class LockService:
     def _end_turns(self, manager: LockManager, now: float) -> Steps:
         self._turn_timer = None
         return manager.tick(now)
+
+    def _check_lanes(self, manager: LockManager, now: float) -> Steps:
+        self._lane_timer = None
+        return manager.check_lanes(now)
 
     # The device.
 
@@ -186,15 +204,34 @@ class LockService:
         self._watching = wanted
 
     def _on_readable(self) -> None:
-        device = self.device
         for _ in range(MAX_DIRECT_READS):
-            now = monotonic()
-            if not (self.manager and self._jobs.idle and now < device.next_check and device.reads_allowed > 1):
-                self._read_in_job()
+            if not self._read_one(monotonic()):
                 return
-            self._read_one(self.manager, now)
-            if device.drained or not self._watching:
+            if self.manager and self.manager.lanes and self._pollable and not self._in_recovery():
+                self._stay(self.manager, self._pollable)
                 return
+            if self.device.drained:
+                return
+
+    def _stay(self, manager: LockManager, channel: Pollable) -> None:
+        """Poll the device and the channel here for a moment: a hand-over would take four passes of the event loop."""
+        if (source := channel.source()) is None:
+            return
+        poller, device, (messages, receive) = select.poll(), self._fd, source
+        poller.register(device, select.POLLIN)
+        poller.register(messages, select.POLLIN)
+        until = monotonic() + MAX_STAY
+        while manager.lanes and (ready := poller.poll(LINGER_MS)) and (now := monotonic()) < until:
+            for fd, _ in ready:
+                if fd == device:
+                    if not self._read_one(now):
+                        return
+                elif (message := receive()) is None:
+                    return
+                elif message[0] != manager.local_node:
+                    self._on_message(manager, *message)
+                    if not (self._jobs.idle and self._watching):
+                        return
 
     def _read_in_job(self) -> None:
         if self._read_queued or self._failure.done():
@@ -203,17 +240,22 @@ class LockService:
             self._read_queued = True
             self._submit(self._read_queue)
 
-    def _read_one(self, manager: LockManager, now: float) -> None:
-        """Serve a request, without a job if possible: that would cost more than the lock."""
+    def _read_one(self, now: float) -> bool:
+        """Serve a request, without a job if possible: that would cost more than the lock. Return whether to read on."""
+        device, manager = self.device, self.manager
+        if not (manager and self._jobs.idle and now < device.next_check and device.reads_allowed > 1):
+            self._read_in_job()
+            return False
         try:
-            raw = self.device.read_one(manager, now)
+            raw = device.read_one(manager, now, self._send_now)
         except Exception as error:  # noqa: BLE001 (handed on)
             self._jobs.fail(error)
-            return
+            return False
         if raw:
             self._jobs.submit(self._job(manager, lambda *_: manager.handle_request(raw, now), now=now))
-        elif manager.out.due or (manager.turns and not self._turn_timer) or self.device.needs_maintenance():
+        elif manager.out.due or (manager.lanes and not self._lane_timer) or device.needs_maintenance():
             self.poll()
+        return self._watching
 
     def _read(self, manager: LockManager, now: float) -> Steps:
         """Read what is there. A flood spends nearly all its time here, where it is sliced and gives way to recovery."""
@@ -233,7 +275,25 @@ class LockService:
         if not isinstance(event, Delivered):
             self._submit(partial(self._handle_change, event))
         elif self.manager and event.sender.node != self.manager.local_node:
-            self._submit(partial(self._handle_message, event.sender.node, event.payload))
+            self._on_message(self.manager, event.sender.node, event.payload)
+
+    def _on_message(self, manager: LockManager, node: int, payload: bytes) -> None:
+        """Serve a message, without a job if possible. A journal that is due for its check is not written to."""
+        if payload and manager.lanes and self._jobs.idle and monotonic() < self.device.next_check:
+            try:
+                payload = manager.try_fast_message(node, payload)
+                if manager.table.entries:
+                    self.device.flush_grants()
+                if manager.out.due:
+                    self._send_now()
+            except Exception as error:  # noqa: BLE001 (handed on)
+                self._jobs.fail(error)
+                return
+            if not payload:
+                if manager.out.due:
+                    self.poll()
+                return
+        self._submit(partial(self._handle_message, node, payload))
 
     def _handle_change(self, event: ChannelEvent, manager: LockManager, now: float) -> Steps:
         if isinstance(event, ChannelMembers):
@@ -247,6 +307,8 @@ class LockService:
             manager.disconnected()
 
     def _handle_message(self, node: int, payload: bytes, manager: LockManager, now: float) -> Steps:
+        if payload and not (payload := manager.try_fast_message(node, payload)):
+            return
         try:
             records = decode(payload)
         except BadLockMessage as error:

@@ -31,6 +31,7 @@ class EntryKind(IntEnum):
     KEPT = 5  # in a snapshot: a reply that is held back
 
 
+_DECIDED: Final = EntryKind.DECIDED.value
 Entry: TypeAlias = tuple[int, int, bytes]
 """An EntryKind, a serial and a record."""
 
@@ -42,7 +43,8 @@ class LockTable:
         quota: counts and limits.
         usage: counts by lockspace.
         locks: by lockspace and file.
-        undecided: requests by serial, oldest first.
+        undecided: requests by serial; those for one file oldest first.
+        lane_waiters: further undecided requests, by lockspace and file (lane.py): serial, uid and record.
         batches: by lockspace, the requests whose replies are written together.
         full: lockspaces whose batch is full. Nothing may be read while there is one.
         entries: for the journal. All or none must be stored, before anything is written or sent.
@@ -54,6 +56,7 @@ class LockTable:
         self.usage: dict[int, Usage] = {}
         self.locks: dict[int, dict[int, FileLocks]] = {}
         self.undecided: dict[int, LocalRequest] = {}
+        self.lane_waiters: dict[tuple[int, int], tuple[int, int, bytes]] = {}
         self.batches: dict[int, list[LocalRequest]] = {}
         self.full: set[int] = set()
         self.entries: list[Entry] = []
@@ -70,10 +73,14 @@ class LockTable:
         self.locks.pop(fsid, None)
         self.usage.pop(fsid, None)
 
+    def count_undecided(self) -> int:
+        """Return how many requests still need an entry for their decision."""
+        return len(self.undecided) + len(self.lane_waiters)
+
     def snapshot_bound(self) -> int:
         """Return the most entries that a snapshot can have before the next read: a grant adds up to two ranges."""
-        bound = self.quota.total + 2 * len(self.undecided)
-        if self.undecided:
+        bound = self.quota.total + 2 * self.count_undecided()
+        if self.undecided or self.lane_waiters:
             bound += sum(map(len, self.batches.values())) - sum(usage.waiting for usage in self.usage.values())
         return bound
 
@@ -102,6 +109,31 @@ class LockTable:
         elif all(other.reply for other in reversed(self.batches[request.fsid])):
             self.writes.append([other.reply or b"" for other in self.batches.pop(request.fsid)])
             self.full.discard(request.fsid)
+
+    def add_lane_waiter(self, key: tuple[int, int], raw: bytes, pid: int) -> None:
+        """Like `add`, for an F_SETLKW that waits in a lane. It is stored and counted like any other."""
+        user = self.quota.user_of(pid)
+        self.lane_waiters[key] = self._serial, user, raw
+        self._serial += 1
+        self.usage[key[0]].waiting += 1
+        self.quota.charge(user, 1)
+
+    def grant_lane_waiter(self, key: tuple[int, int], locks: FileLocks) -> None:
+        """Like `decide`, for a lane's waiter that gets its lock."""
+        serial, user, raw = self.lane_waiters.pop(key)
+        self.usage[key[0]].waiting -= 1
+        self.quota.charge(user, -1)
+        _, exclusive, _, _, pid, _, _, start, end, owner = REQUEST.unpack(raw)
+        locks.lock(owner, start, end, exclusive, pid)
+        self.entries.append((_DECIDED, serial, raw))
+        self.writes.append([raw])
+
+    def take_lane_waiter(self, key: tuple[int, int]) -> LocalRequest:
+        """Turn a lane's waiter into an ordinary undecided request."""
+        serial, user, raw = self.lane_waiters.pop(key)
+        request = self.undecided[serial] = LocalRequest(raw, serial)
+        request.user = user
+        return request
 
     def replay(self, entries: Iterable[Entry]) -> Steps:
         """Rebuild the table from a journal. Afterwards `writes` has the replies that may not have been written.
@@ -145,7 +177,11 @@ class LockTable:
         for serial, request in enumerate(self.undecided.values()):
             request.serial, renumbered[serial] = serial, request
             yield
-        self.undecided, self._serial = renumbered, len(renumbered)
+        for serial, (key, (_, user, raw)) in enumerate(self.lane_waiters.items(), start=len(renumbered)):
+            self.lane_waiters[key] = serial, user, raw
+            yield
+        self.undecided = renumbered
+        self._serial = self.count_undecided()
 
     def open_requests(self) -> Iterator[LocalRequest]:
         """Return the undecided requests and the held-back ones, keeping the order of both."""
@@ -156,6 +192,7 @@ class LockTable:
             yield request
         for rest in batches.values():
             yield from rest
+        yield from (LocalRequest(raw) for _, _, raw in self.lane_waiters.values())
 
     def _usage(self, fsid: int) -> Usage:
         return self.usage.get(fsid) or self.usage.setdefault(fsid, Usage(self.quota))

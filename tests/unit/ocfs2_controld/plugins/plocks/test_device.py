@@ -18,6 +18,7 @@ from ocfs2_controld.plugins.plocks.journal import SLOT, Journal, JournalDamaged,
 from ocfs2_controld.plugins.plocks.manager import LockManager
 from ocfs2_controld.plugins.plocks.records import RECORD, RESULT
 from ocfs2_controld.plugins.plocks.table import MAX_BATCH, EntryKind
+from protocol.plocks import HEAD, Verb, decode, encode
 from tests.plocks.kernel import FSID, PlockKernel, drain, record
 from tests.support.full_disk import fill_file_system
 
@@ -264,3 +265,47 @@ def test_version_1_of_another_boot_is_void_and_a_cut_one_is_damaged(node):
     os.truncate(node.journal.path, 20480)
     with pytest.raises(JournalDamaged, match="truncated"):
         node.restart()
+
+
+def hand_over(path, kill_at=None):
+    """A lock is granted in a lane, and the daemon is killed at a line. Return whether it came that far."""
+    lines = count()
+
+    def trace(frame, event, _):
+        if event == "line" and next(lines) == kill_at:
+            raise Killed
+        return trace if frame.f_code.co_filename in (device.__file__, journal.__file__) else None
+
+    def answers():
+        asks = [x for x in decode(HEAD + b"".join(kernel.manager.out.take())) if x.verb == Verb.ASK]
+        return [ask._replace(verb=Verb.GIVE, to=1) for ask in asks]
+
+    def start():
+        kernel.restart()
+        kernel.run(kernel.manager.set_groups({FSID: (2,)}, 0.0))
+        kernel.serve()
+        kernel.run(kernel.manager.handle_message(2, answers(), 0.0))
+
+    with closing(Wired(path)) as kernel:
+        kernel.call("W", 1, 0, 0)
+        start()
+        kernel.call("W", 1, 1, 1)
+        before, survived = sys.gettrace(), False
+        sys.settrace(trace)
+        with suppress(Killed):
+            assert kernel.device.read_one(kernel.manager, 0.0) is None
+            assert not kernel.manager.try_fast_message(2, *encode(answers()))
+            kernel.device.flush_grants()
+            survived = True
+        sys.settrace(before)
+        start()
+        assert set(kernel.holds) == {(1, 0, 0), (1, 0, 1)}
+        assert [(x.start, x.end) for x in kernel.device.table.file(FSID, 0)] == [(0, 1)]
+        assert not kernel.device.table.undecided
+    path.unlink()
+    return survived
+
+
+def test_a_successor_goes_on_from_any_line_of_a_hand_over(tmp_path, monkeypatch):
+    monkeypatch.setattr(device, "SPARE_SLOTS", 64)
+    assert next(line for line in count() if hand_over(tmp_path / "journal", line)) > 25
