@@ -1,0 +1,76 @@
+"""`python -m tests.bench.cost [COMMIT]`: what the frequent paths cost in this working tree, and in another commit.
+
+It counts calls of Python and C functions, which hardly depend on the machine or its load. They leave out the work
+within a C function, and that of the kernel, corosync and other programs. Run it as root, for corosync. The rows:
+
+    mount and unmount   both daemons of one of two sandbox nodes, with the sandbox's model of the kernel
+    local lock          the lock service of one node, for a lock and an unlock
+    hand-over           the same in ping_pong on two nodes with real corosync, so the lock comes and goes
+    idle minute         the health monitor with 20 volumes; and the processes that it starts
+    commands            each from its start to its end, on a sandbox node
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+SCENES = ("idle", "locks", "sandbox")
+
+
+def run_scene(tree, scene):
+    """Run a scene of this tree on the code of another one, and return its rows."""
+    with tempfile.TemporaryDirectory(prefix="cost") as counts:
+        command = (sys.executable, "-P", HERE / "cost_scenes.py", scene, counts)
+        environment = {**os.environ, "PYTHONPATH": str(tree), "PYTHONHASHSEED": "0"}
+        done = subprocess.run(command, cwd=tree, env=environment, stdout=subprocess.PIPE, check=False)
+    if done.returncode:
+        print(f"the scene {scene} has failed in {tree}, so its rows are missing", file=sys.stderr)
+        return {}
+    return json.loads(done.stdout)
+
+
+def measure(trees, scenes):
+    """Return the rows of each tree. The scenes run side by side, since one of them only waits."""
+    for tree in trees:  # or the first run of a module would count its compilation
+        packages = ("protocol", "libo2cb", "o2cb_controld", "ocfs2_controld")
+        subprocess.run((sys.executable, "-m", "compileall", "-q", *packages), cwd=tree, check=True)
+    with ThreadPoolExecutor(len(trees) * len(scenes)) as pool:
+        runs = [[pool.submit(run_scene, tree, scene) for scene in scenes] for tree in trees]
+    return [{row: count for run in of_tree for row, count in run.result().items()} for of_tree in runs]
+
+
+def table(ours, theirs, commit):
+    """Return the lines to print."""
+    lines = [f"{'calls':44}{'this tree':>12}{commit[:11]:>12}{'ratio' if commit else '':>8}"]
+    for row, count in ours.items():
+        beside = f"{theirs[row]:12,}{count / theirs[row]:8.2f}" if theirs.get(row) else ""
+        lines.append(f"{row:44}{count:12,}{beside}")
+    return [line.rstrip() for line in lines]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("commit", nargs="?", default="", help="to compare with: release 35223fe, or a later one")
+    parser.add_argument("--only", choices=SCENES, help="run one scene")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="cost") as other:
+        if options.commit:
+            archive = subprocess.run(("git", "archive", options.commit), cwd=ROOT, stdout=subprocess.PIPE, check=False)
+            if archive.returncode:
+                parser.error(f"git cannot export {options.commit}")
+            subprocess.run(("tar", "-x", "-C", other), input=archive.stdout, check=True)
+        ours, *theirs = measure(
+            (ROOT, other) if options.commit else (ROOT,), [options.only] if options.only else SCENES
+        )
+    print(*table(ours, theirs[0] if theirs else {}, options.commit), sep="\n")
+
+
+if __name__ == "__main__":
+    main()
