@@ -23,9 +23,12 @@ with lean():
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.modules import load_disk_heartbeat
     from libo2cb.kernel.processes import set_program_name
+    from libo2cb.status.schema_parts import build_validators
     from o2cb_controld.runtime.daemon import Daemon, Ports
     from o2cb_controld.runtime.heartbeat import watch_for
     from o2cb_controld.runtime.kernel import KernelExecutor
+
+    build_validators()
 
 NAME: Final = "o2cb_controld"
 
@@ -34,13 +37,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the daemon and return its exit code."""
     options = cli.parse(NAME, "Keeps the kernel's node entries in step with the cluster membership.", arguments)
     try:
-        config = cli.configure(options)
+        config, text = cli.configure_from_text(options)
         set_program_name(NAME)
         with PidFile.take(config.sockets.run / f"{NAME}.pid"), LastExit(config.sockets.run, NAME) as end:
             running_stack.take_over(config)
             if traits(config.kernel.driver).disk_heartbeat:
                 load_disk_heartbeat()
-            with dlm_claim.claimed(config), running_config.published(config, NAME, cli.overridden(options)):
+            with dlm_claim.claimed(config), running_config.published(config, NAME, cli.overridden(options), text):
                 return _serve(config, end)
     except O2cbError as error:
         cli.fail(NAME, error.sentence())

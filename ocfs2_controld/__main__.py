@@ -24,6 +24,7 @@ with lean():
     from libo2cb.kernel.locks import LockDirectory
     from libo2cb.kernel.processes import set_program_name
     from libo2cb.kernel.tree import TreeKernel
+    from libo2cb.status.schema_parts import build_validators
     from ocfs2_controld.core.port import DriverPort
     from ocfs2_controld.drivers.dlm.port import DlmPort
     from ocfs2_controld.drivers.links.port import LinksPort
@@ -31,6 +32,8 @@ with lean():
     from ocfs2_controld.runtime.daemon import Daemon
     from ocfs2_controld.runtime.mount_table import volumes_of
     from ocfs2_controld.runtime.ports import Ports
+
+    build_validators()
 
 NAME: Final = "ocfs2_controld"
 NOT_NEEDED: Final = 3

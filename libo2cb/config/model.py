@@ -221,13 +221,13 @@ class Config(ConfigTable):
 
     engine: Engine
     kernel: Kernel
-    cluster: Cluster = Cluster()
-    sockets: Sockets = Sockets()
-    fencing: Fencing = Fencing()
-    log: Log = Log()
-    timeouts: Timeouts = Timeouts()
-    status: Status = Status()
-    o2cb: O2cb = O2cb()
+    cluster: Cluster = Cluster.model_construct()
+    sockets: Sockets = Sockets.model_construct()
+    fencing: Fencing = Fencing.model_construct()
+    log: Log = Log.model_construct()
+    timeouts: Timeouts = Timeouts.model_construct()
+    status: Status = Status.model_construct()
+    o2cb: O2cb = O2cb.model_construct()
 
     @field_validator("o2cb")
     @classmethod

@@ -22,7 +22,8 @@ PASSWORD_LIKE: Final = re.compile(rf"{SECRET.pattern}|community|\w*_(?:secret|pa
 class ConfigTable(BaseModel):
     """A table of the file: frozen, and without keys that nobody knows."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
+    # A command that finds the file accepted by the daemon never builds the validator (daemon/running_config.py).
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=True, defer_build=True)
 
 
 class AtKey(ValueError):

@@ -3,11 +3,13 @@
 import re
 import sys
 from collections.abc import Sequence
+from contextlib import nullcontext
 from functools import partial
 from importlib import import_module
 from typing import Final
 
 from libo2cb.ctl.parser import COMMAND, SUBCOMMANDS, build
+from libo2cb.daemon.imports import permanent
 
 _HB_CTL_ACTION: Final = re.compile(
     r"-v*[SKIP].*|--(fenced|check|fence-test|unfence|convert|replace|node-up|node-down).*"
@@ -25,9 +27,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         options = build(arguments).parse_args(arguments)
     except SystemExit as done:  # --help, --version or a usage error
         return int(done.code or 0)
-    from libo2cb.tools import helper  # noqa: PLC0415 (the same)
+    with permanent() if argv is None else nullcontext():
+        from libo2cb.tools import helper  # noqa: PLC0415 (the same)
 
-    module = import_module(options.module)
+        module = import_module(options.module)
     action = partial(helper.traced, module.run, options)
     interrupted = getattr(module, "INTERRUPTED", "interrupted")
     return helper.guarded(COMMAND, options.usage(), action, failed=1, interrupted=(interrupted, 1))

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
-from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, load
+from libo2cb.config import DEFAULT_PATH, ENVIRONMENT, Config, find_config, model
+from libo2cb.config.reading import read_text
 from protocol.frozen import frozen
 
 VERSION: Final = "0.2.0"
@@ -66,11 +67,18 @@ def configure(options: Options) -> Config:
     Raises:
         ConfigError: it is missing or invalid.
     """
-    config = load(find_config(options.config, os.environ)).with_port(options.port)
+    return configure_from_text(options)[0]
+
+
+def configure_from_text(options: Options) -> tuple[Config, str]:
+    """Like `configure`, and also return the file's text."""
+    path = find_config(options.config, os.environ)
+    text = read_text(path)
+    config = model.parse(text, path).with_port(options.port)
     if options.debug:
         log = config.log.model_copy(update={"format": "human", "level": "debug"})
         config = config.model_copy(update={"log": log})
-    return config
+    return config, text
 
 
 def overridden(options: Options) -> list[str]:

@@ -1,4 +1,4 @@
-"""Controls a daemon's imports: they happen once, before it is ready, and skip what it never uses.
+"""Controls a program's imports. A daemon's happen once, before it is ready, and skip what it never uses.
 
 asyncio and pydantic load OpenSSL if Python has it, which costs six megabytes in a daemon that uses only local sockets.
 structlog loads rich if it is installed, which costs five more for console tracebacks that a daemon never shows. All
@@ -6,6 +6,7 @@ three work without these, as they do on a machine that lacks them.
 """
 
 import gc
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -25,17 +26,25 @@ def without(*names: str) -> Iterator[None]:
 
 
 @contextmanager
-def lean() -> Iterator[None]:
-    """Wrap a daemon's imports: skip OpenSSL, and exempt the imported objects from garbage collection.
-
-    None of them ever becomes garbage.
-    """
-    # Some Python builds get their hash functions only from OpenSSL.
-    own_hashes = any(find_spec(name) for name in ("_sha256", "_sha2"))
+def permanent() -> Iterator[None]:
+    """Wrap a program's imports: exempt the imported objects from garbage collection, as none becomes garbage."""
     gc.disable()
     try:
-        with without("ssl", *(["_hashlib"] if own_hashes else [])):
-            yield
+        yield
     finally:
         gc.freeze()
         gc.enable()
+
+
+def without_pydantic_plugins() -> None:
+    """Keep pydantic from reading the metadata of every installed package before its first validation."""
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
+
+
+@contextmanager
+def lean() -> Iterator[None]:
+    """Wrap a daemon's imports: make them `permanent`, and skip OpenSSL."""
+    # Some Python builds get their hash functions only from OpenSSL.
+    own_hashes = any(find_spec(name) for name in ("_sha256", "_sha2"))
+    with permanent(), without("ssl", *(["_hashlib"] if own_hashes else [])):
+        yield

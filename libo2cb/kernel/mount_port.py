@@ -3,18 +3,20 @@
 Import from libo2cb.kernel.mounts, which also has the implementations.
 """
 
-import asyncio
 import errno as errnos
 import os
 import stat
 from collections.abc import Callable
 from enum import Enum
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from libo2cb.errors import ConfigurationError
 from libo2cb.kernel.verbose import Scope, verbosef
 from libo2cb.wording import shown
 from protocol.frozen import frozen
+
+if TYPE_CHECKING:
+    import asyncio
 
 
 class DeviceKind(Enum):
@@ -124,7 +126,7 @@ class MountTable(Protocol):
             O2cbError: the table cannot be read.
         """
 
-    def watch(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
+    def watch(self, loop: "asyncio.AbstractEventLoop", callback: Callable[[], None]) -> None:
         """Run the callback on the loop after every change. The caller should read the table once after this call.
 
         One callback may cover many changes, or only irrelevant ones.

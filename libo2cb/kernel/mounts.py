@@ -11,7 +11,6 @@ whether the device is in use.
     id parent major:minor root mount-point options optional... - fstype source options
 """
 
-import asyncio
 import errno as errnos
 import fcntl
 import os
@@ -20,11 +19,15 @@ import select
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from libo2cb.errors import ServiceUnavailable
 from libo2cb.kernel.mount_port import Busy, DeviceId, DeviceKind, Mount, MountTable, NoDevice, device_of, identify
 from libo2cb.kernel.verbose import Scope, verbosef
 from libo2cb.wording import shortage
+
+if TYPE_CHECKING:
+    import asyncio
 
 __all__ = [
     "Busy",
@@ -129,7 +132,7 @@ class KernelMounts:
         verbosef(Scope.OCFS2, "read", MOUNTINFO, result=len(data))
         return parse_mountinfo(data, self._fstypes)
 
-    def watch(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
+    def watch(self, loop: "asyncio.AbstractEventLoop", callback: Callable[[], None]) -> None:
         """Run the callback on the loop after every change."""
         if self._inner is not None:
             raise RuntimeError("the mount table is already being watched")

@@ -16,8 +16,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
-import psutil
-
 UNKNOWN_PROGRAM: Final = "unknown"
 _STATE = 0  # fields of /proc/PID/stat, counted after the program name
 _START_TIME = 19
@@ -201,7 +199,8 @@ def _inodes_of(name: str) -> set[str]:
 def _owners(inodes: set[str]) -> Iterator[int]:
     """Yield the pids of the processes that have one of these sockets open."""
     links = {f"socket:[{inode}]" for inode in inodes}
-    for pid in psutil.pids() if links else ():
+    # Not psutil.pids(): every command would pay for its import.
+    for pid in sorted(int(each.name) for each in _entries(Path("/proc")) if each.name.isdecimal()) if links else ():
         if any(_target(entry) in links for entry in _entries(Path(f"/proc/{pid}/fd"))):
             yield pid
 

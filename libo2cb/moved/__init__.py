@@ -12,13 +12,17 @@ Arguments, dataclass fields and methods that subclasses override cannot be alias
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from importlib.abc import InspectLoader, Loader
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import CodeType, ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from libo2cb.moved.modules import MOVED, SPLIT
 from libo2cb.moved.names import RENAMED
+
+if TYPE_CHECKING:
+    from importlib.abc import Loader
+else:
+    Loader = object  # importlib.abc alone takes longer to import than `ocfs2_ctl --help` needs in all
 
 __all__ = ["MOVED", "RENAMED", "SPLIT", "Moved"]
 
@@ -83,6 +87,9 @@ class _MergingLoader(Loader):
     def __init__(self, parts: Sequence[str]) -> None:
         self._parts = parts
 
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return None
+
     def exec_module(self, module: ModuleType) -> None:
         for part in self._parts:
             contents = vars(import_module(part))
@@ -106,7 +113,8 @@ class _AliasLoader(Loader):
 
     def get_code(self, _name: str) -> CodeType | None:
         """Return the code that `python -m` runs."""
-        from importlib.util import find_spec  # noqa: PLC0415 (costs time, and only `python -m` needs it)
+        from importlib.abc import InspectLoader  # noqa: PLC0415 (costs time, and only `python -m` needs it)
+        from importlib.util import find_spec  # noqa: PLC0415 (the same)
 
         spec = find_spec(self._new)
         return spec.loader.get_code(self._new) if spec and isinstance(spec.loader, InspectLoader) else None

@@ -19,4 +19,12 @@ Seconds = Annotated[float, Field(allow_inf_nan=False)]
 class Part(BaseModel):
     """A part of a report: immutable; unknown fields are ignored."""
 
-    model_config = ConfigDict(frozen=True, extra="ignore")
+    # A command needs the validators of the two reports only, which include those of their parts.
+    model_config = ConfigDict(frozen=True, extra="ignore", defer_build=True)
+
+
+def build_validators(kind: type[Part] = Part) -> None:
+    """Build the validators of all imported parts now. A daemon must not do that in the middle of a recovery."""
+    for part in kind.__subclasses__():
+        part.model_rebuild()
+        build_validators(part)

@@ -9,6 +9,7 @@ from typing import Final
 
 from libo2cb.client.report import Unanswered
 from libo2cb.config.problems import ConfigError
+from libo2cb.daemon.imports import without_pydantic_plugins
 from libo2cb.errors import O2cbError
 from libo2cb.kernel.verbose import trace_everything
 from libo2cb.tools import common
@@ -67,6 +68,7 @@ def traced(run: Callable[[argparse.Namespace], int], options: argparse.Namespace
 def guarded(command: str, usage: str, action: Callable[[], int], *, failed: int, interrupted: tuple[str, int]) -> int:
     """Call `action`, and turn every expected error into a message and an exit code. The arguments are as for `main`."""
     _open_streams()
+    without_pydantic_plugins()
     try:
         return action()
     except common.UsageError as error:

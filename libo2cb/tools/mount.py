@@ -29,25 +29,28 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from libo2cb.choose import in_sandbox
-from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join
-from libo2cb.client.report import server_uids
-from libo2cb.config import Config
-from libo2cb.drivers import traits
-from libo2cb.errors import KernelRefusal, O2cbError
-from libo2cb.kernel.mounts import NoDevice, identify
-from libo2cb.kernel.superblock import Superblock, read_superblock
-from libo2cb.kernel.verbose import Scope, traced_call
-from libo2cb.status.human import clean
-from libo2cb.status.schema import Admission, Wait
-from libo2cb.tools import common, helper, mount_dlm, mount_options
-from libo2cb.tools.common import Failure
-from libo2cb.tools.helper import Interrupted
-from libo2cb.tools.mount_options import MountOptions
-from libo2cb.tools.no_answer import describe_failure
-from libo2cb.tools.waiting import WaitDisplay
-from libo2cb.wording import errno_text
-from protocol.client import MOUNT_SERVICE
+from libo2cb.daemon.imports import permanent
+
+with permanent():
+    from libo2cb.choose import in_sandbox
+    from libo2cb.client.join import DaemonRefused, GroupJoin, begin_group_join
+    from libo2cb.client.report import server_uids
+    from libo2cb.config import Config
+    from libo2cb.drivers import traits
+    from libo2cb.errors import KernelRefusal, O2cbError
+    from libo2cb.kernel.mounts import NoDevice, identify
+    from libo2cb.kernel.superblock import Superblock, read_superblock
+    from libo2cb.kernel.verbose import Scope, traced_call
+    from libo2cb.status.human import clean
+    from libo2cb.status.schema import Admission, Wait
+    from libo2cb.tools import common, helper, mount_dlm, mount_options
+    from libo2cb.tools.common import Failure
+    from libo2cb.tools.helper import Interrupted
+    from libo2cb.tools.mount_options import MountOptions
+    from libo2cb.tools.no_answer import describe_failure
+    from libo2cb.tools.waiting import WaitDisplay
+    from libo2cb.wording import errno_text
+    from protocol.client import MOUNT_SERVICE
 
 COMMAND: Final = "mount.ocfs2"
 USAGE: Final = f"usage: mount.ocfs2 DEVICE DIRECTORY [-fnrsvw] [-o OPTIONS] [--config FILE]\n{helper.VERBOSE}"
