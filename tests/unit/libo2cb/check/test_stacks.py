@@ -1,4 +1,4 @@
-"""The service o2cb is in the way only where it would start a cluster: every Debian has it enabled."""
+"""The o2cb service conflicts only if it would start a cluster, because Debian always enables it."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from libo2cb.check.stacks import check_other_stacks
 
 @pytest.mark.parametrize("link", ["etc/rc2.d/S01o2cb", "etc/systemd/system/multi-user.target.wants/o2cb.service"])
 @pytest.mark.parametrize(("enabled", "found"), [("false", 0), ("true", 1), ('"true"', 1)])
-def test_the_service_o2cb(tmp_path, link, enabled, found):
+def test_the_o2cb_service_conflicts_only_if_it_would_start_a_cluster(tmp_path, link, enabled, found):
     (tmp_path / "etc/default").mkdir(parents=True)
     (tmp_path / "etc/default/o2cb").write_text(f"# O2CB_ENABLED=true\nO2CB_ENABLED={enabled}\n")
     assert not check_other_stacks("classic", tmp_path)
@@ -17,7 +17,7 @@ def test_the_service_o2cb(tmp_path, link, enabled, found):
 
 
 @pytest.mark.parametrize(("kind", "found"), [('class="ocf" provider="heartbeat"', True), ('class="systemd"', False)])
-def test_the_agent_for_lvmlockd_is_found_and_its_unit_is_not(tmp_path, kind, found):
+def test_an_lvmlockd_resource_is_reported_for_the_agent_but_not_for_the_systemd_unit(tmp_path, kind, found):
     cib = tmp_path / "var/lib/pacemaker/cib/cib.xml"
     cib.parent.mkdir(parents=True)
     cib.write_text(f'<cib><clone><primitive id="locks" {kind} type="lvmlockd"/></clone></cib>')

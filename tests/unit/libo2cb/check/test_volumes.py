@@ -1,4 +1,4 @@
-"""Volumes and fstab: what is wrong, and what is only worth a note."""
+"""The check of volumes and fstab: what fails, and what only gets a note."""
 
 import asyncio
 import gzip
@@ -39,7 +39,7 @@ LINE = "/m ocfs2 _netdev,x-systemd.requires=ocfs2-cluster.service"
         (replace(OTHER, stack="", cluster=""), "/dev/b /m ocfs2 defaults", ["note volumes"]),
     ],
 )
-def test_beside_a_good_volume(second, text, found):
+def test_a_second_volume_is_graded_next_to_a_valid_one(second, text, found):
     lines = check_volumes(
         {"/dev/a": VM, "/dev/b": second}, parse_fstab(text), (), driver="dlm", cluster="prod", nodes=3
     )
@@ -76,7 +76,7 @@ def complaints(text, seen=(), driver="dlm", **more):
         "/dev/x / ext4 errors=remount-ro 0 1\nUUID=1234 none swap sw\ntmpfs /tmp tmpfs defaults",
     ],
 )
-def test_good_lines_of_any_type_pass(text):
+def test_valid_fstab_lines_of_any_type_pass(text):
     assert complaints(text, shared_groups=["my-vg"]) == []
 
 
@@ -114,7 +114,7 @@ def test_good_lines_of_any_type_pass(text):
         (f"/dev/a /m ocfs2 {GOOD}\n/m/sub /n none bind", "depends on the cluster mount /m"),
     ],
 )
-def test_a_line_that_cannot_mount_or_does_not_wait_is_named(text, expected):
+def test_a_line_that_cannot_mount_or_does_not_wait_for_the_cluster_is_reported(text, expected):
     [complaint] = complaints(text, shared_groups=["my-vg"])
     assert complaint.startswith("wrong /etc/fstab line")
     assert expected in complaint
@@ -133,7 +133,7 @@ def test_gfs2_of_another_cluster_gets_the_command_that_renames_it():
 @pytest.mark.parametrize(
     ("source", "grade"), [(f"UUID={VM_UUID}", "wrong"), ("LABEL=my\\040vm", "wrong"), ("/dev/a", "note")]
 )
-def test_two_disks_with_one_uuid_are_both_named_but_two_names_of_one_disk_are_not(tmp_path, source, grade):
+def test_two_disks_with_one_uuid_are_reported_but_two_paths_of_one_disk_are_not(tmp_path, source, grade):
     one, alias, copy = (tmp_path / name for name in ("one", "alias", "copy"))
     one.touch()
     copy.touch()
@@ -153,7 +153,7 @@ def test_a_gfs2_superblock_is_recognised():
         assert asyncio.run(read_all([disk.name])) == {disk.name: WEB}
 
 
-def test_advice_to_shorten_the_clusters_name_covers_gfs2_and_lvm_only_where_they_can_be_in_use():
+def test_advice_to_shorten_the_cluster_name_covers_gfs2_and_lvm_only_where_they_can_be_in_use():
     assert re.search("tunegfs2.*vgchange", remedies_for("corosync", "dlm").cluster)
     assert "GFS2" not in remedies_for("corosync", "classic").cluster + remedies_for("sandbox", "dlm").cluster
 
@@ -174,9 +174,9 @@ def test_the_verdict_on_a_logical_volume_does_not_depend_on_its_name(source, opt
     assert bool(found) == (options != ON_LVM)
 
 
-def test_the_kernel_tells_the_volume_group_of_any_filesystem(tmp_path, monkeypatch):
+def test_the_volume_group_of_any_filesystem_is_read_from_sysfs(tmp_path, monkeypatch):
     sysfs = Sysfs(tmp_path, monkeypatch)
-    sysfs.mapped("1234", "LVM-x")  # the made-up sysfs goes by the last part of a path
+    sysfs.mapped("1234", "LVM-x")  # the fake sysfs looks devices up by the last path component
     (sysfs.sys / "1234" / "dm" / "name").write_text("my--vg-data\n")
     (tmp_path / "fstab").write_text("UUID=1234 /data ext4 defaults\nUUID=5678 / ext4 defaults\n")
     assert [line.volume_group for line in read_fstab(tmp_path / "fstab")] == ["my-vg", ""]
@@ -193,11 +193,11 @@ def test_the_kernel_tells_the_volume_group_of_any_filesystem(tmp_path, monkeypat
         (f"/dev/a ocfs2 {GOOD} 0 0", "MOUNTPOINT"),
     ],
 )
-def test_a_line_whose_fields_have_shifted_gets_one_complaint_that_names_the_cause(text, advice):
+def test_a_line_with_shifted_fields_gets_one_error_that_names_the_cause(text, advice):
     ((grade, _, do),) = verdict(text, {"/dev/a": VM})
     assert (grade, advice in do) == ("wrong", True)
 
 
-def test_the_word_ocfs2_elsewhere_is_no_mistake():
+def test_ocfs2_in_other_fields_of_a_line_is_not_an_error():
     text = f"/dev/b /ocfs2 ext4 defaults 0 0 # was ocfs2\nocfs2 /t tmpfs defaults\n/dev/a /a\u00a0b ocfs2 {GOOD}"
     assert not verdict(text, {"/dev/a": VM})

@@ -1,4 +1,4 @@
-"""From a cluster.conf to corosync: what is read, and that what is printed works."""
+"""Converting cluster.conf for corosync: which input is accepted, and that the output works."""
 
 import re
 import shutil
@@ -24,7 +24,7 @@ def convert(tmp_path, capsys):
     return run
 
 
-def test_nodelist_and_configuration(convert):
+def test_the_nodelist_and_the_configuration_are_printed(convert):
     corosync, controld, _ = parts(convert(CONF + NODE.format(7, 3)))
     nodes = re.findall(r"nodeid: (\d+)\s+name: (\S+)\s+ring0_addr: (\S+)", corosync)
     assert nodes == [("1", "n1", "10.99.0.1"), ("2", "n2", "10.99.0.2"), ("7", "n3", "10.99.0.3")]
@@ -49,7 +49,7 @@ def test_nodelist_and_configuration(convert):
         (".99.", ".099."),
     ],
 )
-def test_as_people_edit_it(convert, old, new):
+def test_hand_edited_files_convert_to_the_same_result(convert, old, new):
     assert convert(CONF.replace(old, new), "utf-8-sig") == convert(CONF.replace(old, new), "utf-16") == convert(CONF)
 
 
@@ -68,12 +68,12 @@ def test_as_people_edit_it(convert, old, new):
         pytest.param("cluster:", "".join(NODE.format(n, n) for n in range(3, 255)) + "cluster:", "128", id="many"),
     ],
 )
-def test_a_mistake_is_named(convert, old, new, said):
+def test_an_error_in_the_file_is_reported(convert, old, new, said):
     assert said in convert(CONF.replace(old, new), code=1)
 
 
 @needs_tools
-def test_as_o2cb_writes_it(convert, tmp_path):
+def test_a_file_written_by_o2cb_is_converted(convert, tmp_path):
     nodes = (f"add-node demo n{n} --ip 10.99.0.{n} --port 7100" for n in (1, 2))
     for words in ("add-cluster demo", *nodes):
         subprocess.run(["o2cb", f"--config-file={tmp_path}/written", *words.split()], check=True)

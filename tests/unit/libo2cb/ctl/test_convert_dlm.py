@@ -1,4 +1,4 @@
-"""From a dlm.conf to controld.toml: what is printed is a configuration, and says what became of each line."""
+"""Converting dlm.conf to controld.toml: the output is a valid configuration and accounts for each input line."""
 
 import re
 from pathlib import Path
@@ -31,7 +31,7 @@ def test_settings_and_devices_are_carried_over():
     ]
 
 
-def test_what_has_no_equivalent_is_named():
+def test_settings_without_an_equivalent_are_reported():
     assert re.findall(r"(\w+): NO EQUIVALENT", converted(DLM_CONF)) == [
         "protocol",
         "colour",
@@ -46,7 +46,9 @@ def test_each_option_of_the_manual_is_known(value):
     printed = converted("".join(f"{name}={value}\n" for name in DOCUMENTED.split()))
     assert re.findall(r"^# line \d+: (\w+)", printed, re.MULTILINE) == DOCUMENTED.split()
     assert "not in dlm.conf" not in printed
-    assert parse(printed).fencing.kind == ("manual" if value == "0" else "pacemaker"), "never none, which loses data"
+    assert parse(printed).fencing.kind == ("manual" if value == "0" else "pacemaker"), (
+        "fencing must never become none, which risks data loss"
+    )
 
 
 def test_passwords_are_not_printed():
@@ -57,7 +59,7 @@ def test_passwords_are_not_printed():
     assert f"line 13: copy password=... into {files[1]}" in printed
 
 
-def test_fence_all_serves_every_node():
+def test_fence_all_applies_to_every_node():
     [device] = parse(converted("fence_all /usr/sbin/fence_mpath key=1\nunfence_all\n")).fencing.devices_of("any")
     assert (device.agent, device.unfence) == ("/usr/sbin/fence_mpath", True)
 
@@ -69,13 +71,13 @@ def test_fence_all_serves_every_node():
         "device a:1 fence_apc\nconnect a:1 node=1\ndevice a:2 /root/cut\nconnect a:2 node=1",
     ],
 )
-def test_a_program_that_is_no_standard_agent_is_not_made_a_device(text):
+def test_a_program_that_is_not_a_standard_agent_does_not_become_a_device(text):
     printed = converted(text)
     assert "NO EQUIVALENT" in printed
     assert parse(printed).fencing.kind == "manual"
 
 
-def test_a_value_beyond_our_limits_is_named():
+def test_a_value_beyond_the_limits_is_reported():
     assert "Correct this below: cluster.port" in converted("port=99999")
 
 
@@ -89,14 +91,14 @@ def test_a_value_beyond_our_limits_is_named():
         ("device a fence_x\nfence_all fence_y", "line 2: fence_all and device lines are mutually exclusive"),
     ],
 )
-def test_a_mistake_is_named_with_its_line(text, said):
+def test_an_error_is_reported_with_its_line(text, said):
     with pytest.raises(ConfigError, match=said) as error:
         converted(text)
     assert "s3cret" not in str(error.value)
 
 
 @pytest.mark.parametrize(("name", "text"), [("dlm.conf", "# nothing\n"), ("saved", "post_join_delay=7\r\n")])
-def test_the_command_tells_the_file_from_a_cluster_conf(tmp_path, capsys, name, text):
+def test_the_command_distinguishes_dlm_conf_from_cluster_conf(tmp_path, capsys, name, text):
     (tmp_path / name).write_text(text, "utf-16")
     assert main(["convert", str(tmp_path / name)]) == 0
     assert parse(capsys.readouterr().out).timeouts.join_delay == (7 if "7" in text else 30)
@@ -125,7 +127,7 @@ def test_fencing_through_pacemaker_stays_with_pacemaker(text):
         "enable_fencing=0\ndevice a fence_apc\nconnect a node=1",
     ],
 )
-def test_what_fenced_nothing_becomes_manual_fencing_and_never_a_command(text):
+def test_a_configuration_that_fenced_nothing_becomes_manual_fencing(text):
     printed = converted(text)
     assert parse(printed).fencing.kind == "manual"
     assert "fencing.command" not in printed
@@ -135,7 +137,7 @@ def plugs(text):
     return [(d.level, dict(d.options)["plug"]) for d in parse(converted(text, {1: "n1"})).fencing.devices_of("n1")]
 
 
-def test_duplicate_lines_mean_what_they_mean_to_dlm_controld():
+def test_duplicate_lines_are_interpreted_as_dlm_controld_does():
     twice = "device p fence_apc\nconnect p node=1 port=1\nconnect p node=1 port=2\n"
     assert plugs(twice) == [(1, "1")]
     assert "line 3: left out: dlm_controld uses line 2 instead" in converted(twice)
@@ -144,13 +146,13 @@ def test_duplicate_lines_mean_what_they_mean_to_dlm_controld():
     assert parse(converted("daemon_debug=1\ndaemon_debug=0")).log.level == "info"
 
 
-def test_only_neighbours_with_a_colon_are_switched_together():
+def test_only_adjacent_devices_with_a_colon_share_a_level():
     names = ("a", "a:1", "a:2", "b", "a:3")
     text = "".join(f"device {name} fence_apc\nconnect {name} node=1 port={n}\n\n" for n, name in enumerate(names))
     assert [level for level, _ in plugs(text)] == [1, 2, 2, 3, 4]
 
 
-def test_the_result_is_what_the_manual_recommends_and_losses_are_named():
+def test_the_result_follows_the_manual_and_dropped_settings_are_reported():
     text = "device p fence_apc\nconnect p node=1 port=1\nconnect p node=2 port=2 delay=15\nunfence p"
     printed = converted(text, {1: "n1", 2: "n2"})
     fencing = parse(printed).fencing
@@ -158,5 +160,7 @@ def test_the_result_is_what_the_manual_recommends_and_losses_are_named():
     assert "fence unfence` after each boot" in printed
     assert "Add a device for n3" in converted(text, {1: "n1", 2: "n2", 3: "n3"})
     assert "key_value" in dict(parse(converted("fence_all fence_scsi")).fencing.device[0].options)
-    assert "key_value =" not in converted("device s fence_scsi\nconnect s node=1 port=n1"), "that changes its key"
+    assert "key_value =" not in converted("device s fence_scsi\nconnect s node=1 port=n1"), (
+        "key_value would change the node's key"
+    )
     assert "DLM_CONTROLD_OPTS" in translate(parse_dlm_conf("", Path("dlm.conf")), {}, "-f0")

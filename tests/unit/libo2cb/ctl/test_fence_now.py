@@ -1,4 +1,4 @@
-"""The confirmation of `fence now`, and what it makes of the daemon's answers."""
+"""The confirmation of `fence now`, and how it handles the daemon's replies."""
 
 import io
 
@@ -25,7 +25,7 @@ class Terminal(io.StringIO):
 
 @pytest.fixture
 def run(monkeypatch):
-    """Types a line on n1, and returns the requests that the daemon has got."""
+    """Type a line on n1, and return the requests that the daemon received."""
 
     def typed(line, answer=None, fencing=FencingKind.COMMAND):
         sent = []
@@ -39,36 +39,36 @@ def run(monkeypatch):
     return typed
 
 
-def test_the_name_confirms(run, capsys):
+def test_typing_the_node_name_confirms(run, capsys):
     assert run("n2\n") == [client.Fence("n2")]
     assert "n2 is running and uses F" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("line", ["", "\n", "y\n", "n3\n"])
-def test_nothing_else_confirms(run, line):
+def test_any_other_input_cancels(run, line):
     with pytest.raises(Failure, match="nothing was fenced"):
         run(line)
 
 
-def test_manual_fencing_is_refused_before_the_question(run, capsys):
+def test_manual_fencing_is_refused_before_the_prompt(run, capsys):
     with pytest.raises(Failure, match="fence ack"):
         run("n2\n", fencing=FencingKind.MANUAL)
     assert not capsys.readouterr().err
 
 
-def test_a_failed_fence_is_a_failure(run):
+def test_a_failed_fence_is_reported_as_an_error(run):
     with pytest.raises(Failure, match="n2 was not fenced: no route"):
         run("n2\n", client.Status(5, "no route"))
 
 
-def test_an_older_daemon_is_named(run):
+def test_a_daemon_that_is_too_old_is_reported(run):
     with pytest.raises(BadMessage) as unknown:
         client.parse(b"FENCE_OF_TOMORROW n2")
     with pytest.raises(Failure, match="too old"):
         run("n2\n", client.Status(unknown.value.code, str(unknown.value)))
 
 
-def test_lockspaces_are_named_in_full_by_both_questions(monkeypatch, capsys):
+def test_both_prompts_name_lockspaces_in_full(monkeypatch, capsys):
     dead = samples.dead().ocfs2
     group = dead.groups[0].model_copy(update={"fs": "lvm_global", "label": None})
     status = dead.model_copy(update={"driver": "dlm", "groups": (group,)})

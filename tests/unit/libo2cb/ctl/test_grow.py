@@ -1,4 +1,4 @@
-"""What ocfs2_grow refuses before it asks anybody."""
+"""What ocfs2_grow refuses before it contacts any node."""
 
 from types import SimpleNamespace
 

@@ -1,4 +1,4 @@
-"""Owners and locks of lockspaces, from files that are laid out as a kernel's; and the screen that shows them."""
+"""The owners and locks of lockspaces, read from files in the kernel's layout, and their status screen."""
 
 import os
 from dataclasses import replace
@@ -29,7 +29,7 @@ def other(name: str, *numbers: int) -> Group:
     return Group(fs=name, state="running", here=1 in numbers, members=tuple(map(samples.member, numbers)))
 
 
-def test_the_screen(tmp_path: Path) -> None:
+def test_the_screen_shows_owners_and_lock_counts(tmp_path: Path) -> None:
     files = {
         LOCKS: HEAD + 312 * GRANTED + 2 * CONVERTS + 40 * OF_A_PEER,
         "sys/kernel/debug/dlm/lvm_global_locks": b"",

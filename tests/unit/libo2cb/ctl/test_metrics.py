@@ -1,4 +1,4 @@
-"""ocfs2_ctl metrics and the alert rules, judged by promtool. The rules are fed with what the command really prints."""
+"""ocfs2_ctl metrics and the alert rules, checked by promtool against the command's real output."""
 
 import json
 import shutil
@@ -67,7 +67,7 @@ def promtool(*arguments, stdin=""):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_metrics_of_a_volume_that_waits_for_a_fence(node, capsys):
+def test_metrics_show_a_volume_that_waits_for_fencing(node, capsys):
     node.tells(everything()).start()
     assert main(["metrics", "--config", str(node.config)]) == 0
     text = capsys.readouterr().out
@@ -94,7 +94,7 @@ def test_the_metrics_of_a_volume_that_waits_for_a_fence(node, capsys):
         assert values(text, name, **labels) == expected, name
 
 
-def test_silent_daemons_and_a_typo_in_the_configuration_are_metrics(node, tmp_path):
+def test_unresponsive_daemons_and_an_invalid_configuration_are_exported_as_metrics(node, tmp_path):
     node.config.write_text(node.config.read_text() + "[cluster]\nprot = 1\n")
     file = tmp_path / "ocfs2.prom"
     file.write_text("old")

@@ -37,11 +37,11 @@ def answer(count, members, *, report=None, quorate=True, **engine):
         (5, 2, {"quorate": False}, NO),
     ],
 )
-def test_the_others_must_keep_quorum(count, members, engine, code):
+def test_the_remaining_nodes_must_keep_quorum(count, members, engine, code):
     assert answer(count, members, **engine).code == code
 
 
-def test_a_quorum_device_counts_only_if_it_votes_for_the_others():
+def test_a_quorum_device_counts_only_if_it_votes_for_the_remaining_nodes():
     found = answer(2, 2, votes=Votes(device=1), report={"quorum_device": QuorumDevice(no_vote_for=(2,))})
     assert (found.code, found.reasons[-1]) == (NO, "the quorum device gives no vote to n2")
 
@@ -54,11 +54,11 @@ def test_a_quorum_device_counts_only_if_it_votes_for_the_others():
         ({"journal_replays": (JournalReplay(lockspace="F", done=False, seconds=1),)}, "a journal is being replayed"),
     ],
 )
-def test_no_node_is_stopped_during_a_change(report, reason):
+def test_no_node_may_be_stopped_during_a_membership_change(report, reason):
     found = answer(3, 3, report=report)
     assert (found.code, found.reasons) == (NO, (reason,))
 
 
-def test_a_volume_that_only_this_node_uses_is_a_note():
+def test_a_volume_that_only_this_node_uses_gets_a_note():
     found = answer(3, 3, report={"groups": (samples.vm(members=(samples.member(1),)),)})
     assert (found.code, found.notes) == (YES, ("only n1 uses vm-images",))

@@ -1,4 +1,4 @@
-"""ocfs2_ctl report: it finishes whatever hangs, and no secret is in the archive."""
+"""ocfs2_ctl report finishes even if programs hang, and its archive contains no secret."""
 
 import json
 import shutil
@@ -53,7 +53,7 @@ def test_the_archive_has_the_state_of_a_stopped_volume_and_no_password(node, tmp
     assert [name for name, text in files.items() if "s3cr3t" in text] == []
 
 
-def test_a_real_node_with_dead_daemons_and_a_program_that_hangs(tmp_path, monkeypatch):
+def test_a_report_is_written_although_the_daemons_are_dead_and_a_program_hangs(tmp_path, monkeypatch):
     """The system's programs are scripts here: the real ones would report on the machine that runs the tests."""
     programs = {
         "journalctl": f"cat {tmp_path}/journal",
@@ -106,7 +106,7 @@ def test_a_real_node_with_dead_daemons_and_a_program_that_hangs(tmp_path, monkey
         "[unknown]\nanything = [{{ deep = {toml} }}]",
     ],
 )
-def test_a_secret_in_any_place_is_masked_in_any_spelling(tmp_path, configuration, secret):
+def test_a_secret_is_masked_in_every_place_and_encoding(tmp_path, configuration, secret):
     (tmp_path / "secrets").write_text(f'# BMC\r\npassword = "{secret}"\r\n')
     spelled = {"toml": secret, "option": f"-p{secret}", "script": f"ipmitool -P '{secret}' power off"}
     spelled = {name: json.dumps(text) for name, text in spelled.items()}
@@ -130,7 +130,7 @@ def test_what_is_labelled_as_a_secret_is_masked_without_a_configuration(text, ce
     assert Censor(Path("/nonexistent")).apply(text) == censored
 
 
-def test_of_long_output_the_last_whole_lines_are_kept(monkeypatch):
+def test_the_last_whole_lines_of_long_output_are_kept(monkeypatch):
     monkeypatch.setattr(collect, "MAX_OUTPUT_BYTES", 13)
     assert collect.run_all({"log": "seq 1000 2000"}, 600)["log"].text == "1999\n2000\n"
 

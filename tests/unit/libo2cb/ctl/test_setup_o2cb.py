@@ -101,12 +101,12 @@ def test_the_manual_shows_the_file_that_is_written_and_options_that_pass(machine
         ("x-systemd.requires=ocfs2-cluster.service", "wait for it"),
     ],
 )
-def test_a_control_volume_that_a_boot_would_not_bring_fails_the_check(options, found):
+def test_a_control_volume_that_would_not_be_mounted_at_boot_fails_the_check(options, found):
     [what] = failures(f"/dev/sdb {POINT} ocfs2 {options}" if options else "")
     assert found in what
 
 
-def test_the_service_o2cb_is_needed_and_not_in_the_way(machine):
+def test_the_o2cb_service_is_required_and_does_not_conflict(machine):
     assert "is not enabled" in check_other_stacks("dlm", machine.root, classic_volumes=True)[0].what
     machine.write("etc/default/o2cb", "O2CB_ENABLED=true")
     machine.write("etc/rc2.d/S01o2cb")
@@ -122,7 +122,7 @@ def test_the_service_o2cb_is_needed_and_not_in_the_way(machine):
         (VOLUME, f"/dev/sdx {POINT} ext4 defaults", "line 1 mounts /dev/sdx"),
     ],
 )
-def test_what_does_not_fit_is_refused(machine, volume, text, error):
+def test_an_unsuitable_volume_or_fstab_is_refused(machine, volume, text, error):
     machine.volume = volume
     machine.write("etc/fstab", text)
     with pytest.raises(Failure, match=re.escape(error)):
@@ -136,7 +136,7 @@ def test_an_offline_cluster_is_refused(machine):
 
 
 def test_a_cluster_of_the_classic_driver_is_refused(machine, monkeypatch):
-    """Its nodes would leave the kernel with the daemon that made them."""
+    """Its nodes would be removed from the kernel when the daemon that created them stops."""
     monkeypatch.setattr(running_stack, "_path", lambda _: machine.root / "record")
     running_stack.follow(parse('engine.kind = "corosync"\nkernel.driver = "classic"'), log(Event.CLUSTER_MADE))
     with pytest.raises(Failure, match="with the driver classic"):
@@ -150,7 +150,7 @@ TREE = "sys/kernel/config/cluster/prod"
     ("path", "text"),
     [(f"{TREE}/heartbeat/dead_threshold", "61\n"), ("etc/default/o2cb", "export O2CB_HEARTBEAT_THRESHOLD=61 # mpath")],
 )
-def test_grace_outlasts_the_time_outs_of_o2cb_now_and_after_a_boot(machine, path, text):
+def test_the_grace_time_exceeds_the_current_and_the_configured_o2cb_timeouts(machine, path, text):
     machine.write(path, text)
     machine.set_up()
     assert load(machine.config).timeouts.grace > 304
@@ -188,7 +188,7 @@ def test_every_setting_that_turns_lvmlockd_off_is_changed(machine):
 
 @pytest.mark.parametrize("path", ["etc/fstab", "etc/lvm/lvm.conf", "etc/default/o2cb"])
 @pytest.mark.parametrize("content", [b" " * (2 << 20), "a=1".encode("utf-16")[:-1]], ids=["large", "cut"])
-def test_a_file_that_cannot_be_read_is_refused_by_name(machine, path, content):
+def test_an_unreadable_file_is_reported_by_name(machine, path, content):
     machine.write(path)
     (machine.root / path).write_bytes(content)
     with pytest.raises((Failure, ConfigError), match=path):

@@ -72,7 +72,7 @@ class Machine:
         return code, "".join(self._capsys.readouterr())
 
     def refuses(self, *words):
-        """The message of a refusal, which has changed nothing."""
+        """Return the message of a refusal, and assert that nothing was changed."""
         before = zlib.crc32(self.image.read_bytes()), self.fstab.read_text()
         code, output = self.run("--yes", *words)
         assert code == 1, output
@@ -85,7 +85,7 @@ class Machine:
         return calls.read_text().splitlines() if calls.exists() else []
 
     def write(self, data, offset=0):
-        """Write as another node does: behind the page cache of the device."""
+        """Write as another node would, bypassing the page cache of the device."""
         with self.image.open("r+b") as file:
             file.seek(offset)
             file.write(data)
@@ -259,7 +259,7 @@ def test_nothing_is_formatted_without_the_cluster_lock(machine, number, message)
     assert message in machine.refuses("--format")
 
 
-def test_what_another_node_wrote_before_the_lock_is_seen_past_the_page_cache(machine):
+def test_data_that_another_node_wrote_before_the_lock_is_seen_despite_the_page_cache(machine):
     machine.on_lock = lambda: machine.write(b"theirs", 4096)
     with Path(machine.device).open("rb") as keeps_the_cache:
         assert not any(keeps_the_cache.read(8192))
@@ -326,7 +326,7 @@ def test_mistyped_arguments_are_refused(machine):
     assert "Not a directory" in machine.refuses("--format", machine.device, machine.fstab)
 
 
-def test_ocfs2_is_left_to_o2cb_where_that_serves_it(machine):
+def test_ocfs2_is_left_to_o2cb_where_o2cb_manages_it(machine):
     machine.node = replace(machine.node, classic_volumes=True)
     assert "add --type gfs2" in machine.refuses("--format")
     machine.make(*ocfs2())
@@ -343,7 +343,7 @@ def test_a_missing_package_is_named(machine, monkeypatch):
     assert "apt-get install gfs2-utils" in machine.refuses("--format", "--type=gfs2")
 
 
-def test_a_mount_point_that_is_taken_is_refused(machine):
+def test_a_mount_point_that_is_in_use_is_refused(machine):
     (machine.point / "file").mkdir(parents=True)
     assert "is not empty" in machine.refuses("--format")
     machine.node = replace(machine.node, mounts={str(machine.point): "tmpfs"})

@@ -30,7 +30,7 @@ WITHOUT_RICH += "u.find_spec = lambda name, *more: None if name == 'rich' else f
 
 
 class Terminal:
-    """A terminal of its own, with a command on it."""
+    """A pseudo-terminal that runs one command."""
 
     def __init__(self, node: Node, before: str = "", **environ: str) -> None:
         self.master, slave = pty.openpty()
@@ -38,7 +38,7 @@ class Terminal:
         code = f"{before}import sys; from libo2cb.tools import hb_ctl; sys.exit(hb_ctl.main(sys.argv[1:]))"
         command = [sys.executable, "-c", code, "-I", "--watch", "0.1", "--config", str(node.config)]
         variables = {**os.environ, "TERM": "xterm", **environ}
-        for size in ("LINES", "COLUMNS"):  # pytest's workers have them, and rich believes them more than the terminal
+        for size in ("LINES", "COLUMNS"):  # pytest's workers set them, and rich prefers them to the terminal's size
             variables.pop(size, None)
         self.process = subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave, env=variables)
         os.close(slave)
@@ -48,7 +48,7 @@ class Terminal:
         fcntl.ioctl(self.master, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
 
     def until(self, holds: Callable[[str], object]) -> None:
-        """Read what it shows until that is so."""
+        """Read the output until the condition holds."""
         end = time.monotonic() + DEADLINE
         while not holds(self.text):
             assert time.monotonic() < end, self.text
@@ -56,10 +56,10 @@ class Terminal:
                 self.text += os.read(self.master, 1 << 16).decode()
 
     def ended(self) -> int:
-        """Its exit code, once it has ended."""
+        """Wait for the command to exit, and return its exit code."""
         end = time.monotonic() + DEADLINE
         while self.process.poll() is None:
-            assert time.monotonic() < end, "it does not end; a shell's `&` may have set SIGINT to be ignored"
+            assert time.monotonic() < end, "the command does not exit; a shell's `&` may have set SIGINT to be ignored"
             self._drain()
         self._drain()
         return self.process.returncode
@@ -84,24 +84,24 @@ def terminal(node: Node, before: str = "", **environ: str) -> Iterator[Terminal]
         os.close(found.master)
 
 
-def test_on_a_terminal_each_picture_takes_the_place_of_the_last(node: Node) -> None:
+def test_on_a_terminal_each_screen_replaces_the_previous_one(node: Node) -> None:
     node.tells(samples.healthy()).start()
     with terminal(node) as screen:
         screen.until(lambda text: text.count("3/3 nodes") >= 3)
         assert ALTERNATE in screen.text
         assert screen.text.count(HOME) >= 3
-        assert "\x1b[2J" not in screen.text, "nothing is erased: it would flicker"
+        assert "\x1b[2J" not in screen.text, "erasing the screen would flicker"
         node.tells(samples.dead())
         screen.until(lambda text: "STOPPED" in text)
         screen.process.send_signal(signal.SIGINT)
-        assert screen.ended() == 2, "the exit code is that of the last picture"
+        assert screen.ended() == 2, "the exit code is that of the last screen"
         assert screen.text.count(ORDINARY) == 1
         left = SEQUENCE.sub("", screen.text.partition(ORDINARY)[2])
-        assert "n3 has failed and is not yet fenced" in left, "the last picture stays"
+        assert "n3 has failed and is not yet fenced" in left, "the last screen stays visible"
         assert "Traceback" not in left
 
 
-def test_it_follows_the_size_of_the_terminal(node: Node) -> None:
+def test_the_screen_follows_the_size_of_the_terminal(node: Node) -> None:
     node.tells(samples.healthy()).start()
     with terminal(node) as screen:
         screen.until(lambda text: "MOUNTED HERE" in text)
@@ -116,7 +116,7 @@ def test_it_follows_the_size_of_the_terminal(node: Node) -> None:
         assert screen.ended() == 0
 
 
-def test_without_rich_a_word_says_so_and_pictures_follow_each_other(node: Node) -> None:
+def test_without_rich_a_note_is_printed_and_screens_are_appended(node: Node) -> None:
     node.tells(samples.healthy()).start()
     with terminal(node, WITHOUT_RICH, NO_COLOR="1") as screen:
         screen.until(lambda text: text.count("OK  cluster prod") >= 2)
@@ -128,7 +128,7 @@ def test_without_rich_a_word_says_so_and_pictures_follow_each_other(node: Node) 
         assert "Traceback" not in screen.text
 
 
-def test_with_v_pictures_follow_each_other_with_what_passed_in_between(node: Node) -> None:
+def test_with_v_screens_are_appended_together_with_the_requests_between_them(node: Node) -> None:
     node.tells(samples.healthy()).start()
     with terminal(node, "import sys; sys.argv.append('-v')\n", NO_COLOR="1") as screen:
         screen.until(lambda text: text.count("OK  cluster prod") >= 2)
@@ -138,7 +138,7 @@ def test_with_v_pictures_follow_each_other_with_what_passed_in_between(node: Nod
         assert screen.ended() == 0
 
 
-def test_a_pipe_gets_plain_pictures_and_its_end_ends_it(node: Node) -> None:
+def test_a_pipe_gets_plain_text_and_closing_it_ends_the_command(node: Node) -> None:
     node.tells(samples.dead()).start()
     command = [sys.executable, "-m", "libo2cb.ctl.hb_ctl", "-I", "--watch", "0.1", "--config", str(node.config)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -157,12 +157,14 @@ def test_a_pipe_gets_plain_pictures_and_its_end_ends_it(node: Node) -> None:
 @pytest.mark.parametrize(
     "arguments", [("--watch",), ("-I", "--watch", "x"), ("-I", "--watch", "0"), ("-I", "--watch", "--json")]
 )
-def test_what_cannot_be_watched_is_wrong_usage(arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
+def test_watching_an_unsupported_command_is_a_usage_error(
+    arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert hb_ctl.main(arguments) == 1
     assert "usage: ocfs2_hb_ctl" in capsys.readouterr().err
 
 
-def test_seconds_have_their_range() -> None:
+def test_an_interval_out_of_range_is_refused() -> None:
     assert watch.seconds("0.5") == 0.5
     for text in ("0.01", "nan", "-1", "1e9"):
         with pytest.raises(argparse.ArgumentTypeError, match=re.escape(text)):

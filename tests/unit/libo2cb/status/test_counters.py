@@ -27,10 +27,10 @@ def test_every_stop_is_counted_but_only_a_failure_is_a_recovery():
     assert (vm.stopped_seconds, vm.recoveries, vm.recovery_seconds, vm.last_recovery_seconds) == (6, 1, 5, 5)
 
 
-def test_a_stop_counts_while_it_lasts():
+def test_an_ongoing_stop_is_counted():
     tally = tally_of((10, Event.GROUP_STOPPED, {}))
     assert [tally.counters(now).lockspaces[0].stopped_seconds for now in (10, 40)] == [0, 30]
 
 
-def test_a_lockspace_that_was_left_is_forgotten():
+def test_the_counters_of_a_lockspace_are_dropped_when_it_is_left():
     assert tally_of((1, Event.REGION_REMOVED, {}), (2, Event.GROUP_STOPPED, {})).counters(3).lockspaces == ()

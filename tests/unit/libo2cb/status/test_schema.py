@@ -1,7 +1,6 @@
-"""REPORT is an interface: its schema and two documents stand in golden files.
+"""REPORT is a public interface: its schema and two sample documents are kept in golden files.
 
-A change of these files is a change of the interface. Adding a field is one that readers bear; for anything else raise
-SCHEMA.
+Changing these files changes the interface. Readers tolerate a new field; for any other change, raise SCHEMA.
 """
 
 import json
@@ -23,12 +22,12 @@ def golden(name: str, document: object) -> None:
     check(EXPECTED / name, json.dumps(document, indent=1, sort_keys=True) + "\n")
 
 
-def test_the_schema_is_the_golden_one() -> None:
+def test_the_schema_matches_the_golden_file() -> None:
     kinds = (O2cbReport, Ocfs2Report)
     golden("report-schema.json", {kind.__name__: kind.model_json_schema(mode="serialization") for kind in kinds})
 
 
-def test_the_documents_are_the_golden_ones() -> None:
+def test_the_documents_match_the_golden_files() -> None:
     facts = samples.queued()
     assert facts.o2cb is not None
     assert facts.ocfs2 is not None
@@ -44,7 +43,7 @@ def test_golden_documents_are_read_back_as_the_same_reports() -> None:
 
 @settings(max_examples=50, deadline=None)
 @given(st.text(st.characters(codec="utf-8"), max_size=600))
-def test_a_report_travels_through_records_whatever_its_names(name: str) -> None:
+def test_a_report_with_any_node_name_survives_being_split_into_records(name: str) -> None:
     report = samples.o2cb(local_name=name)
     reader, decoder = lists.ListReader(), framing.Decoder()
     items = None
@@ -55,13 +54,13 @@ def test_a_report_travels_through_records_whatever_its_names(name: str) -> None:
     assert parse("".join(items), O2cbReport) == report
 
 
-def test_bytes_that_are_no_utf8_are_escaped() -> None:
+def test_invalid_utf8_is_escaped() -> None:
     report = samples.o2cb(local_name=b"n\xff".decode("utf-8", "surrogateescape"))
     assert report.local_name == "n\\xff"
     assert parse(dump(report), O2cbReport) == report
 
 
-def test_a_field_of_a_later_version_is_passed_over() -> None:
+def test_a_field_of_a_later_version_is_ignored() -> None:
     document = json.loads(dump(samples.o2cb()))
     document["weather"] = "fine"
     document["engine"]["mood"] = 3
@@ -79,17 +78,17 @@ def test_a_field_of_a_later_version_is_passed_over() -> None:
         ({"uptime": float("inf")}, "invalid at uptime"),
     ],
 )
-def test_what_cannot_be_read_says_where(change: dict[str, object], says: str) -> None:
+def test_a_parse_error_names_the_field(change: dict[str, object], says: str) -> None:
     document = json.loads(dump(samples.o2cb())) | change
     with pytest.raises(ReportError, match=says.replace("(", r"\(")):
         parse(json.dumps(document), O2cbReport)
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", "null", "[" * 5000])
-def test_no_report_at_all(text: str) -> None:
+def test_text_that_is_not_a_json_object_is_refused(text: str) -> None:
     with pytest.raises(ReportError, match=r"not (valid|a) JSON"):
         parse(text, O2cbReport)
 
 
-def test_a_moment_is_utc_with_milliseconds() -> None:
+def test_timestamps_are_utc_with_milliseconds() -> None:
     assert utc_text(1_795_000_000.125) == "2026-11-18T11:06:40.125Z"

@@ -1,9 +1,9 @@
-"""What an operator is told to type about a node that has to be off."""
+"""The commands that an operator is shown for a node that must be powered off."""
 
 from libo2cb.status.setup import Setup
 
 
-def test_a_node_that_nobody_has_seen_may_be_well_and_is_started_or_switched_off() -> None:
+def test_advice_for_an_unseen_node_offers_to_start_it_or_to_power_it_off() -> None:
     assert Setup("links", "corosync").switch_off("n3", unseen=True) == (
         "start ocfs2_controld on n3; or power n3 off, make sure that it is off, then:  ocfs2_ctl fence ack n3"
     )

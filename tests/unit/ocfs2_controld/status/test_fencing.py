@@ -1,4 +1,4 @@
-"""What status shows while a fence is held back. It never asks for the power of a node that may be healthy."""
+"""What status shows while fencing is deferred. It never advises powering off a node that may be healthy."""
 
 import pytest
 
@@ -64,7 +64,7 @@ def test_a_node_that_is_back_in_corosync_has_the_grace_time_to_answer(fencing, f
 
 
 @pytest.mark.parametrize(("mounted", "verdict"), [((1, 2), "FROZEN"), ((), "ACTION")])
-def test_lowered_votes_name_both_ways_on(mounted, verdict):
+def test_lowered_expected_votes_show_both_ways_to_continue(mounted, verdict):
     world = running(2, mounted)
     world.engine.cut([[1], [2]])
     world.lower_votes(1)
@@ -75,7 +75,7 @@ def test_lowered_votes_name_both_ways_on(mounted, verdict):
 
 
 @pytest.mark.parametrize("fencing", [FencingKind.COMMAND, FencingKind.MANUAL])
-def test_a_fenced_node_says_so_and_leaves_the_survivor_alone(fencing):
+def test_a_fenced_node_reports_it_and_does_not_fence_the_survivor(fencing):
     world = running(2, (1,), two_node=True, fencing=fencing)
     world.ocfs2(2, SelfFenced("its key is gone"))
     world.engine.cut([[1], [2]])
@@ -87,7 +87,7 @@ def test_a_fenced_node_says_so_and_leaves_the_survivor_alone(fencing):
     assert (2, 1) not in world.fences
 
 
-def test_a_method_that_is_not_ready_asks_for_action():
+def test_a_fencing_method_that_is_not_ready_asks_for_action():
     world = running()
     world.ocfs2(1, FencingReadiness("scsi", "its key is missing", "run ocfs2_ctl fence unfence"))
     shown = screen(world)

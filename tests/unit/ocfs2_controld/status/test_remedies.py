@@ -1,4 +1,4 @@
-"""What ocfs2_controld waits for says whether somebody is needed, and what to do: in states that its mind comes to."""
+"""Each wait of ocfs2_controld says whether an operator is needed and what to do, in states that it really reaches."""
 
 from collections.abc import Callable
 
@@ -44,7 +44,7 @@ def told_to(found: tuple[Finding, ...]) -> list[str]:
     ],
     ids=lambda value: value.__name__ if callable(value) else "",
 )
-def test_a_state_that_needs_a_person_says_so_and_what_to_do(scene: Callable[[], World], node: int, words: str) -> None:
+def test_a_state_that_needs_an_operator_says_what_to_do(scene: Callable[[], World], node: int, words: str) -> None:
     facts = Facts(ocfs2=report(scene(), node))
     found = findings(facts)
     assert found[0].verdict in {Verdict.ACTION, Verdict.STOPPED}, status(facts)
@@ -52,15 +52,15 @@ def test_a_state_that_needs_a_person_says_so_and_what_to_do(scene: Callable[[], 
 
 
 @pytest.mark.parametrize("scene", [fence_runs, daemon_away], ids=lambda s: s.__name__)
-def test_what_goes_on_by_itself_asks_for_nobody(scene: Callable[[], World]) -> None:
+def test_a_state_that_resolves_itself_asks_for_no_action(scene: Callable[[], World]) -> None:
     facts = Facts(ocfs2=report(scene(), 1))
     waits = facts.ocfs2.waits if facts.ocfs2 else ()
     assert waits
     assert not [wait.do for wait in waits if wait.do], status(facts)
 
 
-def test_a_fence_that_fails_needs_somebody_on_all_nodes() -> None:
-    """n1 acts; n3 hears that it has begun, and that it could not."""
+def test_a_failing_fence_asks_for_action_on_all_nodes() -> None:
+    """n1 runs the fence; n3 is notified that it has started and that it has failed."""
     world, seen = fence_runs(), FirstSeen()
 
     def found() -> tuple[Finding, ...]:

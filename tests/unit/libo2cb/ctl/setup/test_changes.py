@@ -29,7 +29,7 @@ def path(tmp_path):
     [TEXT.encode(), TEXT.replace("\n", "\r\n").encode("utf-8-sig"), TEXT.encode("utf-16"), TEXT.encode("latin-1")],
     ids=["plain", "windows", "utf-16", "latin-1"],
 )
-def test_the_file_is_changed_once_and_its_old_content_kept(path, raw, monkeypatch, capsys):
+def test_the_file_is_changed_once_and_its_old_content_is_backed_up(path, raw, monkeypatch, capsys):
     path.write_bytes(raw)
     path.chmod(0o640)
     link = path.with_name("link")
@@ -48,7 +48,7 @@ def test_the_file_is_changed_once_and_its_old_content_kept(path, raw, monkeypatc
 @pytest.mark.parametrize(
     ("stdin", "why"), [(Terminal("\n"), "nothing"), (Terminal(), "nothing"), (io.StringIO("y\n"), "--yes")]
 )
-def test_nothing_happens_without_consent(path, stdin, why, monkeypatch):
+def test_nothing_is_changed_without_confirmation(path, stdin, why, monkeypatch):
     monkeypatch.setattr("sys.stdin", stdin)
     changes = [Command("Touch", ("touch", f"{path}.made")), planned(path)]
     with pytest.raises(Failure, match=why):
@@ -64,7 +64,7 @@ def test_an_edit_made_in_the_meantime_is_not_overwritten(path):
         apply([change], yes=True)
 
 
-def test_a_command_that_fails_stops_the_rest(path):
+def test_a_failed_command_stops_the_remaining_changes(path):
     new = path.parent / "conf.d" / "new"
     with pytest.raises(Failure, match="`false` failed"):
         apply([edit_file(new, lambda old: f"{old}text\n"), Command("Fail", ("false",)), planned(path)], yes=True)

@@ -36,7 +36,7 @@ def edited(text, settings=None):
         ),
     ],
 )
-def test_however_the_file_is_written_it_gets_the_device_and_keeps_every_line(text, fencing):
+def test_the_device_is_added_to_a_file_of_any_layout_and_every_line_is_kept(text, fencing):
     result = edited(text)
     assert tomllib.loads(result) == tomllib.loads(text) | {"fencing": {"kind": "agents", "device": [NEW]} | fencing}
     lines = iter(result.splitlines())
@@ -44,11 +44,11 @@ def test_however_the_file_is_written_it_gets_the_device_and_keeps_every_line(tex
     assert edited(result) == result
 
 
-def test_a_setting_goes_where_the_old_one_stood():
+def test_a_new_setting_is_placed_where_the_old_one_was():
     result = edited("[fencing]\n# long\ntimeout = 5\ndelay = 1\n", {"timeout": 90, "delay": None})
     assert result.startswith('[fencing]\nkind = "agents"\n# long\n# timeout = 5\ntimeout = 90\n# delay = 1\n\n[[')
 
 
-def test_no_level_is_left():
+def test_a_device_is_refused_if_the_last_fencing_level_is_in_use():
     with pytest.raises(Failure, match="level 9"):
         edited("[fencing]\nkind = 'agents'\n[[fencing.device]]\nagent = 'fence_pve'\nlevel = 9\n")

@@ -29,12 +29,12 @@ def steps(tmp_path, monkeypatch):
         yield added
 
 
-def test_the_daemons_are_restarted_if_they_do_not_have_the_new_file(steps):
+def test_the_daemons_are_restarted_if_they_have_not_loaded_the_new_file(steps):
     restarted = (["systemctl try-restart o2cb_controld ocfs2_controld"], "ocfs2_ctl check")
     assert steps(EDIT) == steps(NO_EDIT, delay=9) == steps(NO_EDIT, pid="1") == restarted
     assert steps(NO_EDIT) == ([], "ocfs2_ctl check")
 
 
 @pytest.mark.parametrize("case", [{"pid": ""}, {"pid": "0"}, {"path": DEFAULT_PATH.parent}, {"conflict": "a driver"}])
-def test_daemons_that_would_not_come_back_are_left_to_the_operator(steps, case):
+def test_daemons_that_systemd_would_not_restart_are_left_to_the_operator(steps, case):
     assert steps(EDIT, **case) == ([], "ocfs2_ctl replace; ocfs2_ctl check")

@@ -41,7 +41,7 @@ def texts(changes):
     return [each.text for each in changes if isinstance(each, FileChange)]
 
 
-def test_the_first_node_prepares_the_disk_and_the_others_take_its_time_outs(plan):
+def test_the_first_node_initializes_the_disk_and_the_others_adopt_its_timeouts(plan):
     first, second = plan("/dev/blank"), plan("/dev/used")
     assert commands(first) == ["/usr/sbin/sbd -d /dev/blank -1 15 -4 35 create", *commands(second)]
     environment, unit, configuration = texts(second)
@@ -56,7 +56,7 @@ def test_the_first_node_prepares_the_disk_and_the_others_take_its_time_outs(plan
         plan("/dev/used", "/dev/../dev/used")
 
 
-def test_a_watchdog_that_another_program_holds_is_named_with_the_alternatives(plan):
+def test_a_watchdog_that_another_program_holds_is_reported_with_the_alternatives(plan):
     for name in ("watchdog", "watchdog0", "watchdog1"):
         (sbd.DEV / name).touch()
     (program.PROC / "7" / "fd").mkdir(parents=True)
@@ -70,7 +70,7 @@ def test_a_watchdog_that_another_program_holds_is_named_with_the_alternatives(pl
         plan("/dev/blank", watchdog="/dev/null")
 
 
-def test_the_environment_file_keeps_what_the_operator_wrote():
+def test_the_environment_file_keeps_the_operators_settings():
     settings = {"SBD_DEVICE": "/dev/a", "SBD_PACEMAKER": "no", "SBD_OPTS": "-n n1"}
     new = sbd.with_settings("# mine\r\n#SBD_DEVICE=\r\nSBD_PACEMAKER=yes\r\nSBD_OPTS='-n old -v'\r\nX=1", settings)
     assert new.splitlines() == [
@@ -97,7 +97,7 @@ def test_systemd_accepts_the_unit(plan):
     assert done.returncode == 0
 
 
-def test_a_disk_that_is_not_really_shared_is_refused_with_what_works(plan, tmp_path, monkeypatch):
+def test_a_disk_that_is_not_directly_shared_is_refused_with_the_alternatives(plan, tmp_path, monkeypatch):
     sysfs = Sysfs(tmp_path, monkeypatch)
     monkeypatch.setattr(shared_disk, "LOCKSPACES", tmp_path / "dlm")
     (tmp_path / "dlm" / "lvm_my-pool").mkdir(parents=True)
@@ -140,7 +140,7 @@ def test_a_disk_that_is_not_really_shared_is_refused_with_what_works(plan, tmp_p
         ("X=1 \\", "-n n1"),
     ],
 )
-def test_old_options_that_would_win_over_ours_are_removed(plan, old, options):
+def test_old_options_that_would_override_the_new_settings_are_removed(plan, old, options):
     sbd.ENVIRONMENT.write_text(old)
     new = texts(plan("/dev/used"))[0]
     values = systemd_values(systemd_assignments(new))
@@ -151,7 +151,7 @@ def test_old_options_that_would_win_over_ours_are_removed(plan, old, options):
     assert texts(plan("/dev/used"))[0] == new
 
 
-def test_what_the_setup_cannot_remove_is_named_with_its_line(plan):
+def test_a_setting_that_cannot_be_removed_is_reported_with_its_line(plan):
     sbd.ENVIRONMENT.write_text('\nSBD_OPTS="$MINE"\n')
     with pytest.raises(Failure, match=r"line 2: SBD_OPTS: \$MINE is not an option"):
         plan("/dev/used")
@@ -165,7 +165,7 @@ def test_what_the_setup_cannot_remove_is_named_with_its_line(plan):
     ("disk", "header", "why"),
     [("/dev/sdb", (10, 12), "unsafe"), ("/dev/sdb", (2, 5), "unsafe"), ("/dev/dm-0", (5, 10), "when a path fails")],
 )
-def test_an_unfit_header_is_refused_with_the_command_for_a_new_one(plan, monkeypatch, disk, header, why):
+def test_an_unsuitable_header_is_refused_with_the_command_that_recreates_it(plan, monkeypatch, disk, header, why):
     sysfs = Sysfs(sbd.DEV, monkeypatch)
     sysfs.disk("sda", "1")
     sysfs.mapped("dm-0", "mpath-31", "sda")
@@ -176,7 +176,7 @@ def test_an_unfit_header_is_refused_with_the_command_for_a_new_one(plan, monkeyp
         assert plan(disk, seconds=5)
 
 
-def test_setup_and_check_go_by_the_sbd_that_runs(plan, tmp_path, monkeypatch):
+def test_setup_and_check_use_the_settings_of_the_running_sbd(plan, tmp_path, monkeypatch):
     monkeypatch.setattr(fence_disks, "SBD_ENVIRONMENT", sbd.ENVIRONMENT)
     dump = script(tmp_path / "sbd", "echo 'Timeout (watchdog) : 10'; echo 'Timeout (msgwait) : 20'")
     device = {"agent": "fence_sbd", "options": {"devices": "/dev/used", "sbd_path": str(dump)}}

@@ -1,4 +1,4 @@
-"""A probe that has been dropped must end, or it goes on reporting a blocked port."""
+"""A cancelled probe must end, or it would keep reporting a blocked port."""
 
 import asyncio
 
@@ -8,8 +8,8 @@ from ocfs2_controld.plugins.health.ports import PortTester
 
 
 @pytest.mark.parametrize("turns", range(4))
-def test_a_ping_that_is_cancelled_just_as_it_comes_back_is_cancelled(turns):
-    """asyncio.wait_for of Python 3.11 returns the result then, and forgets the cancellation."""
+def test_a_ping_that_is_cancelled_as_its_reply_arrives_stays_cancelled(turns):
+    """In Python 3.11, asyncio.wait_for returns the result in that case and drops the cancellation."""
 
     async def main():
         sent = []

@@ -1,4 +1,4 @@
-"""The table of one file, beside the locks of the kernel that runs this test."""
+"""The lock table of one file, compared with the locks of the kernel that runs this test."""
 
 import fcntl
 import random
@@ -47,7 +47,7 @@ def test_locks_split_merge_and_conflict_as_in_linux(tmp_path, monkeypatch, few, 
             assert usage.held == usage.quota.total == len(list(locks))
 
 
-def test_the_interval_tree_agrees_with_a_search_of_all_intervals():
+def test_the_interval_tree_agrees_with_a_linear_search():
     chance, tree, intervals = random.Random(1), IntervalTree(), {}  # noqa: S311 (a seed is a history)
     for _ in range(3000):
         owner, start = chance.randrange(4), chance.randrange(300)

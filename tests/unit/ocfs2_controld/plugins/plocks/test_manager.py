@@ -1,4 +1,4 @@
-"""What simulation and search do not judge: what locks cost, who comes first, and threads."""
+"""What simulation and search do not check: the message cost of locks, fairness, and threads."""
 
 import errno
 import random
@@ -20,7 +20,7 @@ from tests.plocks.world import LockCluster
 
 
 def run(cluster, node, program, owner=1, but=()):
-    """How many messages it took."""
+    """Run the program, and return the number of messages that it caused."""
     cluster.todo[node, owner] = program.split()
     return cluster.rest(but)
 
@@ -35,20 +35,20 @@ def alone():
     return manager
 
 
-def test_a_file_that_one_node_uses_costs_one_question():
+def test_a_file_that_one_node_uses_costs_one_request():
     cluster = LockCluster([], [])
     assert run(cluster, 1, "r5") == 2
     assert run(cluster, 1, "w0-9 u3 g7 c W2 c") == 0
 
 
 @pytest.mark.parametrize("programs", [("r0 u0", "r0 c"), ("w0 u0", "w1 u1")])
-def test_nodes_that_are_not_in_each_others_way_fall_silent(programs):
+def test_nodes_with_disjoint_ranges_stop_exchanging_messages(programs):
     cluster = LockCluster([], [])
     assert [run(cluster, n, programs[n - 1]) for n in (1, 2) * 3] == [2, 2, 0, 0, 0, 0]
 
 
 @pytest.mark.parametrize("order", list(permutations((1, 2, 3))))
-def test_nodes_get_a_lock_in_the_order_in_which_they_asked(order):
+def test_nodes_get_a_lock_in_the_order_of_their_requests(order):
     cluster = LockCluster([], [], [])
     for n in order:
         run(cluster, n, "W0")
@@ -56,12 +56,12 @@ def test_nodes_get_a_lock_in_the_order_in_which_they_asked(order):
         assert holders(cluster) == [n]
         cluster.nodes[n].now += 1
         run(cluster, n, "u0", but=("hear",))
-        for other in {*order} - {n}:  # as with corosync: nobody hears an answer before what it answers
+        for other in {*order} - {n}:  # as with corosync, a reply is never delivered before its request
             cluster.do(("hear", other, n))
         run(cluster, n, "W0")
 
 
-def test_a_crowd_that_waits_for_one_range_asks_once():
+def test_many_waiters_for_one_range_cause_one_request():
     cluster = LockCluster([], [])
     run(cluster, 1, "w0")
     assert sum(run(cluster, 2, "W0 c", owner) for owner in range(50)) == 1
@@ -80,7 +80,7 @@ def test_a_busy_node_keeps_a_file_for_one_turn_and_no_longer():
     assert holders(cluster) == [2]
 
 
-def test_a_lock_that_is_kept_for_good_does_not_cost_the_turn():
+def test_a_long_held_lock_does_not_shorten_the_turn():
     cluster = LockCluster([], [])
     run(cluster, 2, "W0")
     run(cluster, 1, "W9 W5 u5 W0")
@@ -90,7 +90,7 @@ def test_a_lock_that_is_kept_for_good_does_not_cost_the_turn():
 
 
 def test_nodes_that_follow_each_other_through_a_file_hand_over_at_each_unlock():
-    """CTDB's ping_pong: each locks the next of three bytes, and then unlocks the last."""
+    """CTDB's ping_pong: each node locks the next of three bytes, and then unlocks the previous one."""
     cluster = LockCluster([], [])
     run(cluster, 1, "W0")
     run(cluster, 2, "W1")
@@ -120,7 +120,7 @@ def test_a_turn_ends_at_its_limit_or_when_the_node_stops_locking(again, longest)
     assert node.now - began == pytest.approx(longest, abs=GAP / 2)
 
 
-def test_a_daemon_that_is_away_holds_up_only_the_files_of_its_node():
+def test_a_stopped_daemon_blocks_only_the_files_of_its_node():
     cluster = LockCluster([], [])
     run(cluster, 2, "w0@1")
     cluster.do(("kill", 2))
@@ -130,7 +130,7 @@ def test_a_daemon_that_is_away_holds_up_only_the_files_of_its_node():
     assert set(cluster.nodes[1].kernel.holds) == {(1, 2, 0), (1, 1, 1)}
 
 
-def test_idle_files_are_forgotten_on_all_nodes(monkeypatch):
+def test_idle_files_are_dropped_on_all_nodes(monkeypatch):
     monkeypatch.setattr(managers, "IDLE_FILES", 4)
     cluster = LockCluster([], [])
     run(cluster, 1, "w0 " + " ".join(f"w0@{n} c@{n}" for n in range(1, 100)))
@@ -148,7 +148,7 @@ def test_a_thread_that_waits_while_another_closes_the_file_is_interrupted():
 
 
 @pytest.mark.parametrize("name", WORKLOADS)
-def test_work_grows_with_the_number_of_locks_and_comes_in_short_steps(name, monkeypatch):
+def test_work_grows_with_the_number_of_locks_and_is_done_in_short_steps(name, monkeypatch):
     monkeypatch.setattr(held, "MAX_INDEXED", 4)
     (few, _), (many, longest) = (count_lines(name, size) for size in (80, 800))
     assert many < 16 * few  # ten times the locks, and the logarithm of the interval tree
@@ -195,7 +195,7 @@ def test_unlocks_that_split_a_range_always_succeed_and_stay_bounded():
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_no_waiter_is_forgotten_among_many_threads_of_few_owners(seed):
+def test_no_waiter_is_lost_among_many_threads_of_few_owners(seed):
     rng, manager = random.Random(seed), alone()  # noqa: S311 (a seed is a history)
     table = manager.table
     for _ in range(400):

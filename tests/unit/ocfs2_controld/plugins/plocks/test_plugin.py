@@ -1,4 +1,4 @@
-"""The plugin on the sandbox's engine, with its real journal. A socket stands for the device."""
+"""The plugin on the sandbox's engine, with its real journal. A socket replaces the device."""
 
 import asyncio
 import errno
@@ -110,7 +110,7 @@ def _times(monkeypatch):
     monkeypatch.setattr(service, "LIST_SECONDS", 60)
 
 
-def test_locks_are_listed_outlive_their_daemon_and_end_with_the_fence():
+def test_locks_are_listed_survive_their_daemon_and_are_released_by_fencing():
     async def story():
         async with pair() as (a, b):
             assert await b.call("w", 20, 0, 9) == 0
@@ -155,7 +155,7 @@ def test_an_unlock_on_the_fast_path_reaches_a_waiter_on_another_node(gap, monkey
     asyncio.run(story())
 
 
-def test_bad_messages_limits_and_a_full_run_directory_are_named_and_lose_nothing(monkeypatch):
+def test_bad_messages_limits_and_a_full_run_directory_are_reported_and_lose_no_lock(monkeypatch):
     async def story():
         async with pair() as (a, b):
             assert await a.call("w", 10) == 0
@@ -176,7 +176,7 @@ def test_bad_messages_limits_and_a_full_run_directory_are_named_and_lose_nothing
     asyncio.run(story())
 
 
-def test_without_room_for_a_first_journal_locks_fail_here_until_there_is_room(monkeypatch):
+def test_without_space_for_the_first_journal_local_locks_fail_until_space_is_freed(monkeypatch):
     async def story():
         with monkeypatch.context() as full:
             fill_file_system(full)
@@ -198,7 +198,7 @@ def plant_bug(monkeypatch, method, condition):
     monkeypatch.setattr(LockManager, method, lambda m, *args: 1 / 0 if condition(m, *args) else real(m, *args))
 
 
-def test_after_a_bug_new_locks_fail_and_held_ones_stand_until_they_are_unlocked(monkeypatch):
+def test_after_an_internal_error_new_locks_fail_and_held_locks_remain_until_unlocked(monkeypatch):
     async def story():
         async with pair() as (a, b):
             assert [await a.call("w", 10, 0, 0), await a.call("w", 11, 1, 1)] == [0, 0]
@@ -264,7 +264,7 @@ def test_processes_get_an_answer_even_if_the_plugin_itself_fails(monkeypatch):
     asyncio.run(story())
 
 
-def test_one_unlock_that_wakes_many_waiters_leaves_the_loop_to_others(monkeypatch):
+def test_an_unlock_that_wakes_many_waiters_does_not_block_the_event_loop(monkeypatch):
     async def story():
         async with pair() as (a, _):
             assert await a.call("w", 1) == 0
